@@ -5,7 +5,7 @@
  *     T sent PRODUCER SEQUENCE
  *     T acknowledged PRODUCER SEQUENCE BROKER QUEUE_ID QUEUE_OFFSET ATTEMPTS
  *     T failed PRODUCER SEQUENCE CODE           the request never left the client
- *     T undecided PRODUCER SEQUENCE CODE        the outcome is unknown
+ *     T indeterminate PRODUCER SEQUENCE CODE        the outcome is unknown
  *     T received PRODUCER SEQUENCE BROKER QUEUE_ID QUEUE_OFFSET
  *     T ready                                   sending starts
  *     T stopped                                 no sends are in flight
@@ -27,11 +27,11 @@ export function parseJavaEvent(line: string, topic: string): JavaEvent | undefin
   if (type === 'ready' || type === 'stopped') return { type, atMs }
   const named = { atMs, producer: Number(producerText), sequence: Number(sequenceText) }
   if (type === 'sent') return { type, ...named }
-  if (type === 'failed' || type === 'undecided') return { type, code: fifth, ...named }
+  if (type === 'failed' || type === 'indeterminate') return { type, code: fifth, ...named }
   if (type !== 'acknowledged' && type !== 'received') return undefined
   const queue = queueKey({ topic, brokerName: fifth, queueId: Number(sixth) })
   const placed = { queue, queueOffset: Number(seventh), ...named }
   if (type === 'received') return { type: 'delivered', group: LIVE_GROUP, ...placed }
   // The client does not report the outcome of earlier attempts.
-  return { type, mayBeTwice: Number(eighth) > 1, ...placed }
+  return { type, mayBeDuplicate: Number(eighth) > 1, ...placed }
 }

@@ -36,10 +36,10 @@ function showProgress(line: string): void {
 
 function printResult(result: Result): void {
   if (isTerminal) process.stdout.write(CLEAR_LINE)
-  const { scenario, outcome, rounds, acknowledged, undecided, lost, reasons, seconds, busyBefore } = result
+  const { scenario, outcome, rounds, acknowledged, indeterminate, lost, reasons, seconds, busyBefore } = result
   const sends = gapText(rounds.map(({ gapMs }) => gapMs))
   const deliveries = gapText(rounds.map(({ deliveryGapMs }) => deliveryGapMs))
-  const counts = `${rounds.length} rounds, ${acknowledged} acknowledged, ${undecided} with unknown outcome, ${lost} lost`
+  const counts = `${rounds.length} rounds, ${acknowledged} acknowledged, ${indeterminate} with unknown outcome, ${lost} lost`
   const summary = `${counts}, longest gap in sends ${sends} ms, in deliveries ${deliveries} ms (p50 / p99 / worst), ${seconds} s`
   const parts = outcome === 'skipped' ? [] : [summary]
   const busy = isBusy(busyBefore)

@@ -46,7 +46,7 @@ function row({
   outcome,
   rounds,
   acknowledged,
-  undecided,
+  indeterminate,
   lost,
   mode,
   seed,
@@ -54,7 +54,7 @@ function row({
 }: Result): string {
   const gaps = [rounds.map(({ gapMs }) => gapMs), rounds.map(({ deliveryGapMs }) => deliveryGapMs)].map(gapText)
   const modes = `${mode.flush} × ${mode.replication}`
-  const counts = [rounds.length, acknowledged, undecided, lost, ...gaps, seed]
+  const counts = [rounds.length, acknowledged, indeterminate, lost, ...gaps, seed]
   const cells = [scenario, family, outcome, modes, ...counts, reasons.join('; ')]
   return `<tr class="${outcome}">${cells.map((cell) => `<td>${escapeHtml(String(cell))}</td>`).join('')}</tr>`
 }

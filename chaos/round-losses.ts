@@ -133,8 +133,8 @@ async function tailsOf(
 }
 
 /** Messages lost in a power failure are in no log and cannot be counted, so only the bound is known. */
-function maxMessages({ inDoubt, maxBytes, found }: LossStatus): number {
-  if (inDoubt || found === null) return Math.floor(maxBytes / BODY_BYTES)
+function maxMessages({ isUnclean, maxBytes, found }: LossStatus): number {
+  if (isUnclean || found === null) return Math.floor(maxBytes / BODY_BYTES)
   return found.messages + Math.ceil(found.unrecoverableBytes / BODY_BYTES)
 }
 

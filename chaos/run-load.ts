@@ -196,7 +196,7 @@ export class RunLoad {
         runtime === undefined ? [] : [runtime],
       )
       const indexes = alive.map((runtime) => ['lastIndex', 'commitIndex'].map((name) => runtime.get(`raftmq.${name}`)))
-      const damaged = alive.filter((runtime) => runtime.get('raftmq.badRanges') !== '0').length
+      const damaged = alive.filter((runtime) => runtime.get('raftmq.corruptRanges') !== '0').length
       const [first] = indexes.flat()
       const isSame = indexes.length === count && first !== undefined && indexes.flat().every((index) => index === first)
       if (isSame && damaged === 0) return

@@ -65,7 +65,7 @@ export interface Result {
   readonly mayLoseMs: number
   readonly acknowledged: number
   readonly failed: number
-  readonly undecided: number
+  readonly indeterminate: number
   readonly lost: number
   readonly seconds: number
   /** Background CPU utilization before the run, from 0 to 1. */
@@ -167,7 +167,7 @@ async function runIn(
     mayLoseMs: lossBound(mode, isPowerLoss(scenario)).ms,
     acknowledged: judged.report?.acknowledged ?? load.acknowledged,
     failed: judged.report?.failed ?? 0,
-    undecided: judged.report?.undecided ?? 0,
+    indeterminate: judged.report?.indeterminate ?? 0,
     lost: judged.report?.lost.length ?? 0,
     seconds: Math.round((systemClock.monotonicMs() - beganMs) / 1000),
     busyBefore,
@@ -341,7 +341,7 @@ function emptyResult(
     mayLoseMs: 0,
     acknowledged: 0,
     failed: 0,
-    undecided: 0,
+    indeterminate: 0,
     lost: 0,
     seconds: 0,
     busyBefore: 0,

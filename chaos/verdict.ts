@@ -50,7 +50,7 @@ export async function verify(deps: {
     allowedLoss: bound.ms === 0 ? undefined : { maxBytes: Infinity, bodyBytes: BODY_BYTES, includesCommitted },
   })
   const losses = await roundLosses({ events: readHistory(historyPath), lost: report.lost, rounds, declared })
-  const unanswered = report.failed + report.undecided
+  const unanswered = report.failed + report.indeterminate
   const reasons = [
     ...(scenario.acknowledgesAll === true && workload === 'own' && unanswered > 0
       ? [`${unanswered} sends failed or had an unknown outcome`]

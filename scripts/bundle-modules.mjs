@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 const ZOD = fileURLToPath(new URL('../node_modules/zod/', import.meta.url))
 
 /** Modules that are imported or started by path. */
-const ENTRIES = ['index', 'client/index', 'nestjs/index', 'raft/index', 'cli/main', 'cluster/faults/fault-agent']
+const ENTRIES = ['index', 'client/index', 'nestjs/index', 'raft/index', 'cli/main', 'local-cluster/faults/fault-agent']
 
 /** Also built as CommonJS, the format of most NestJS applications. Jest cannot `require` an ES module. */
 const COMMONJS_ENTRY = 'nestjs/index'

@@ -174,7 +174,7 @@ export async function build() {
         cpSync(join(root, 'node_modules/rocketmq-client-nodejs', path), join(directory, 'gateway/grpc', path))
       }
       await buildConsole()
-      cpSync(join(root, CONSOLE_CACHE), join(directory, 'console/public'), { recursive: true })
+      cpSync(join(root, CONSOLE_CACHE), join(directory, 'http-api/public'), { recursive: true })
     },
   })
   chmodSync(join(root, 'dist/cli/main.js'), 0o755)

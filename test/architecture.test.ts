@@ -29,16 +29,16 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   namesrv: ['lib', 'net', 'remoting'],
   client: [...base, 'remoting'],
   nestjs: ['lib', 'message', 'client'],
-  console: [...base, 'remoting', 'client', 'broker'],
-  host: application,
-  cluster: [...application, 'host'],
-  tools: [...application, 'host', 'cluster', 'console'],
-  cli: [...application, 'host', 'cluster', 'tools', 'console'],
-  'index.ts': [...application, 'host', 'cluster'],
+  'http-api': [...base, 'remoting', 'client', 'broker'],
+  process: application,
+  'local-cluster': [...application, 'process'],
+  tools: [...application, 'process', 'local-cluster', 'http-api'],
+  cli: [...application, 'process', 'local-cluster', 'tools', 'http-api'],
+  'index.ts': [...application, 'process', 'local-cluster'],
 }
 
 /** Modules that run as, or start, real processes. Everything else receives its I/O through injected interfaces. */
-const processModules = ['src/cli/', 'src/local-cluster/', 'src/process/', 'src/tools/launcher/']
+const processModules = ['src/cli/', 'src/local-cluster/', 'src/process/', 'src/tools/backup/', 'src/tools/launcher/']
 
 /** Path prefixes outside `processModules` that may import an I/O module. */
 const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [

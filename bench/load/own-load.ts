@@ -50,8 +50,8 @@ async function measure({
   }
   print({ begin: name })
   await sleep(clock, time.seconds * 1_000)
-  const { acknowledged, failed, undecided, seconds, latencyMs } = load.report()
-  print({ end: name, messages: acknowledged, failed: failed + undecided, seconds, ...latencyMs })
+  const { acknowledged, failed, indeterminate, seconds, latencyMs } = load.report()
+  print({ end: name, messages: acknowledged, failed: failed + indeterminate, seconds, ...latencyMs })
   await load.stop()
 }
 

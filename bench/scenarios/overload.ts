@@ -94,7 +94,7 @@ async function measure(bench: Bench): Promise<Measured> {
           unit: '',
           values: [otherOf(stockAll)],
         },
-        { name: 'RaftMQ client sends with an unknown outcome', unit: '', values: [ownReport.undecided] },
+        { name: 'RaftMQ client sends with an unknown outcome', unit: '', values: [ownReport.indeterminate] },
         {
           name: 'memory (RSS) of a node, peak',
           unit: 'MB',

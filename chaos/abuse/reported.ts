@@ -96,8 +96,8 @@ export async function sendSeries(
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   const sign = requestSigner(user)
   let [sent, successes] = [0, 0]
-  const send = async (lane: number): Promise<void> => {
-    const address = `${HOST}:${target.nodes[lane % target.nodes.length]?.plan.ports.client}`
+  const send = async (slot: number): Promise<void> => {
+    const address = `${HOST}:${target.nodes[slot % target.nodes.length]?.plan.ports.client}`
     while (sent < count) {
       const response = await client.invoke(address, sign(request(sent++)), TIMEOUT_MS).catch(() => undefined)
       if (response?.code === ResponseCode.SUCCESS) successes++

@@ -72,7 +72,7 @@ export class Periods {
     const message = { atMs, producer: key, sequence, queue: `key ${key}`, queueOffset: sequence }
     if (type === 'failed') this.#failedSends++
     else if (type === 'acknowledged') {
-      this.#checker.append({ type, mayBeTwice: false, ...message })
+      this.#checker.append({ type, mayBeDuplicate: false, ...message })
       this.#lastAcknowledged[key] = sequence
       this.#sendGap.mark(atMs)
     } else {

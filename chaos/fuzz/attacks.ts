@@ -55,12 +55,12 @@ function open(port: number, usesTls: boolean): Socket {
 /** Each lane's bytes depend only on the seed. Progress and interleaving depend on timing. */
 async function fuzz(
   { seed, signal }: AttackContext,
-  lanes: readonly (readonly [port: number, next: (random: Random) => Buffer])[],
+  linkKinds: readonly (readonly [port: number, next: (random: Random) => Buffer])[],
 ): Promise<number> {
   let connections = 0
   await Promise.all(
-    lanes.map(async ([port, next], lane) => {
-      const random = seededRandom(seed * 100 + lane)
+    linkKinds.map(async ([port, next], linkKind) => {
+      const random = seededRandom(seed * 100 + linkKind)
       for (; !signal.aborted; connections++) {
         const socket = open(port, false).resume()
         const closed = new Promise((resolve) => socket.once('close', resolve))

@@ -21,7 +21,7 @@ export function peerConversation(random: Random, to: string, members: readonly s
     from,
     to,
     incarnation: 'fuzz',
-    lane: pick(random, ['raft', 'service']),
+    linkKind: pick(random, ['raft', 'service']),
     maxUnflushedBytes: 1,
     nonce: Buffer.alloc(32).toString('hex'),
     proof: Buffer.alloc(32),

@@ -21,7 +21,7 @@ export const allCodes: readonly number[] = codesByName.map(([, code]) => code)
  * messages.
  */
 const destructive =
-  /^(AUTH_(CREATE|UPDATE|DELETE)|TRANSFER_|ACCEPT_DOUBT|CHANGE_MEMBERS|JOIN_MASTER|UPDATE_BROKER_CONFIG|DELETE_EXPIRED|TRIGGER_DELETE|CLEAN_)|ACL_CONFIG|WHITE_ADDRS/
+  /^(AUTH_(CREATE|UPDATE|DELETE)|TRANSFER_|ACCEPT_UNTRUSTED_VOTES|CHANGE_MEMBERS|JOIN_MASTER|UPDATE_BROKER_CONFIG|DELETE_EXPIRED|TRIGGER_DELETE|CLEAN_)|ACL_CONFIG|WHITE_ADDRS/
 export const harmlessCodes: readonly number[] = codesByName
   .filter(([name]) => !destructive.test(name))
   .map(([, code]) => code)

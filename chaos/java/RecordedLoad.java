@@ -191,7 +191,7 @@ public final class RecordedLoad {
     private void recordResult(int producerId, long sequence, Message message, SendResult result) {
         int times = attempts.remove(message.getKeys());
         if (result.getSendStatus() != SendStatus.SEND_OK) {
-            emit("undecided", producerId, sequence, result.getSendStatus());
+            emit("indeterminate", producerId, sequence, result.getSendStatus());
             return;
         }
         MessageQueue queue = result.getMessageQueue();
@@ -201,7 +201,7 @@ public final class RecordedLoad {
     /** The error describes only the last attempt, so a send has definitely failed only if it never left the client. */
     private void recordFailure(int producerId, long sequence, Message message, Throwable e) {
         boolean neverSent = attempts.remove(message.getKeys()) == 0;
-        emit(neverSent ? "failed" : "undecided", producerId, sequence, codeOf(e));
+        emit(neverSent ? "failed" : "indeterminate", producerId, sequence, codeOf(e));
     }
 
     private static String codeOf(Throwable e) {

@@ -50,7 +50,7 @@ export const actions = {
   wipe(sim: Simulation, random: Random) {
     const id = pick(sim.ids, random)
     // No group can tolerate losing the data of a majority.
-    const synced = sim.ids.filter((other) => other !== id && sim.machine(other).disk.hard.filled).length
+    const synced = sim.ids.filter((other) => other !== id && sim.machine(other).disk.hard.isSynced).length
     if (synced * 2 <= sim.ids.length) return
     sim.wipe(id)
     bootLater(sim, id, random.next() * 200)
@@ -92,7 +92,7 @@ export const actions = {
     if (running === undefined) return
     const { disk, replica } = running
     running.clock.input(() => {
-      const available = Math.min(running.committed, running.stuckAt - 1) - disk.startIndex
+      const available = Math.min(running.committed, running.unrepairableIndex - 1) - disk.startIndex
       if (available <= 0) return
       disk.dropUpTo(disk.startIndex + random.integer(1, available))
       if (random.next() < 0.8) replica.logCompacted()
@@ -106,13 +106,13 @@ export const actions = {
     running.clock.input(() => {
       const available = running.committed - disk.startIndex
       if (available <= 0) return
-      running.stuckAt = disk.startIndex + random.integer(1, available)
-      replica.setHealth({ stuckAt: running.stuckAt })
+      running.unrepairableIndex = disk.startIndex + random.integer(1, available)
+      replica.setHealth({ unrepairableIndex: running.unrepairableIndex })
     })
     sim.scheduler.after(random.next() * 1500, () =>
       running.clock.input(() => {
-        running.stuckAt = Infinity
-        replica.setHealth({ stuckAt: undefined })
+        running.unrepairableIndex = Infinity
+        replica.setHealth({ unrepairableIndex: undefined })
       }),
     )
   },
@@ -144,7 +144,7 @@ const flushPolicies = ['durable', 'written', 'writtenWhileHealthy'] as const sat
  * leave the group without a quorum until an operator intervenes.
  */
 export function isInitialSyncComplete(sim: Simulation): boolean {
-  return sim.ids.every((id) => sim.machine(id).disk.hard.filled)
+  return sim.ids.every((id) => sim.machine(id).disk.hard.isSynced)
 }
 
 export function pick(ids: readonly NodeId[], random: Random): NodeId {

@@ -47,6 +47,6 @@ export function stopFaults(sim: Simulation): void {
     machine.disk.nextSyncMs = undefined
     sim.boot(id)
     const { process: running } = machine
-    running?.clock.input(() => running.replica.setHealth({ diskFull: false, stuckAt: undefined }))
+    running?.clock.input(() => running.replica.setHealth({ diskFull: false, unrepairableIndex: undefined }))
   }
 }

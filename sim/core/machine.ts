@@ -18,7 +18,7 @@ export interface Process {
   peerSeenMs: number
   committed: Index
   /** The index of a corrupt committed entry that blocks applying, or Infinity. Retention keeps unapplied entries. */
-  stuckAt: Index
+  unrepairableIndex: Index
   /** The last term in which this process, as leader, began its loss report. */
   lossReportTerm: Term
   role: RoleState
@@ -35,7 +35,7 @@ export function newProcess(started: Started): Process {
     peerSeenMs: 0,
     role,
     atCommit: undefined,
-    stuckAt: Infinity,
+    unrepairableIndex: Infinity,
     lossReportTerm: 0,
   }
 }

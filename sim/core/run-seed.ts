@@ -119,8 +119,8 @@ async function expectRecovery(sim: Simulation): Promise<void> {
     return [...members.voters, ...members.learners].every((id) => {
       const running = sim.machine(id).process
       if (running === undefined || running.committed < target) return false
-      const { filled, trusted } = running.replica.status()
-      return filled && trusted
+      const { isSynced, trusted } = running.replica.status()
+      return isSynced && trusted
     })
   }
   for (;;) {
@@ -148,8 +148,8 @@ function stateOf(sim: Simulation): string {
     .map((id) => {
       const running = sim.machine(id).process
       if (running === undefined) return `${id} down`
-      const { role, term, leader, startIndex, lastIndex, commitIndex, filled, trusted } = running.replica.status()
-      const disk = `${filled ? 'synced' : 'syncing'}${trusted ? '' : ', untrusted'}`
+      const { role, term, leader, startIndex, lastIndex, commitIndex, isSynced, trusted } = running.replica.status()
+      const disk = `${isSynced ? 'synced' : 'syncing'}${trusted ? '' : ', untrusted'}`
       return `${id} ${role} ${term} ${leader} ${startIndex}/${commitIndex}/${lastIndex} ${disk}`
     })
     .join('; ')

@@ -68,7 +68,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'an election with untrusted logs declares no loss',
-    file: 'broker/cluster/loss-report',
+    file: 'broker/group/loss-report',
     find: '|| this.#declaredTerm === term)',
     replace: '|| term > 0)',
     scope: 'node',
@@ -92,7 +92,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'saved lost messages are not reported',
-    file: 'broker/cluster/loss-report',
+    file: 'broker/group/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
     scope: 'node',
@@ -305,7 +305,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a JMS transaction commits its sends without its acknowledgements',
-    file: 'broker/destinations/destinations-table',
+    file: 'broker/jms/destinations-table',
     find: 'this.#changes.settle({ settlements })',
     replace: 'void settlements',
     scope: 'node',

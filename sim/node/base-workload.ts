@@ -101,7 +101,7 @@ export class BaseWorkload {
       return true
     } catch (error) {
       const code = errorCode(error) ?? 'thrown'
-      const outcome = NOT_STORED_CODES.has(code) && !isKeyed ? 'failed' : 'undecided'
+      const outcome = NOT_STORED_CODES.has(code) && !isKeyed ? 'failed' : 'indeterminate'
       history.ended(sent, outcome)
       this.#cluster.log(`send of ${id} ended as ${outcome === 'failed' ? outcome : 'unknown'}: ${code}`)
       return false

@@ -19,8 +19,8 @@ export function declaredLossOf(runtime: ReadonlyMap<string, string>): DeclaredLo
   let isUntrusted = false
   let bytes = 0
   for (const row of rows) {
-    const { maxBytes, inDoubt } = fieldsOf(row)
-    isUntrusted ||= inDoubt
+    const { maxBytes, isUnclean } = fieldsOf(row)
+    isUntrusted ||= isUnclean
     bytes += maxBytes
     for (const reporter of reportersOf(row)) reportedBy.add(reporter)
   }
@@ -37,10 +37,10 @@ function property(value: unknown, name: string): unknown {
   return typeof value === 'object' && value !== null ? Reflect.get(value, name) : undefined
 }
 
-function fieldsOf(row: unknown): { readonly maxBytes: number; readonly inDoubt: boolean } {
-  if (typeof row === 'object' && row !== null && 'maxBytes' in row && 'inDoubt' in row) {
-    const { maxBytes, inDoubt } = row
-    if (typeof maxBytes === 'number' && typeof inDoubt === 'boolean') return { maxBytes, inDoubt }
+function fieldsOf(row: unknown): { readonly maxBytes: number; readonly isUnclean: boolean } {
+  if (typeof row === 'object' && row !== null && 'maxBytes' in row && 'isUnclean' in row) {
+    const { maxBytes, isUnclean } = row
+    if (typeof maxBytes === 'number' && typeof isUnclean === 'boolean') return { maxBytes, isUnclean }
   }
   throw new Violation('loss-report', `malformed raftmq.losses row: ${JSON.stringify(row)}`)
 }

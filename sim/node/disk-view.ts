@@ -57,7 +57,7 @@ export class DiskView extends MemoryFileSystem {
 
   override async rename(from: string, to: string): Promise<void> {
     await super.rename(from, to)
-    if (to.endsWith('/reset-state')) this.#disk.counts.add('snapshot installed')
+    if (to.endsWith('/staged-snapshot')) this.#disk.counts.add('snapshot installed')
   }
 
   override async space(): Promise<DiskSpace> {

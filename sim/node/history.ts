@@ -93,10 +93,10 @@ export class History {
     const isDurable = sent.epoch !== undefined && sent.epoch === this.#deps.modes.strictEpoch
     const position = { queue: queueName(queue), queueOffset }
     // If this copy is lost, an earlier attempt that was delayed in the network may still be stored elsewhere.
-    this.#append({ type: 'acknowledged', atMs: this.#atMs, isDurable, mayBeTwice: true, ...position, ...sent })
+    this.#append({ type: 'acknowledged', atMs: this.#atMs, isDurable, mayBeDuplicate: true, ...position, ...sent })
   }
 
-  ended(sent: SentMessage, outcome: 'failed' | 'undecided'): void {
+  ended(sent: SentMessage, outcome: 'failed' | 'indeterminate'): void {
     this.#append({ type: outcome, atMs: this.#atMs, code: outcome, ...sent })
   }
 

@@ -8,7 +8,7 @@ import { isLoopback, isWildcard } from '../lib/hosts.ts'
 import type { Log } from '../lib/log.ts'
 import { CertificateFiles } from '../net/tls/certificate-files.ts'
 import type { ChaosController } from './api/chaos.ts'
-import { ClusterClient } from './core/cluster-client.ts'
+import { ConsoleClient } from './core/cluster-client.ts'
 import { ClusterMonitor } from './core/cluster-monitor.ts'
 import { consoleError } from './core/errors.ts'
 import { Logins } from './core/logins.ts'
@@ -56,7 +56,7 @@ export async function startConsole(options: ConsoleOptions): Promise<RunningCons
     log,
     openTelemetry: false,
   } as const
-  const client = new ClusterClient({ ...anonymous, ...options.client })
+  const client = new ConsoleClient({ ...anonymous, ...options.client })
   const logins = new Logins({ client: anonymous, clock, log })
   const monitor = new ClusterMonitor({ client: login && client.user === undefined ? undefined : client, clock, log })
   const closeClients = (): Promise<void> => {

@@ -74,7 +74,7 @@ export class Namesrv {
       throttle,
       onRejected({ fields, connection }, reason) {
         const [brokerName = '', address = ''] = [fields.get('brokerName'), fields.get('brokerAddr')]
-        rejections.add({ brokerName, address, isRival: false, reason }, connection)
+        rejections.add({ brokerName, address, isConflictingMaster: false, reason }, connection)
       },
     })
     if (!access.isSecured) rejectSecuritySettings(options)

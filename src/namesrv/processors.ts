@@ -113,7 +113,7 @@ function routes({ table, kv, options, clock, rejections, throttle, watchers }: P
       handle(_, call) {
         const body = ClusterInfo.encode(table.clusterInfo(viewOf(call.fields)))
         if (call.fields.get('raftmqReport') !== 'true') return { ...success, body }
-        const report = { authRefusals: new Map(Object.entries(throttle.counts)), rejected: rejections.list() }
+        const report = { authFailures: new Map(Object.entries(throttle.counts)), rejected: rejections.list() }
         return { ...success, body, header: { raftmqReport: NamesrvReport.encode(report).toString() } }
       },
     }),
@@ -226,10 +226,10 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     stable: raftmqStableAddr === undefined ? undefined : { address: raftmqStableAddr, followerId },
   })
   if (outcome.kind === 'unknown-broker') return { code: ResponseCode.SYSTEM_ERROR, remark: 'register broker failed' }
-  const rejected = { brokerName, address: brokerAddr, isRival: outcome.rival !== undefined }
+  const rejected = { brokerName, address: brokerAddr, isConflictingMaster: outcome.conflicting !== undefined }
   const conflict =
-    outcome.rival && `${outcome.rival.address} is also a live master of ${brokerName}, with a separate log`
-  const connections = [connection, ...(outcome.rival === undefined ? [] : [outcome.rival.channel])]
+    outcome.conflicting && `${outcome.conflicting.address} is also a live master of ${brokerName}, with a separate log`
+  const connections = [connection, ...(outcome.conflicting === undefined ? [] : [outcome.conflicting.channel])]
   if (outcome.kind === 'fenced') {
     const { stateVersion: term } = body.topicConfigSerializeWrapper.dataVersion
     const reason = conflict ?? `its term ${term} is fenced by a leader with term ${outcome.newest}`
@@ -266,7 +266,7 @@ function registerOrReport(
   } catch (error) {
     const { brokerName, brokerAddr: address, channel } = registration
     if (errorCode(error) === 'NAMESRV_LIMIT') {
-      rejections.add({ brokerName, address, isRival: false, reason: errorMessage(error) }, channel)
+      rejections.add({ brokerName, address, isConflictingMaster: false, reason: errorMessage(error) }, channel)
     }
     throw error
   }

@@ -1,4 +1,4 @@
-/** Recently rejected registrations and rival masters, logged at a limited rate and listed by `raftmq status`. */
+/** Recently rejected registrations and conflicting masters, logged at a limited rate and listed by `raftmq status`. */
 import type { Clock } from '../lib/clock.ts'
 import { evictOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
@@ -27,15 +27,18 @@ export class Rejections {
     this.#warnings = new RateLimitedLogger(deps)
   }
 
-  add({ address, brokerName, reason, isRival }: RejectedBroker, ...connections: Pick<Origin, 'closed'>[]): void {
+  add(
+    { address, brokerName, reason, isConflictingMaster }: RejectedBroker,
+    ...connections: Pick<Origin, 'closed'>[]
+  ): void {
     const rejected = {
       address: printable(address),
       brokerName: printable(brokerName),
       reason: printable(reason),
-      isRival,
+      isConflictingMaster,
     }
-    const message = isRival
-      ? 'rival masters: two live brokers with separate logs use one brokerName; stop or rename one of them'
+    const message = isConflictingMaster
+      ? 'conflicting masters: two live brokers with separate logs use one brokerName; stop or rename one of them'
       : 'broker registration rejected'
     this.#warnings.warn({ broker: rejected.brokerName, address: rejected.address, reason: rejected.reason }, message)
     this.#entries.delete(rejected.address)

@@ -75,23 +75,23 @@ interface StableAddress {
 export type AddressView = 'stock' | 'nodes'
 
 /** Another master with the same broker name. */
-interface Rival {
+interface ConflictingMaster {
   readonly address: string
   readonly channel: Channel
 }
 
 export type RegistrationOutcome =
   /**
-   * `leader` is returned to followers. `rival` is set when two masters with equal terms keep displacing each other, as
+   * `leader` is returned to followers. `conflicting` is set when two masters with equal terms keep displacing each other, as
    * in RocketMQ.
    */
   | {
       readonly kind: 'registered'
       readonly leader?: { readonly address: string; readonly haServerAddr: string }
-      readonly rival?: Rival
+      readonly conflicting?: ConflictingMaster
     }
   /** The registration was ignored. `newest` is the highest term seen for the group. */
-  | { readonly kind: 'fenced'; readonly newest: number; readonly rival?: Rival }
+  | { readonly kind: 'fenced'; readonly newest: number; readonly conflicting?: ConflictingMaster }
   /** An incremental registration without a preceding full one (RocketMQ: "register broker failed"). */
   | { readonly kind: 'unknown-broker' }
 
@@ -183,7 +183,7 @@ export class RouteTable {
     // True if this broker was displaced by a master with the same term and still claims leadership.
     const isReclaiming =
       isLeader && this.#live.get(key)?.brokerId === LEADER_ID && group.leaderStateVersion === stateVersion
-    const rival = isReclaiming ? this.#otherLeader(group, brokerAddr) : undefined
+    const conflicting = isReclaiming ? this.#otherLeader(group, brokerAddr) : undefined
     group.zoneName = registration.zoneName
     group.enableActingMaster = registration.enableActingMaster === true
     // Switch slave to master: first remove <1, IP:PORT>, then add <0, IP:PORT>.
@@ -200,7 +200,7 @@ export class RouteTable {
     }
     this.#applyTopics(registration, group, isFirst)
     this.#live.set(key, liveOf(registration, nowMs))
-    return isLeader ? { kind: 'registered', ...(rival && { rival }) } : this.#withLeader(group)
+    return isLeader ? { kind: 'registered', ...(conflicting && { conflicting }) } : this.#withLeader(group)
   }
 
   /** Handles REGISTER_TOPIC_IN_NAMESRV. Throws NAMESRV_LIMIT without changing anything. */
@@ -349,14 +349,17 @@ export class RouteTable {
     const claim = last?.role === role && nowMs - last.lastMs <= CLAIM_EXPIRY_MS ? last : undefined
     const own = this.#live.get(key)
     const group = brokerId === LEADER_ID ? this.#groups.get(brokerName) : undefined
-    const rival = group && this.#otherLeader(group, brokerAddr)
+    const conflicting = group && this.#otherLeader(group, brokerAddr)
     const isOtherLog = areDifferentLogs(group?.leaderLogId, logId)
     const fences: { readonly term: number; readonly contactMs: number }[] = []
     if (own !== undefined && own.dataVersion.stateVersion > stateVersion && !areDifferentLogs(own.logId, logId)) {
       fences.push({ term: own.dataVersion.stateVersion, contactMs: own.lastContactMs })
     }
-    // A rival with an existing claim must not take over while the group is electing a leader.
-    if (group && (isOtherLog ? rival !== undefined || claim !== undefined : group.leaderStateVersion > stateVersion)) {
+    // A conflicting master with an existing claim must not take over while the group is electing a leader.
+    if (
+      group &&
+      (isOtherLog ? conflicting !== undefined || claim !== undefined : group.leaderStateVersion > stateVersion)
+    ) {
       fences.push({ term: group.leaderStateVersion, contactMs: group.leaderLastContactMs })
     }
     if (fences.length === 0) return undefined
@@ -367,12 +370,16 @@ export class RouteTable {
     this.#claims.delete(key)
     this.#claims.set(key, { role, firstMs, unopposedMs, lastMs: nowMs })
     evictOldest(this.#claims, BROKERS_MAX)
-    const isRival = rival !== undefined && (isOtherLog || nowMs - firstMs >= TAKEOVER_MS)
-    return { kind: 'fenced', newest: Math.max(...fences.map(({ term }) => term)), ...(isRival && { rival }) }
+    const isConflictingMaster = conflicting !== undefined && (isOtherLog || nowMs - firstMs >= TAKEOVER_MS)
+    return {
+      kind: 'fenced',
+      newest: Math.max(...fences.map(({ term }) => term)),
+      ...(isConflictingMaster && { conflicting }),
+    }
   }
 
   /** The current leader, unless it is at `ownAddress`. */
-  #otherLeader(group: Group, ownAddress: string): Rival | undefined {
+  #otherLeader(group: Group, ownAddress: string): ConflictingMaster | undefined {
     const address = group.addresses.get(LEADER_ID)
     if (address === undefined || address === ownAddress) return undefined
     const live = this.#live.get(keyOf({ clusterName: group.cluster, brokerAddr: address }))

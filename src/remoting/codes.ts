@@ -179,7 +179,7 @@ export const RaftmqCode = {
   TRANSFER_LEADERSHIP: 700_001,
   GET_TABLES_STATE: 700_002,
   /** Lets a node count the votes of untrusted voters (unclean election). */
-  ACCEPT_DOUBT: 700_003,
+  ACCEPT_UNTRUSTED_VOTES: 700_003,
   GET_MEMBERS: 700_011,
   CHANGE_MEMBERS: 700_012,
   JOIN_MASTER: 700_013,
@@ -206,7 +206,7 @@ export const VERIFY_ADMIN = 700_031
 /** RaftMQ extensions between clients and name servers. See `leader-watch.ts`. */
 export const LeaderWatchCode = { WATCH_LEADERS: 700_091, NOTIFY_LEADER_CHANGED: 700_092 } as const
 
-/** A RaftMQ extension between proxies and brokers (`gateway/cluster/relay-protocol.ts`). */
+/** A RaftMQ extension between proxies and brokers (`gateway/routing/relay-protocol.ts`). */
 export const RelayCode = {
   HELLO: 700_041,
   CALL: 700_042,

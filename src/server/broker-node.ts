@@ -109,7 +109,7 @@ export class BrokerNode implements RunningBroker {
       }),
       leadership: this.#leadership,
       isDiskFull: () => this.status.isDiskFull,
-      hasData: () => this.#core?.replica.status().filled === true,
+      hasData: () => this.#core?.replica.status().isSynced === true,
       accessCheck: () => this.#accessCheck,
     })
     this.#clusterAccess = new ClusterAccess({
@@ -204,7 +204,7 @@ export class BrokerNode implements RunningBroker {
       }
       if (leader === undefined) throw error
       const message =
-        'the data directory is damaged: moving it to former/, which you can delete later, and resyncing from the leader'
+        'the data directory is damaged: moving it to archive/, which you can delete later, and resyncing from the leader'
       this.#parts.log.error({ leader: leader.id, reason: errorMessage(error) }, message)
       throw brokerError('BROKER_LOG_DIVERGED', message)
     }
@@ -325,7 +325,7 @@ export class BrokerNode implements RunningBroker {
       // A group that cannot bootstrap because of a name mismatch registers anyway, so that `raftmq status` can report
       // it.
       isComplete: () =>
-        core.replica.status().filled ||
+        core.replica.status().isSynced ||
         (leadership.view.leader === null && network.peers.rejections.some(({ reason }) => isNameMismatch(reason))),
       logId: () => core.replica.clusterId,
       topics: tables.topics,

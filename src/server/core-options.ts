@@ -36,7 +36,7 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
 export function configuredMembership(options: BrokerOptions): Membership {
   const peerIds = options.peers.map(({ id }) => id)
   const [voters, learners] = options.role === 'slave' ? [[MASTER_NODE_ID], peerIds] : [peerIds, []]
-  return { voters, outgoing: [], learners, places: Object.fromEntries(configuredPeerAddresses(options)) }
+  return { voters, outgoing: [], learners, addresses: Object.fromEntries(configuredPeerAddresses(options)) }
 }
 
 export function proposalOptionsOf(options: BrokerOptions): ProposalOptions {

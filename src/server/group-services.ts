@@ -89,7 +89,7 @@ export class GroupServices {
         const { electedUncleanly, members: membership } = replica.status()
         if (!electedUncleanly) return exposureOf(tables.losses.early, 0)
         const unflushed = network.peers.maxUnflushedBytesOf(membersOf(membership), options.maxUnflushedBytes)
-        return exposureOf(tables.losses.early, state.stableStore.load().survivor === true ? Infinity : unflushed)
+        return exposureOf(tables.losses.early, state.stableStore.load().wasForced === true ? Infinity : unflushed)
       },
       onDeclared: () => replica.lossReported(),
     })

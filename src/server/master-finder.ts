@@ -1,7 +1,7 @@
 /**
  * Master discovery for slaves. A name server responds to a slave's REGISTER_BROKER with the group's `masterAddr` and
  * `haServerAddr` (RocketMQ BrokerController.handleRegisterBrokerResult). The slave then sends JOIN_MASTER to that
- * master (`cluster/slave-joins.ts`).
+ * master (`group/slave-joins.ts`).
  */
 import { RaftmqCode, ResponseCode } from '../remoting/codes.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
@@ -75,7 +75,7 @@ export class MasterFinder {
   async join({ address }: Master, { id, clusterId }: JoiningSlave): Promise<string> {
     const { client, self, timeoutMs } = this.#deps
     const header = {
-      place: self.haAddress,
+      peerAddress: self.haAddress,
       ...(id !== undefined && { id }),
       ...(clusterId !== undefined && { clusterId }),
     }

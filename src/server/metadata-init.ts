@@ -53,7 +53,7 @@ export class MetadataInit {
     if (!this.#isDone || !options.autoCreateTopicEnable) return
     const missing = missingTopics(tables, options).filter(({ topicName }) => topicName === SystemTopic.autoCreate)
     if (missing.length === 0) return
-    proposals.command(tables.topics.commands.form(missing)).catch((error: unknown) => {
+    proposals.command(tables.topics.commands.initialize(missing)).catch((error: unknown) => {
       log.warn(
         { reason: errorMessage(error) },
         'cannot create the auto-create template topic: set autoCreateTopicEnable again, or the next leader will create it',
@@ -113,7 +113,7 @@ function pendingCommands(tables: MetadataInitDeps['tables'], options: BrokerOpti
   const changed = changedTopics(tables, options)
   const users = initialUsers(options).filter(({ username }) => !access.users.has(username))
   return [
-    ...(missing.length === 0 ? [] : [topics.commands.form(missing)]),
+    ...(missing.length === 0 ? [] : [topics.commands.initialize(missing)]),
     ...(changed.length === 0
       ? []
       : [

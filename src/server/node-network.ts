@@ -39,7 +39,7 @@ export interface NodeNetworkDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly budgets: RegistryBudgets
-  readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
+  readonly identity: () => Omit<Identity, 'peerAddress' | 'maxUnflushedBytes' | 'nowMs'>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
   readonly connectionLimitOf: (username: string) => number
@@ -104,7 +104,7 @@ export class NodeNetwork {
     this.peers = new Peers({
       identity: () => ({
         ...deps.identity(),
-        place: this.#addresses.own,
+        peerAddress: this.#addresses.own,
         maxUnflushedBytes: options.maxUnflushedBytes,
         nowMs: clock.nowMs(),
       }),

@@ -60,7 +60,7 @@ function followersOf({ state, core }: NodeRuntimeDeps) {
     lagEntries: follower.lagEntries,
     lagBytes: follower.lagEntries === 0 ? 0 : state.log.byteLength(follower.match + 1, lastIndex),
     lastContactMs: Math.round(follower.lastContactMs),
-    state: follower.filled ? follower.state : 'filling',
+    state: follower.isSynced ? follower.state : 'initialSync',
   }))
 }
 
@@ -91,9 +91,9 @@ function raftRows(
     inFlightBytes: core.pending.inFlightBytes,
     tailCacheBytes: log.cachedBytes,
     // Whether initial sync is complete. See docs/architecture.md for the legacy key names in this table.
-    filled: String(replica.filled),
+    isSynced: String(replica.isSynced),
     trusted: String(replica.trusted),
-    electedInDoubt: String(replica.electedUncleanly),
+    electedUncleanly: String(replica.electedUncleanly),
     startIndex: replica.startIndex,
     lastIndex: replica.lastIndex,
     commitIndex: replica.commitIndex,
@@ -105,17 +105,17 @@ function raftRows(
     endOffset: log.end.offset,
     flushedOffset: log.flushed.offset,
     bytesOnDisk,
-    badRanges: log.corruptRanges().length,
+    corruptRanges: log.corruptRanges().length,
     namesrvsRejecting: deps.namesrvRejections().length,
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
     fullBudgets: JSON.stringify({ budgets: tables.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
-    peerRefusals: JSON.stringify(deps.peerRejections),
+    peerRejections: JSON.stringify(deps.peerRejections),
     diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),
     // Possible data losses caused by elections (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),
-    cutQueues: JSON.stringify(deps.truncatedQueues.all),
-    rottenMessages: JSON.stringify(deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages }))),
+    truncatedQueues: JSON.stringify(deps.truncatedQueues.all),
+    corruptMessages: JSON.stringify(deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages }))),
   }
   return Object.fromEntries(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, String(value)]))
 }

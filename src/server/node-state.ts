@@ -131,7 +131,7 @@ export async function openDataDirectory(options: BrokerOptions, parts: BrokerPar
 export async function archiveDamaged(directory: DataDirectory, options: BrokerOptions): Promise<void> {
   const early = await EarlyAckFile.open(directory.fileSystem, `${directory.path}/early`)
   try {
-    const [offset, end] = early.value.rotten ?? [0, 0]
+    const [offset, end] = early.value.corrupt ?? [0, 0]
     if (early.value.term > 0) await early.markCorrupt(offset, Math.max(end, offset + options.maxUnreplicatedBytes))
   } finally {
     await early.close()
@@ -158,7 +158,7 @@ export interface StoredState extends StateFiles {
 }
 
 export const derivedPathOf = ({ path }: DataDirectory): string => `${path}/derived`
-const stagedPathOf = ({ path }: DataDirectory): string => `${path}/reset-state`
+const stagedPathOf = ({ path }: DataDirectory): string => `${path}/staged-snapshot`
 
 /** Rejects with `STORE_*`. If that reports damage (`isDamage`), it names the file and the remedy. */
 export async function openStoredState(
@@ -358,7 +358,7 @@ async function openFiles(
     timers: opened(await TimerIndex.open(`${path}/timers`, openTimers)),
     early: opened(await EarlyAckFile.open(fileSystem, `${path}/early`, retry)),
     lost: new LostMessages(fileSystem, `${path}/lost`),
-    unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),
+    unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/unrecoverable`),
     hardState: opened(await HardStateFile.open(directory, { ...emptyHardState }, retry)),
     trust: opened(await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)(), retry)),
   }
@@ -391,13 +391,13 @@ function stableStoreOf(file: HardStateFile): StableStore {
 }
 
 function decode(fields: HardStateFields): HardState {
-  const { term, vote, filled, trusted, clusterId, survivor } = fields as Partial<HardState>
+  const { term, vote, isSynced, trusted, clusterId, wasForced } = fields as Partial<HardState>
   return {
     term: term ?? 0,
     vote: vote ?? null,
-    filled: filled ?? false,
+    isSynced: isSynced ?? false,
     trusted: trusted ?? true,
     clusterId: clusterId ?? null,
-    ...(survivor === true && { survivor }),
+    ...(wasForced === true && { wasForced }),
   }
 }

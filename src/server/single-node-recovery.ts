@@ -62,9 +62,9 @@ interface ReplicaState {
 
 /** Reasons to prefer another replica, if one survives. */
 const warnings: readonly (readonly [has: (found: ReplicaState) => boolean, text: string])[] = [
-  [({ hardState }) => !hardState.filled, "its initial sync is incomplete: it has only part of the group's data"],
+  [({ hardState }) => !hardState.isSynced, "its initial sync is incomplete: it has only part of the group's data"],
   [
-    ({ hardState }) => !hardState.trusted && hardState.survivor !== true,
+    ({ hardState }) => !hardState.trusted && hardState.wasForced !== true,
     'its log is untrusted: entries that this node acknowledged may be missing',
   ],
   [({ id, membership }) => isRemoved(membership, id), 'the node had already been removed from the group'],
@@ -154,7 +154,7 @@ export class SingleNodeRecovery {
     if (this.corruptRanges.length > 0) await this.#markUnrecoverable()
     if (this.isAlone) return this.#replaceLostState()
     const hardState = stableStore.load()
-    await stableStore.save({ ...hardState, filled: true, trusted: false, survivor: true })
+    await stableStore.save({ ...hardState, isSynced: true, trusted: false, wasForced: true })
     const { index, term } = log.end
     const next = { index: index + 1, term: Math.max(term, hardState.term) + TERMS_AHEAD }
     log.appendMembership(next, encodeMembership(forceSingleVoter(this.membership, this.#id)))
@@ -176,8 +176,8 @@ export class SingleNodeRecovery {
     const { early, unrecoverable, log } = this.#state
     const { offset: logEnd, term } = log.end
     const pendingReport: EarlyAckState = early.value.term === 0 ? { term, all: true } : early.value
-    const [offset, end] = pendingReport.rotten ?? [logEnd, logEnd]
-    await early.save({ ...pendingReport, rotten: [offset, end + this.corruptBytes] })
+    const [offset, end] = pendingReport.corrupt ?? [logEnd, logEnd]
+    await early.save({ ...pendingReport, corrupt: [offset, end + this.corruptBytes] })
     await unrecoverable.add(this.corruptRanges)
   }
 

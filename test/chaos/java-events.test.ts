@@ -7,8 +7,8 @@ test("parses the Java load's lines into history events", () => {
   const named = { atMs: 12.345, producer: 101, sequence: 7 }
   expect(parse('12345 sent 101 7')).toEqual({ type: 'sent', ...named })
   expect(parse('12345 failed 101 7 NO_ROUTE')).toEqual({ type: 'failed', code: 'NO_ROUTE', ...named })
-  expect(parse('12345 undecided 101 7 RemotingTimeoutException')).toEqual({
-    type: 'undecided',
+  expect(parse('12345 indeterminate 101 7 RemotingTimeoutException')).toEqual({
+    type: 'indeterminate',
     code: 'RemotingTimeoutException',
     ...named,
   })
@@ -20,13 +20,13 @@ test("parses the Java load's lines into history events", () => {
   })
   expect(parse('12345 acknowledged 101 7 broker-a 3 42 1')).toEqual({
     type: 'acknowledged',
-    mayBeTwice: false,
+    mayBeDuplicate: false,
     ...placed,
   })
 })
 
 test('marks a message with several attempts as a possible duplicate', () => {
-  expect(parse('12345 acknowledged 101 7 broker-a 3 42 2')).toMatchObject({ mayBeTwice: true })
+  expect(parse('12345 acknowledged 101 7 broker-a 3 42 2')).toMatchObject({ mayBeDuplicate: true })
 })
 
 test('ignores library output', () => {

@@ -48,7 +48,15 @@ function entryOf(sequence: number, queueOffset: number): EntryDraft {
 
 const acknowledged = (sequence: number, queueOffset: number): readonly HistoryEvent[] => [
   { type: 'sent', atMs: 0, producer: 0, sequence },
-  { type: 'acknowledged', atMs: 1, producer: 0, sequence, queue: 'chaos@broker-a@0', queueOffset, mayBeTwice: false },
+  {
+    type: 'acknowledged',
+    atMs: 1,
+    producer: 0,
+    sequence,
+    queue: 'chaos@broker-a@0',
+    queueOffset,
+    mayBeDuplicate: false,
+  },
 ]
 
 const history = [7, 8, 9].flatMap((sequence, at) => acknowledged(sequence, at))

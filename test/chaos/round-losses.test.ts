@@ -11,7 +11,7 @@ const acknowledged = (sequence: number, atMs: number, queueOffset = sequence) =>
     sequence,
     queue: 'T@b@0',
     queueOffset,
-    mayBeTwice: false,
+    mayBeDuplicate: false,
   }) as const
 
 const sent = (sequence: number, atMs: number) => ({ type: 'sent', atMs, producer: 1, sequence }) as const
@@ -22,7 +22,7 @@ const messageIds = (...sequences: readonly number[]) => sequences.map((sequence)
 const found = (term: number, messages: number): LossStatus => ({
   term,
   maxBytes: 1_000_000,
-  inDoubt: false,
+  isUnclean: false,
   found: { messages, bytes: messages * BODY_BYTES, unrecoverableBytes: 0, reports: [] },
 })
 
@@ -107,8 +107,8 @@ describe('with async replication', () => {
 })
 
 test('a loss after a power failure is declared by its bound', async () => {
-  const inDoubt = { ...found(2, 1), inDoubt: true, maxBytes: 10 * BODY_BYTES }
-  const [first] = await roundLosses({ events: [], lost: [], rounds, declared: [inDoubt] })
+  const isUnclean = { ...found(2, 1), isUnclean: true, maxBytes: 10 * BODY_BYTES }
+  const [first] = await roundLosses({ events: [], lost: [], rounds, declared: [isUnclean] })
   expect(first?.declared).toBe(10)
 })
 

@@ -49,7 +49,16 @@ test('all features run in every scenario that can satisfy their invariants', () 
 const round = (gapMs: number, deliveryGapMs = 0) => ({ gapMs, deliveryGapMs, recoveryMs: 0, lost: 0, lostMs: 0 })
 
 test('the tally sums by scenario, mode and workload, and omits gaps from busy machines', () => {
-  const none = { timeline: [], notes: [], reasons: [], seconds: 1, failed: 0, undecided: 0, seed: 1, family: 'kill' }
+  const none = {
+    timeline: [],
+    notes: [],
+    reasons: [],
+    seconds: 1,
+    failed: 0,
+    indeterminate: 0,
+    seed: 1,
+    family: 'kill',
+  }
   const mode = { flush: 'sync', replication: 'sync' } as const
   const own = { ...none, busyBefore: 0.1, workload: 'own', mode, mayLoseMs: 0 } as const
   const one = { ...own, scenario: 'kill-leader', outcome: 'passed', acknowledged: 1_000, lost: 0 } as const

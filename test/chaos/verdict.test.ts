@@ -8,19 +8,27 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 const ORDERED = 100
 const queue = 'T@b@0'
 const acknowledged = (sequence: number, queueOffset: number): HistoryEvent => {
-  return { type: 'acknowledged', atMs: sequence, producer: ORDERED, sequence, queue, queueOffset, mayBeTwice: false }
+  return {
+    type: 'acknowledged',
+    atMs: sequence,
+    producer: ORDERED,
+    sequence,
+    queue,
+    queueOffset,
+    mayBeDuplicate: false,
+  }
 }
 const received = (sequence: number, queueOffset: number): HistoryEvent => {
   return { type: 'received', atMs: 100, reader: 'r', producer: ORDERED, sequence, queue, queueOffset }
 }
-const undecided: HistoryEvent = { type: 'undecided', atMs: 9, producer: 1, sequence: 9, code: 'CLIENT_X' }
+const indeterminate: HistoryEvent = { type: 'indeterminate', atMs: 9, producer: 1, sequence: 9, code: 'CLIENT_X' }
 
 /** Messages 2 and 3 were lost, and their positions were reused by 4 and 5. */
 const withLoss = [acknowledged(1, 0), acknowledged(2, 1), acknowledged(3, 2), acknowledged(4, 1), acknowledged(5, 2)]
 const kept = [received(1, 0), received(4, 1), received(5, 2)]
 
 const declared = [
-  { term: 2, maxBytes: 999, inDoubt: false, found: { messages: 2, bytes: 256, unrecoverableBytes: 0, reports: [] } },
+  { term: 2, maxBytes: 999, isUnclean: false, found: { messages: 2, bytes: 256, unrecoverableBytes: 0, reports: [] } },
 ]
 const usual = {
   scenario: {},
@@ -73,7 +81,7 @@ test('sync replication allows no loss, declared or not', async () => {
 })
 
 test('an unknown outcome fails a scenario that requires every send to be acknowledged', async () => {
-  const events = [acknowledged(1, 0), undecided]
+  const events = [acknowledged(1, 0), indeterminate]
   expect(await reasons(events, [received(1, 0)])).toEqual([])
   expect(await reasons(events, [received(1, 0)], { scenario: { acknowledgesAll: true } })).toEqual([
     '1 sends failed or had an unknown outcome',

@@ -241,7 +241,7 @@ describe('status', () => {
 
   test('marks a node in initial sync', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
-    const followers = [{ id: 'n1', matchIndex: 1, lagEntries: 9, lagBytes: 90, lastContactMs: 3, state: 'filling' }]
+    const followers = [{ id: 'n1', matchIndex: 1, lagEntries: 9, lagBytes: 90, lastContactMs: 3, state: 'initialSync' }]
     fake.runtime = (node) => ({
       'raftmq.nodeId': node === fake.leader ? 'n0' : 'n1',
       'raftmq.role': node === fake.leader ? 'leader' : 'follower',

@@ -25,7 +25,7 @@ beforeEach(async () => {
     'raftmq.trusted': 'false',
   })
   cluster.fault = (call, node) => {
-    if (call.code !== RaftmqCode.ACCEPT_DOUBT) return undefined
+    if (call.code !== RaftmqCode.ACCEPT_UNTRUSTED_VOTES) return undefined
     if (disconnecting.includes(node)) return 'disconnect'
     overridden.push(node)
     voterLists.add(call.fields.get('voters'))
@@ -74,7 +74,7 @@ test('changes nothing if the available nodes are not a majority', async () => {
 test('counts a node with an empty disk as missing', async () => {
   const all = cluster.runtime
   const isSynced = new Map(cluster.nodes.map((node, index) => [node, index !== 1]))
-  cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.filled': String(isSynced.get(node)) })
+  cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.isSynced': String(isSynced.get(node)) })
   const { notes } = await run('--confirm')
   expect(notes).toMatch(/n1 +empty/)
   expect(notes).toContain('Missing voters: n1 (of n0, n1, n2).')

@@ -42,7 +42,7 @@ interface GrowingGroup {
   readonly leader: RunningBroker
   /** Adds a learner and starts it, without waiting for its initial sync. */
   readonly add: (id: string) => Promise<RunningBroker>
-  readonly isFilled: (id: string) => Promise<boolean>
+  readonly isSynced: (id: string) => Promise<boolean>
 }
 
 const MESSAGES = 300
@@ -92,7 +92,7 @@ async function startCorrupt(corrupt: (segment: Buffer) => void): Promise<Growing
       await admin.changeMembers('broker-a', { change: 'add', id, peerAddress: addressOf(id) })
       return start(propertiesFor(id))
     },
-    async isFilled(id) {
+    async isSynced(id) {
       const row = (await admin.members('broker-a')).members.find((member) => member.id === id)
       return row?.isInitialSyncComplete === true && row.lagEntries === 0
     },
@@ -107,11 +107,11 @@ test('a single node with a corrupt message grows to three, and the new nodes ser
   await until('the leader reports the unrecoverable entry', () =>
     warnings.some((text) => text.includes('rereading them from disk')),
   )
-  expect(await group.isFilled('n1')).toBe(false)
+  expect(await group.isSynced('n1')).toBe(false)
   aheadMs += 60_000
-  await until('n1 has caught up', () => group.isFilled('n1'))
+  await until('n1 has caught up', () => group.isSynced('n1'))
   await group.add('n2')
-  await until('n2 has caught up', () => group.isFilled('n2'))
+  await until('n2 has caught up', () => group.isSynced('n2'))
   for (const id of ['n1', 'n2']) await group.admin.changeMembers('broker-a', { change: 'promote', id })
   await group.leader.close()
 
@@ -142,8 +142,8 @@ test('a corrupt topic creation blocks the initial sync until the operator delete
   )
   aheadMs += 60_000
   await until('the leader logs the reason', () => warnings.some((text) => text.includes('may have changed topics')))
-  expect(await group.isFilled('n1')).toBe(false)
+  expect(await group.isSynced('n1')).toBe(false)
   await group.admin.updateConfig('broker-a', { fileReservedTime: '0' })
   expect((await cli(['clean', 'log', '-n', group.namesrv, '--broker', 'broker-a'])).error).toBeUndefined()
-  await until('the new member has caught up', () => group.isFilled('n1'))
+  await until('the new member has caught up', () => group.isSynced('n1'))
 })

@@ -32,7 +32,7 @@ const levelDbKinds = (name: string): [string, RegExp][] => [
   [`${name} table`, new RegExp(`^${name}/\\d+\\.ldb$`)],
   [`${name} markers`, new RegExp(`^${name}/(?:CHECKSUMMED|LOCK|LOG|LOG\\.old)$`)],
 ]
-const SINGLE_FILES = ['identity', 'hard-state', 'log-start', 'sync-mark', 'trust', 'early', 'given-up', 'clean']
+const SINGLE_FILES = ['identity', 'hard-state', 'log-start', 'sync-mark', 'trust', 'early', 'unrecoverable', 'clean']
 
 /** A file that matches none of these fails the test. */
 const KINDS: ReadonlyMap<string, RegExp> = new Map([
@@ -168,7 +168,7 @@ async function checkServing(
   const stateOf = async ({ address }: ClusterNode): Promise<string> =>
     JSON.stringify(await tablesState(client, address))
   if ((await stateOf(node)) !== (await stateOf(leaderOf(cluster)))) throw new Error('the tables differ')
-  if ((await runtime(client, node.address)).get('raftmq.filled') !== 'true') throw new Error('it cannot vote')
+  if ((await runtime(client, node.address)).get('raftmq.isSynced') !== 'true') throw new Error('it cannot vote')
   if ((await queuesOf(client, node)) !== expected) throw new Error('the queues differ')
   const header = { topic: 'kept', key: 'wanted', maxNum: 1, beginTimestamp: 0, endTimestamp: 2 ** 50 }
   const { code, remark } = await client.invoke(node.address, { code: RequestCode.QUERY_MESSAGE, header }, TIMEOUT_MS)
@@ -181,7 +181,7 @@ async function addRareFiles(store: string): Promise<void> {
   mkdirSync(join(store, 'lost'))
   cpSync(join(store, present(filesOf('active segment', filesIn(store))[0], 'a segment')), `${lost}.frames`)
   writeFileSync(`${lost}.resent`, `${'0'.repeat(20)}\n`)
-  for (const [name, value] of Object.entries({ 'given-up': '[]', early: '{"term":0,"all":false}' })) {
+  for (const [name, value] of Object.entries({ unrecoverable: '[]', early: '{"term":0,"all":false}' })) {
     const slots = await SlotFile.open(nodeFileSystem, join(store, name))
     await slots.save(Buffer.from(value))
     await slots.close()

@@ -51,7 +51,7 @@ test('a former leader saves the acknowledged messages that it truncates and repo
   await producer.close()
 
   const { next, losses } = await lossOfNext(cluster, others)
-  expect(losses).toContain('"maxBytes":67108864,"inDoubt":false}')
+  expect(losses).toContain('"maxBytes":67108864,"isUnclean":false}')
 
   await cluster.restart(leader)
   const found = await until('the loss is counted', async () => {
@@ -119,5 +119,5 @@ test('declares a possible loss of WAIT=false messages in sync replication, even 
   await producer.close()
 
   const { losses } = await lossOfNext(cluster, others)
-  expect(losses).toContain('"maxBytes":67108864,"inDoubt":false}')
+  expect(losses).toContain('"maxBytes":67108864,"isUnclean":false}')
 })

@@ -121,7 +121,7 @@ test('messages lost in an async failover are listed, resent and marked individua
   expect(consumed.trim().split('\n').toSorted()).toEqual(['kept', 'lost', 'waiting'])
 }, 300_000)
 
-test('`recover` lets two nodes with in-doubt logs elect a leader without the third', async () => {
+test('`recover` lets two nodes with untrusted logs elect a leader without the third', async () => {
   const group = await startGroup({ flush: 'async', replication: 'sync', disk: 'write-back' })
   await waitForLeader(group, 'flush async, replication sync', 3)
   const sender = await startProducer(group)
@@ -131,7 +131,7 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
   first?.start()
   second?.start()
   await until(
-    'both nodes report an in-doubt log',
+    'both nodes report an untrusted log',
     async () => ((await output(group, 'status').catch(() => '')).match(/log possibly incomplete/g) ?? []).length === 2,
   )
 

@@ -1,4 +1,4 @@
-/** Name servers and real brokers: admin credentials, recovery from a bogus registration, rival masters. */
+/** Name servers and real brokers: admin credentials, recovery from a bogus registration, conflicting masters. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'

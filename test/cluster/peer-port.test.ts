@@ -5,7 +5,7 @@ import { pack } from 'msgpackr'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../src/server/main.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
-import { helloOf, type Lane } from '../../src/broker/peers/peer-handshake.ts'
+import { helloOf, type LinkKind } from '../../src/broker/peers/peer-handshake.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from '../../src/broker/peers/peer-wire.ts'
 import { topicConfig } from '../../src/broker/metadata/topics.ts'
 import { type Cluster, startCluster } from '../../src/local-cluster/in-process-cluster.ts'
@@ -41,17 +41,17 @@ class Intruder {
     return until('a response', () => this.frames.shift())
   }
 
-  greet(id: string, to: string, lane: Lane, clusterId?: string): Promise<PeerFrame> {
+  greet(id: string, to: string, linkKind: LinkKind, clusterId?: string): Promise<PeerFrame> {
     const identity = {
       group: 'broker-a',
       id,
       clusterId,
       incarnation: 'x',
-      place: undefined,
+      peerAddress: undefined,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
-    return this.request(PeerFrameKind.hello, helloOf(identity, to, lane))
+    return this.request(PeerFrameKind.hello, helloOf(identity, to, linkKind))
   }
 
   async closed(): Promise<void> {

@@ -101,7 +101,10 @@ describe('three-node group', () => {
     // Without its index file, the node scans the segment at start-up and finds the corruption.
     await rm(`${path}.index`, { force: true })
     await cluster.restart(corrupt)
-    await until('no corrupt ranges remain', async () => (await runtimeInfo(corrupt)).get('raftmq.badRanges') === '0')
+    await until(
+      'no corrupt ranges remain',
+      async () => (await runtimeInfo(corrupt)).get('raftmq.corruptRanges') === '0',
+    )
     await until('the replicas converge', () => converged(cluster))
     const [mine, theirs] = await Promise.all([logBytes(corrupt), logBytes(leaderOf(cluster))])
     expect(mine.subarray(0, bytes.length).equals(theirs.subarray(0, bytes.length))).toBe(true)
@@ -155,7 +158,7 @@ describe('three-node group', () => {
     await cluster.ready()
     await cluster.restart(node)
     await until('the replicas are equal', () => converged(cluster).catch(() => false))
-    expect(await readdir(join(node.dir, 'store', 'former'))).toContain('tables.damaged')
+    expect(await readdir(join(node.dir, 'store', 'archive'))).toContain('tables.damaged')
   })
 
   test('applies a runtime change of the retention time', { timeout: 60_000 }, async () => {

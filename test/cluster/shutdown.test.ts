@@ -95,11 +95,11 @@ test('a broker with a full disk stops on request and keeps its acknowledged mess
   await withRemoting(async (client) => {
     expect((await send(client)).code).toBe(ResponseCode.SUCCESS)
     disk.set([{ on: 'write', path: 'commitlog', code: 'ENOSPC' }])
-    const undecided = send(client).catch(() => undefined)
+    const indeterminate = send(client).catch(() => undefined)
     await until('the disk is full', () => broker.status.isDiskFull)
     await broker.close()
     expect(await broker.ended).toBeUndefined()
-    expect((await undecided)?.code).not.toBe(ResponseCode.SUCCESS)
+    expect((await indeterminate)?.code).not.toBe(ResponseCode.SUCCESS)
     disk.set([])
     await start()
     const queue = { topic: 'demo', queueId: 0 }

@@ -147,7 +147,7 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   await cluster.ready()
   expect(await rolesIn(cluster)).toEqual({ n0: 'voter' })
   await until('an unbounded loss is declared', async () =>
-    (await runtimeInfo(survivor)).get('raftmq.losses')?.includes('"maxBytes":null,"inDoubt":true'),
+    (await runtimeInfo(survivor)).get('raftmq.losses')?.includes('"maxBytes":null,"isUnclean":true'),
   )
   const after = numbered('later', 50)
   await send(cluster.namesrv, after)
@@ -295,6 +295,6 @@ test('a single node recovers by dropping corrupt entries that it had not applied
   await send(namesrvAddr, numbered('later', 20))
   const admin = opened(new Admin({ namesrv: namesrvAddr }))
   await until('the loss is reported', async () =>
-    (await admin.nodes()).some(({ runtime }) => runtime?.get('raftmq.losses')?.includes('"rottenBytes":') === true),
+    (await admin.nodes()).some(({ runtime }) => runtime?.get('raftmq.losses')?.includes('"corruptBytes":') === true),
   )
 })

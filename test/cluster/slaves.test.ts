@@ -442,7 +442,7 @@ describe('master and slave configured by RocketMQ files', () => {
     const response = await withRemoting((client) =>
       client.invoke(
         master.address,
-        { code: RaftmqCode.JOIN_MASTER, header: { id: 'n1', place: 'x:1', clusterId: 'the old one' } },
+        { code: RaftmqCode.JOIN_MASTER, header: { id: 'n1', peerAddress: 'x:1', clusterId: 'the old one' } },
         5_000,
       ),
     )
@@ -486,7 +486,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n2')
     await untilCommitted(master, slave)
     expect((await readAt(slave)).bodies).toEqual((await readAt(master)).bodies)
-    expect(await readdir(slave.directory)).toContain('former')
+    expect(await readdir(slave.directory)).toContain('archive')
     const states = await withRemoting(async (client) => [
       (await tablesState(client, master.address)).digest,
       (await tablesState(client, slave.address)).digest,

@@ -229,7 +229,7 @@ describe('administrative requests', () => {
     const { code } = connect()
     const guess = requestSigner({ accessKey: 'admin', secretKey: 'guess' })(wipe)
     for (let n = 0; n < 300; n++) expect(await code(guess)).toBe(NO_PERMISSION)
-    const { failed = 0, throttled = 0 } = Object.fromEntries((await report()).authRefusals)
+    const { failed = 0, throttled = 0 } = Object.fromEntries((await report()).authFailures)
     expect([failed + throttled, throttled > 0, warnings.length]).toEqual([300, true, 2])
   })
 })

@@ -396,13 +396,16 @@ describe('a fence', () => {
   test.each([
     { everyS: 1, holderS: 5 },
     { everyS: 30, holderS: 30 },
-  ])('holds while its holder sends heartbeats every $holderS s, and reports a rival', ({ everyS, holderS }) => {
-    const table = withNewLeader()
-    const stale = registration({ brokerAddr: A, term: 4 })
-    const heartbeat = (second: number) => second % holderS === 2 && table.heartbeat('cluster', B, second * 1000)
-    expect(acceptedAt(table, stale, everyS, heartbeat)).toBeUndefined()
-    expect(table.register(stale, 300_000)).toMatchObject({ kind: 'fenced', rival: { address: B } })
-  })
+  ])(
+    'holds while its holder sends heartbeats every $holderS s, and reports a conflicting master',
+    ({ everyS, holderS }) => {
+      const table = withNewLeader()
+      const stale = registration({ brokerAddr: A, term: 4 })
+      const heartbeat = (second: number) => second % holderS === 2 && table.heartbeat('cluster', B, second * 1000)
+      expect(acceptedAt(table, stale, everyS, heartbeat)).toBeUndefined()
+      expect(table.register(stale, 300_000)).toMatchObject({ kind: 'fenced', conflicting: { address: B } })
+    },
+  )
 
   test('holds against a single late registration, however long its holder has been inactive', () => {
     expect(withNewLeader().register(registration({ brokerAddr: A, term: 4 }), 100_000).kind).toBe('fenced')
@@ -416,13 +419,13 @@ describe('a fence', () => {
     expect(acceptedAt(table, registration({ brokerAddr: B, term: 1, logId: 'new' }))).toBe(0)
   })
 
-  test('keeps out a rival with a higher term, also during an election', () => {
+  test('keeps out a conflicting master with a higher term, also during an election', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ term: 1, logId: 'ours' }), 0)
-    const rival = registration({ brokerAddr: C, term: 9, logId: 'theirs' })
-    expect(table.register(rival, 0)).toMatchObject({ kind: 'fenced', rival: { address: A } })
+    const conflicting = registration({ brokerAddr: C, term: 9, logId: 'theirs' })
+    expect(table.register(conflicting, 0)).toMatchObject({ kind: 'fenced', conflicting: { address: A } })
     table.register(registration({ brokerId: 1, term: 2, logId: 'ours' }), 500)
-    expect(table.register(rival, 1000).kind).toBe('fenced')
+    expect(table.register(conflicting, 1000).kind).toBe('fenced')
     expect(table.register(registration({ brokerAddr: B, term: 2, logId: 'ours' }), 1500).kind).toBe('registered')
   })
 
@@ -430,7 +433,7 @@ describe('a fence', () => {
     const table = new RouteTable(() => off)
     table.register(registration({}), 0)
     expect(table.register(registration({ brokerAddr: B }), 1)).toEqual({ kind: 'registered' })
-    expect(table.register(registration({}), 2)).toMatchObject({ kind: 'registered', rival: { address: B } })
+    expect(table.register(registration({}), 2)).toMatchObject({ kind: 'registered', conflicting: { address: B } })
   })
 })
 

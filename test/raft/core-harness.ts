@@ -74,7 +74,7 @@ export class CoreHarness {
       hardState: {
         term: terms.at(-1) ?? 0,
         vote: null,
-        filled: true,
+        isSynced: true,
         trusted: true,
         clusterId: null,
         ...options.hardState,
@@ -105,9 +105,9 @@ export class CoreHarness {
   replyToHeartbeat(
     from: string,
     { term, session, round, sent }: Heartbeat,
-    health: Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> = {},
+    health: Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'unrepairableIndex'> = {},
   ): Message[] {
-    const caughtUp = { sent, received: sent, match: sent, durable: sent, filling: 0 }
+    const caughtUp = { sent, received: sent, match: sent, durable: sent, syncIncarnation: 0 }
     return this.receive<'heartbeatReply'>(from, {
       type: 'heartbeatReply',
       term,
@@ -178,7 +178,7 @@ export class CoreHarness {
       match,
       end: match,
       durable,
-      filling: 0,
+      syncIncarnation: 0,
     })
   }
 

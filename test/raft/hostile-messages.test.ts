@@ -22,7 +22,7 @@ const clusterId = /"clusterId":"(\w+)"/.exec((await bootstrapTranscript()).join(
 /** A group led by n0 in which entries 1 to 3 of term 1 are committed on all nodes. */
 async function bootstrappedGroup(): Promise<ScriptedGroup> {
   const group = new ScriptedGroup()
-  for (const command of ['form n0 n1 n2', 'propose n0 2', 'stabilize n0 n1 n2']) await group.run(command)
+  for (const command of ['bootstrap n0 n1 n2', 'propose n0 2', 'stabilize n0 n1 n2']) await group.run(command)
   return group
 }
 
@@ -90,22 +90,31 @@ const bodies: Readonly<Record<string, Record<string, fc.Arbitrary<unknown>>>> = 
     memberships: fc.array(membership, { maxLength: 1 }),
     durable: flag,
   },
-  appendReply: fields('session', 'match', 'end', 'durable', 'filling'),
-  appendReject: fields('session', 'prevIndex', 'hintIndex', 'hintTerm', 'filling'),
+  appendReply: fields('session', 'match', 'end', 'durable', 'syncIncarnation'),
+  appendReject: fields('session', 'prevIndex', 'hintIndex', 'hintTerm', 'syncIncarnation'),
   heartbeat: { ...fields('session', 'round', 'sent', 'commit'), durable: flag },
-  heartbeatReply: fields('session', 'round', 'sent', 'received', 'match', 'durable', 'filling', 'stuckAt'),
+  heartbeatReply: fields(
+    'session',
+    'round',
+    'sent',
+    'received',
+    'match',
+    'durable',
+    'syncIncarnation',
+    'unrepairableIndex',
+  ),
   commit: fields('session', 'commit'),
   stale: {},
   timeoutNow: {},
-  resetChunk: {
-    ...fields('session', 'reset', 'position'),
+  snapshotChunk: {
+    ...fields('session', 'transferId', 'position'),
     meta: fc.record({ start: fc.record(fields('index', 'term')), membership, byteLength: fc.constant(MAX) }),
   },
-  resetReply: { ...fields('session', 'reset', 'position', 'match', 'filling'), done: flag },
-  filled: fields('filling'),
-  formAsk: { round: number, members: idList },
-  formAnswer: { ...fields('round', 'start'), empty: flag, filled: flag },
-  form: fields('round', 'start'),
+  snapshotReply: { ...fields('session', 'transferId', 'position', 'match', 'syncIncarnation'), done: flag },
+  syncComplete: fields('syncIncarnation'),
+  bootstrapQuery: { round: number, members: idList },
+  bootstrapReply: { ...fields('round', 'start'), empty: flag, isSynced: flag },
+  bootstrap: fields('round', 'start'),
 }
 
 const head = { from: id, to: fc.constantFrom(...ids), term: fc.oneof(fc.constant(1), number) }
@@ -116,7 +125,7 @@ const anyMessage = fc.oneof(
 const inSession = anyMessage.chain((message) =>
   fc
     .constantFrom({ from: 'n1', session: 2 }, { from: 'n2', session: 3 })
-    .map((peer) => ({ ...message, ...peer, to: 'n0', term: 1, filling: 0 })),
+    .map((peer) => ({ ...message, ...peer, to: 'n0', term: 1, syncIncarnation: 0 })),
 )
 const mistyped = fc.tuple(anyMessage, fc.nat(), junk).map(([message, at, value]) => {
   const names = Object.keys(message)
@@ -136,14 +145,14 @@ test('arbitrary messages stop no replica and do not prevent elections', { timeou
 })
 
 test('a follower that claims to be stuck at entry 0 does not stop its leader', async () => {
-  const reply = { type: 'heartbeatReply', from: 'n1', to: 'n0', term: 1, session: 2, round: 0, filling: 0 }
+  const reply = { type: 'heartbeatReply', from: 'n1', to: 'n0', term: 1, session: 2, round: 0, syncIncarnation: 0 }
   const lines = await inject(await bootstrappedGroup(), {
     ...reply,
     sent: 0,
     received: 0,
     match: 0,
     durable: 0,
-    stuckAt: 0,
+    unrepairableIndex: 0,
   })
   expect(fatalLines(lines)).toEqual([])
 })
@@ -207,7 +216,7 @@ describe('a forged leader', () => {
     const group = await bootstrappedGroup()
     const membership = { index: 1, membership: { voters: ids, outgoing: [], learners: [], clusterId } }
     const meta = { start: { index: 100, term: 2 }, membership, byteLength: 1e9 }
-    const chunk = { ...base, type: 'resetChunk', reset: 1, position: 0, meta }
+    const chunk = { ...base, type: 'snapshotChunk', transferId: 1, position: 0, meta }
     for (const to of ids) expect((await inject(group, { ...chunk, to })).join()).toContain('in term 2')
     expect(fatalLines(await recover(group))).toEqual([])
   })

@@ -39,21 +39,23 @@ describe('a node with unrepairable corruption after the commit index', () => {
     const denied = node.receive<'vote'>('b', { ...vote, term: 2, lastIndex: 1 })
     expect(denied).toMatchObject([{ type: 'voteReply', granted: false }])
     const granted = node.receive<'vote'>('b', { ...vote, term: 3, lastIndex: 2 })
-    expect(granted).toMatchObject([{ type: 'voteReply', granted: true, doubt: node.core.node.incarnation }])
+    expect(granted).toMatchObject([
+      { type: 'voteReply', granted: true, untrustedIncarnation: node.core.node.incarnation },
+    ])
   })
 })
 
 test('a node that cannot apply a committed entry neither leads nor campaigns, but casts a trusted vote', () => {
   const leader = new CoreHarness({ log: [1] })
   leader.elect()
-  leader.core.setHealth({ stuckAt: 1 })
+  leader.core.setHealth({ unrepairableIndex: 1 })
   expect(leader.core.role).toBe('follower')
   const vote = { type: 'vote', term: 7, lastIndex: 2, lastTerm: 2, transfer: false } as const
   const [granted] = ofType(leader.receive<'vote'>('b', vote), 'voteReply')
   expect(granted).toMatchObject({ granted: true })
-  expect(granted).not.toHaveProperty('doubt')
+  expect(granted).not.toHaveProperty('untrustedIncarnation')
   expect(ofType(leader.wait(5000), 'preVote')).toEqual([])
-  leader.core.setHealth({ stuckAt: undefined })
+  leader.core.setHealth({ unrepairableIndex: undefined })
   expect(ofType(leader.wait(5000), 'preVote')).not.toEqual([])
 })
 
@@ -64,17 +66,17 @@ test('a leader keeps sending a repair snapshot until the follower confirms insta
   leader.core.logCompacted({ index: 2, term: 1 })
   const heartbeat = present(ofType(leader.wait(100), 'heartbeat').at(0), 'a heartbeat')
   const state = (): string | undefined => replicaStatus(leader.core, 0, 0).progress['b']?.state
-  leader.replyToHeartbeat('b', heartbeat, { stuckAt: 3 })
+  leader.replyToHeartbeat('b', heartbeat, { unrepairableIndex: 3 })
   expect(state()).toBe('replicate')
-  leader.replyToHeartbeat('b', heartbeat, { stuckAt: 2 })
+  leader.replyToHeartbeat('b', heartbeat, { unrepairableIndex: 2 })
   expect(state()).toBe('snapshot')
   // The follower's report changes during the transfer, for example after a peer repaired the entry.
-  leader.replyToHeartbeat('b', heartbeat, { stuckAt: 4 })
+  leader.replyToHeartbeat('b', heartbeat, { unrepairableIndex: 4 })
   leader.replyToHeartbeat('b', heartbeat)
   expect(state()).toBe('snapshot')
   const { term, session } = heartbeat
-  const done = { reset: 1, position: 512, done: true, match: 2, filling: 0 }
-  leader.receive<'resetReply'>('b', { type: 'resetReply', term, session, ...done })
+  const done = { transferId: 1, position: 512, done: true, match: 2, syncIncarnation: 0 }
+  leader.receive<'snapshotReply'>('b', { type: 'snapshotReply', term, session, ...done })
   expect(state()).toBe('probe')
 })
 
@@ -113,7 +115,7 @@ describe('a node with a slow disk', () => {
     expect(ofType(node.wait(5000), 'preVote')).not.toEqual([])
   })
 
-  test.each([{ diskFull: true }, { corruptFrom: 1 }, { stuckAt: 1 }, { hasApplyLag: true }])(
+  test.each([{ diskFull: true }, { corruptFrom: 1 }, { unrepairableIndex: 1 }, { hasApplyLag: true }])(
     'reports other health problems in the same way: %o',
     (health) => {
       const node = new CoreHarness({ log: [1] })

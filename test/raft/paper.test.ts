@@ -191,7 +191,7 @@ describe('replication', () => {
     leader.propose()
     leader.core.ready()
     const session = (id: string): number => leader.core.leaderState?.progress.get(id)?.session ?? 0
-    const ack = { type: 'appendReply', to: 'a', term: 2, match: 3, end: 3, durable: 3, filling: 0 } as const
+    const ack = { type: 'appendReply', to: 'a', term: 2, match: 3, end: 3, durable: 3, syncIncarnation: 0 } as const
     leader.core.step({ ...ack, from: 'b', session: session('b') })
     expect(leader.core.node.commit).toBe(2)
     leader.core.step({ ...ack, from: 'c', session: session('c') })
@@ -387,7 +387,7 @@ describe('RaftMQ extensions', () => {
   })
 
   test('a node with an empty disk neither votes nor campaigns, and reports initial sync in its replies', () => {
-    const node = new CoreHarness({ hardState: { filled: false, term: 1 } })
+    const node = new CoreHarness({ hardState: { isSynced: false, term: 1 } })
     node.wait(5000)
     expect(node.core.role).toBe('follower')
     expect(node.receive<'preVote'>('b', { type: 'preVote', term: 2, lastIndex: 1, lastTerm: 1 })).toMatchObject([
@@ -396,13 +396,13 @@ describe('RaftMQ extensions', () => {
     const vote = node.receive<'vote'>('b', { type: 'vote', term: 2, lastIndex: 1, lastTerm: 1, transfer: true })
     expect(vote).toMatchObject([{ granted: false }])
     const [ack] = ofType(node.append('b', { term: 2, after: [0, 0], terms: [2] }), 'appendReply')
-    expect(ack?.filling).toBe(node.core.node.incarnation)
+    expect(ack?.syncIncarnation).toBe(node.core.node.incarnation)
   })
 
   test('acknowledgements count only after initial sync, which completes once the others commit the barrier entry', () => {
     const leader = new CoreHarness({ log: [1] })
     leader.elect()
-    const reply = (match: number, filling: number): ReturnType<CoreHarness['receive']> => {
+    const reply = (match: number, syncIncarnation: number): ReturnType<CoreHarness['receive']> => {
       const session = leader.core.leaderState?.progress.get('b')?.session ?? 0
       return leader.receive<'appendReply'>('b', {
         type: 'appendReply',
@@ -411,14 +411,14 @@ describe('RaftMQ extensions', () => {
         match,
         end: match,
         durable: match,
-        filling,
+        syncIncarnation,
       })
     }
     reply(0, 77)
     expect(leader.core.node.log.lastIndex).toBe(3)
-    expect(ofType(reply(3, 77), 'filled')).toEqual([])
+    expect(ofType(reply(3, 77), 'syncComplete')).toEqual([])
     expect(leader.core.node.commit).toBe(0)
-    expect(ofType(leader.ack('c', 3), 'filled')).toMatchObject([{ to: 'b', filling: 77 }])
+    expect(ofType(leader.ack('c', 3), 'syncComplete')).toMatchObject([{ to: 'b', syncIncarnation: 77 }])
     leader.propose()
     leader.drain()
     reply(4, 77)
@@ -439,7 +439,7 @@ describe('RaftMQ extensions', () => {
       match: 2,
       end: 2,
       durable: 2,
-      filling: 0,
+      syncIncarnation: 0,
     })
     expect(leader.core.leaderState?.progress.get('b')?.match).toBe(0)
     expect(leader.core.node.commit).toBe(0)

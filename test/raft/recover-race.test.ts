@@ -8,7 +8,7 @@ test('a trusted node that returns just after `recover --confirm` does not help a
     return (await group.run('status')).join('\n')
   }
   // n2 is killed without a power loss. Entries 2 and 3 commit without it, and only n0 retains them.
-  await run('form n0 n1 n2', 'crash n2', 'propose n0 2', 'stabilize n0 n1', 'power-loss n0 0', 'power-loss n1 2')
+  await run('bootstrap n0 n1 n2', 'crash n2', 'propose n0 2', 'stabilize n0 n1', 'power-loss n0 0', 'power-loss n1 2')
   await run('lose n0 n1 n2', 'boot n0 n1', 'accept-untrusted n0 n1', 'boot n2')
   // n0 is slow to reply.
   const slow = await run('tick n1 1100', 'stabilize n1 n2', 'tick n1 1100', 'stabilize n1 n2')

@@ -169,8 +169,8 @@ export class ScriptedGroup {
         busy = await this.#exchange(ids)
       }
     },
-    // form VOTERS [/ LEARNERS]: a bootstrapped group; see bootstrap.txt for the steps
-    form: async (args) => {
+    // bootstrap VOTERS [/ LEARNERS]: a bootstrapped group; see bootstrap.txt for the steps
+    bootstrap: async (args) => {
       for (const command of [`group ${args.join(' ')}`, `boot ${args.filter((id) => id !== '/').join(' ')}`])
         await this.run(command)
       await this.run(`stabilize ${[...this.#nodes.keys()].join(' ')}`)
@@ -217,8 +217,8 @@ export class ScriptedGroup {
     },
     full: ([id = '', state = 'on']) => this.#process(id).replica.setHealth({ diskFull: state === 'on' }),
     // stuck NODE INDEX: this committed, unapplied entry is corrupt and no peer can repair it
-    stuck: ([id = '', index = '0']) => this.#process(id).replica.setHealth({ stuckAt: Number(index) }),
-    repaired: ([id = '']) => this.#process(id).replica.setHealth({ stuckAt: undefined }),
+    stuck: ([id = '', index = '0']) => this.#process(id).replica.setHealth({ unrepairableIndex: Number(index) }),
+    repaired: ([id = '']) => this.#process(id).replica.setHealth({ unrepairableIndex: undefined }),
     // report-loss NODE: this leader has committed the loss report of its unclean election
     'report-loss': ([id = '']) => this.#process(id).replica.lossReported(),
     lost: ([id = '', peer = '']) => this.#process(id).replica.peerLost(peer),
@@ -247,10 +247,10 @@ export class ScriptedGroup {
           this.#record(`${id} down`)
           continue
         }
-        const { role, term, startIndex, stableIndex, commitIndex, filled, trusted } = process.replica.status()
+        const { role, term, startIndex, stableIndex, commitIndex, isSynced, trusted } = process.replica.status()
         const terms = process.disk.state().runs.map((run) => `${run.first}..${run.last}@${run.term}`)
         this.#record(
-          `${id} ${role} term ${term} start ${startIndex} commit ${commitIndex} stable ${stableIndex} log ${terms.join(' ') || '-'}${filled ? '' : ' (empty disk)'}${trusted ? '' : ' (untrusted)'}`,
+          `${id} ${role} term ${term} start ${startIndex} commit ${commitIndex} stable ${stableIndex} log ${terms.join(' ') || '-'}${isSynced ? '' : ' (empty disk)'}${trusted ? '' : ' (untrusted)'}`,
         )
       }
     },

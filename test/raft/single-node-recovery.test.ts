@@ -17,7 +17,7 @@ test('the survivor of a forced recovery ignores the removed majority from startu
 test('the survivor flag is cleared once the loss is reported', () => {
   const node = new CoreHarness({
     log: [1],
-    hardState: { trusted: false, survivor: true },
+    hardState: { trusted: false, wasForced: true },
     memberships: [{ index: 1, membership: survivorOnly }],
   })
   node.core.start()
@@ -27,5 +27,5 @@ test('the survivor flag is cleared once the loss is reported', () => {
   node.core.leaderState?.lossReported()
   const { hardState } = node.ready()
   expect(hardState).toMatchObject({ trusted: true })
-  expect(hardState).not.toHaveProperty('survivor')
+  expect(hardState).not.toHaveProperty('wasForced')
 })

@@ -83,8 +83,8 @@ test('a joining slave sends its address and identity and receives its id', async
   expect(await finder.join(master, { id: undefined, clusterId: undefined })).toBe('n3')
   await finder.join(master, { id: 'n3', clusterId: 'c' })
   expect(requests.map(({ request }) => request)).toMatchObject([
-    { code: RaftmqCode.JOIN_MASTER, header: { place: '10.0.0.2:10912' } },
-    { code: RaftmqCode.JOIN_MASTER, header: { place: '10.0.0.2:10912', id: 'n3', clusterId: 'c' } },
+    { code: RaftmqCode.JOIN_MASTER, header: { peerAddress: '10.0.0.2:10912' } },
+    { code: RaftmqCode.JOIN_MASTER, header: { peerAddress: '10.0.0.2:10912', id: 'n3', clusterId: 'c' } },
   ])
 })
 

@@ -70,10 +70,10 @@ test('reports the staged snapshot of an interrupted installation as damage if it
   machine.disk.fail('writev', 'EIO', { path: /queue-starts/ })
   await expect(state.installSnapshot(source.meta, chunksOf(source))).rejects.toThrow('EIO')
   machine.losePower()
-  machine.disk.remove('/store/reset-state')
+  machine.disk.remove('/store/staged-snapshot')
   const error = await machine.open().catch((thrown: unknown) => thrown)
   expect(isDamage(error) && error.message).toMatch(
-    /^\/store\/reset-state is missing.* move the contents of \/store away/,
+    /^\/store\/staged-snapshot is missing.* move the contents of \/store away/,
   )
   await leader.state.abandon()
 })
@@ -93,7 +93,7 @@ test('reports early acknowledgements as possibly lost when it archives a damaged
   await state.close()
   await archiveDamaged(state.directory, options)
   const resynced = await machine.open()
-  expect(resynced.state.early.value).toEqual({ term: 3, all: true, rotten: [0, options.maxUnreplicatedBytes] })
+  expect(resynced.state.early.value).toEqual({ term: 3, all: true, corrupt: [0, options.maxUnreplicatedBytes] })
   await resynced.state.abandon()
 })
 
@@ -152,7 +152,7 @@ test('reports an upper bound for early-acknowledged bytes lost in a power failur
   machine.losePower()
   const after = await machine.open()
   expect(after.state.log.end.index).toBe(0)
-  expect(after.state.early.value).toEqual({ term: 3, all: true, rotten: [0, options.maxUnflushedBytes] })
+  expect(after.state.early.value).toEqual({ term: 3, all: true, corrupt: [0, options.maxUnflushedBytes] })
   await after.state.abandon()
 })
 

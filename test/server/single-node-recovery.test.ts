@@ -18,7 +18,7 @@ const threeNodes: Membership = {
   outgoing: [],
   learners: ['n4'],
   removed: ['n3'],
-  places: { n0: '10.0.0.1:1', n1: '10.0.0.2:1' },
+  addresses: { n0: '10.0.0.1:1', n1: '10.0.0.2:1' },
   clusterId: 'c',
 }
 const singleNode: Membership = {
@@ -41,7 +41,7 @@ async function stopped({ hard, membership = threeNodes, isApplied = true }: Repl
   const machine = new Machine()
   const { state, tables } = await machine.open()
   const { log, store } = state
-  await state.stableStore.save({ ...emptyHardState, term: 3, vote: 'n1', filled: true, clusterId: 'c', ...hard })
+  await state.stableStore.save({ ...emptyHardState, term: 3, vote: 'n1', isSynced: true, clusterId: 'c', ...hard })
   log.appendMembership({ index: 1, term: 1 }, encodeMembership(membership))
   for (let index = 2; index <= ENTRIES; index++)
     log.append({ index, term: 3 }, { ...draftOf(index), queueOffsets: [index - 2] })
@@ -90,7 +90,7 @@ test('makes the node the only voter in a much higher term and removes all other 
   await withClockRunning(machine.clock, recovery.close())
   const { membership, entries, hard } = await groupOn(machine)
   expect([membership, entries]).toEqual([singleNode, ENTRIES + 1])
-  expect(hard).toMatchObject({ filled: true, trusted: false, survivor: true })
+  expect(hard).toMatchObject({ isSynced: true, trusted: false, wasForced: true })
   await expect(openRecovery(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
 })
 
@@ -118,7 +118,7 @@ test.each([0, 0.5, 1])(
       const isNew = membership.voters.length === 1
       expect([membership, entries]).toEqual(isNew ? [singleNode, ENTRIES + 1] : [threeNodes, ENTRIES])
       // The next leader must report a possible loss.
-      if (isNew) expect(hard).toMatchObject({ trusted: false, survivor: true })
+      if (isNew) expect(hard).toMatchObject({ trusted: false, wasForced: true })
       if (end === 'done') expect(isNew).toBe(true)
       outcomes.add(end).add(isNew ? 'new' : 'old')
     }
@@ -128,7 +128,7 @@ test.each([0, 0.5, 1])(
 
 describe('recovery proceeds with a warning', () => {
   test.each<[string, ReplicaOptions]>([
-    ['its initial sync is incomplete', { hard: { filled: false } }],
+    ['its initial sync is incomplete', { hard: { isSynced: false } }],
     ['its log is untrusted', { hard: { trusted: false } }],
     ['the node had already been removed', { membership: { ...threeNodes, voters: ['n1', 'n2'], removed: ['n0'] } }],
   ])('if %s', async (warning, replicaOptions) => {
@@ -140,7 +140,7 @@ describe('recovery proceeds with a warning', () => {
     const { membership, hard } = await groupOn(machine)
     expect(membership.voters).toEqual(['n0'])
     expect(isRemoved(membership, 'n0')).toBe(false)
-    expect(hard.filled).toBe(true)
+    expect(hard.isSynced).toBe(true)
   })
 
   test('if applied entries are corrupt', async () => {
@@ -190,7 +190,7 @@ describe('corrupt entries that are not yet applied', () => {
     await expect(pullFrom(1)).rejects.toMatchObject({ code: 'STORE_CORRUPT' })
     expect(await pullFrom(2)).toMatchObject({ count: 3, nextQueueOffset: ENTRIES - 1 })
     // The loss that the next leader reports.
-    const [offset = 0, end = 0] = early.value.rotten ?? []
+    const [offset = 0, end = 0] = early.value.corrupt ?? []
     expect(end - offset).toBe(recovery.corruptBytes)
   })
 

@@ -3,7 +3,7 @@ import type { Machine } from '../../sim/node/machine.ts'
 import { present } from '../../src/lib/assert.ts'
 import { idleGroup } from './scripted-requests.ts'
 
-const isArchived = ({ disk }: Machine): boolean => [...disk.names.keys()].some((path) => path.includes('/former/'))
+const isArchived = ({ disk }: Machine): boolean => [...disk.names.keys()].some((path) => path.includes('/archive/'))
 
 /** A group in which only the leader and the victim have the last acknowledged message. */
 async function groupWithTwoCopies() {

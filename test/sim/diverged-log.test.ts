@@ -33,7 +33,7 @@ async function divergedGroup(): Promise<Harness> {
 }
 
 const hasArchivedLog = ({ victim }: Harness): boolean =>
-  [...victim.disk.names.keys()].some((path) => path.includes('/former/'))
+  [...victim.disk.names.keys()].some((path) => path.includes('/archive/'))
 
 test('a returning node whose log diverged during an unsafe recovery resyncs from the group', async () => {
   const harness = await divergedGroup()

@@ -13,7 +13,7 @@ export function leaderStatus(of: Pick<ReplicaStatus, 'id' | 'members'> & Partial
     durableIndex: 9,
     isFlushing: true,
     appliedIndex: 9,
-    filled: true,
+    isSynced: true,
     trusted: true,
     electedUncleanly: false,
     clusterId: null,

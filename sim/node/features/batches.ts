@@ -95,7 +95,7 @@ export class BatchWorkload implements Feature {
         }
       })
     } catch {
-      for (const { sent } of sends) this.history.ended(sent, 'undecided')
+      for (const { sent } of sends) this.history.ended(sent, 'indeterminate')
     }
   }
 }

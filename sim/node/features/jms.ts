@@ -143,7 +143,7 @@ export class JmsWorkload implements Feature {
 
   async #commit(connection: Connection, sends: TransactionRequest['sends'], settlements: Settlement[]): Promise<void> {
     const { host } = this.#deps
-    const request = { lease: connection.id, lane: 0, sequence: ++connection.sequence, sends, settlements }
+    const request = { lease: connection.id, slot: 0, sequence: ++connection.sequence, sends, settlements }
     for (let attempt = 1; ; attempt++) {
       try {
         await this.#call('commitTransaction', request)

@@ -106,7 +106,7 @@ export class NoWaitWorkload implements Feature {
         cluster.copies.acknowledged(pending, result)
       })
     } catch {
-      this.history.ended(sent, 'undecided')
+      this.history.ended(sent, 'indeterminate')
     }
   }
 }

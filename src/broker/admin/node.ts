@@ -71,7 +71,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
         throw brokerError('BROKER_REJECTED', errorMessage(error))
       }),
 
-    acceptDoubt: ({ voters }) => deps.acceptUntrustedVotes(voters),
+    acceptUntrustedVotes: ({ voters }) => deps.acceptUntrustedVotes(voters),
 
     listMembers() {
       const list = members.list()
@@ -80,15 +80,19 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
 
     changeMembers: (request) => members.change(parseChange(request)),
 
-    joinMaster: ({ id, clusterId, place }) =>
-      deps.slaves.join({ id: id === undefined ? id : checkedId(id), clusterId, place: checkedAddress(place) }),
+    joinMaster: ({ id, clusterId, peerAddress }) =>
+      deps.slaves.join({
+        id: id === undefined ? id : checkedId(id),
+        clusterId,
+        peerAddress: checkedAddress(peerAddress),
+      }),
   } satisfies Partial<Handlers>
 }
 
-function parseChange({ change: kind, id, place = '', by = '' }: RequestOf<'changeMembers'>): MemberChange {
+function parseChange({ change: kind, id, peerAddress = '', by = '' }: RequestOf<'changeMembers'>): MemberChange {
   checkedId(id)
   if (kind === 'promote' || kind === 'remove') return { kind, id }
-  if (kind === 'add' || kind === 'move') return { kind, id, place: checkedAddress(place) }
+  if (kind === 'add' || kind === 'move') return { kind, id, peerAddress: checkedAddress(peerAddress) }
   if (kind === 'replace') return { kind, id, by: checkedId(by) }
   throw brokerError(
     'BROKER_INVALID_PARAMETER',

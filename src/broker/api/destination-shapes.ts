@@ -1,4 +1,4 @@
-/** Data shapes of the operations on JMS destinations (`broker/destinations`). */
+/** Data shapes of the operations on JMS destinations (`broker/jms`). */
 import { arrayOf, between, type Guarded, isBoolean, isCount, stringOf, literal, shape } from '../../lib/guards.ts'
 import * as field from './fields.ts'
 import { bytes, int32, SendRequest } from './shapes.ts'
@@ -94,8 +94,8 @@ export type Deliveries = Guarded<typeof Deliveries>
 
 export const TransactionRequest = shape({
   lease: secretId,
-  /** The transactions of a lane commit one at a time, with increasing sequences. That makes a retry recognizable. */
-  lane: between(0, 65_535),
+  /** The transactions of a slot commit one at a time, with increasing sequences. That makes a retry recognizable. */
+  slot: between(0, 65_535),
   sequence: between(1, Number.MAX_SAFE_INTEGER),
   sends: arrayOf(SendRequest, TRANSACTION_MESSAGES_MAX),
   settlements: arrayOf(Settlement, TRANSACTION_MESSAGES_MAX),

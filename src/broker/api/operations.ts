@@ -1258,7 +1258,7 @@ const table = {
     audit: ({ to }) => ['leadership transferred', { to }],
   }),
   /** Until a leader is elected, accepts the votes of `voters` even if their logs are untrusted. All must vote. */
-  acceptDoubt: operation({
+  acceptUntrustedVotes: operation({
     request: shape({ voters: names }),
     result: none,
     placement: 'node',
@@ -1278,9 +1278,9 @@ const table = {
         shape({
           id: isString,
           role: literal('voter', 'learner', 'leaving'),
-          place: either(isString, literal(null)),
+          peerAddress: either(isString, literal(null)),
           isLeader: isBoolean,
-          isFilled: isBoolean,
+          isSynced: isBoolean,
           matchIndex: isInteger,
           lagEntries: isInteger,
           lastContactMs: (value): value is number => typeof value === 'number',
@@ -1292,17 +1292,22 @@ const table = {
     placement: 'leader',
     permissions: cluster('Get'),
   }),
-  /** `change` is `add` or `move` (with `place`), `promote`, `remove`, or `replace` (with `by`). Fails with `RAFT_*` codes. */
+  /** `change` is `add` or `move` (with `peerAddress`), `promote`, `remove`, or `replace` (with `by`). Fails with `RAFT_*` codes. */
   changeMembers: operation({
-    request: shape({ change: field.keyword, id: field.name, place: maybe(field.shortText), by: maybe(field.name) }),
+    request: shape({
+      change: field.keyword,
+      id: field.name,
+      peerAddress: maybe(field.shortText),
+      by: maybe(field.name),
+    }),
     result: none,
     placement: 'leader',
     permissions: cluster('Update'),
-    audit: ({ change, id, place, by }) => ['membership changed', { change, id, place, by }],
+    audit: ({ change, id, peerAddress, by }) => ['membership changed', { change, id, peerAddress, by }],
   }),
   /** Adds a slave to its master's group and returns its node id. */
   joinMaster: operation({
-    request: shape({ place: field.shortText, id: maybe(field.name), clusterId: maybe(field.name) }),
+    request: shape({ peerAddress: field.shortText, id: maybe(field.name), clusterId: maybe(field.name) }),
     result: isString,
     placement: 'leader',
     permissions: cluster('Update'),

@@ -95,7 +95,12 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       }
       const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
       if (deps.resets.isStaleCommit(offset)) return { wasReset: true }
-      deps.truncatedQueues.observe({ topic, queueId, readTo: queueOffset, end: boundsOf(topic, queueId).max })
+      deps.truncatedQueues.observe({
+        topic,
+        queueId,
+        consumedQueueOffset: queueOffset,
+        end: boundsOf(topic, queueId).max,
+      })
       if (isBestEffort === true) {
         commits.offer(offset)
         return { wasReset: false }

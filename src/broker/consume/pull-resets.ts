@@ -22,7 +22,7 @@ interface PendingReset {
   /** The consumer's offset when it was first redirected. */
   from: number | undefined
   /** Whether the reset was caused by deleting the topic, not by an administrator. */
-  readonly isAnew: boolean
+  readonly isRestart: boolean
 }
 
 export class PullResets {
@@ -36,7 +36,8 @@ export class PullResets {
   }
 
   set(topic: string, group: string, offsets: ReadonlyMap<number, number>, owner: string): void {
-    for (const [queueId, to] of offsets) this.#add({ topic, group, queueId, to, from: undefined, isAnew: false }, owner)
+    for (const [queueId, to] of offsets)
+      this.#add({ topic, group, queueId, to, from: undefined, isRestart: false }, owner)
   }
 
   /** Records that the topic was deleted while the group was pulling from its first `queues` queues. */
@@ -46,7 +47,7 @@ export class PullResets {
 
   /** Records that the group still holds an offset in a deleted topic. */
   resetToStart(topic: string, group: string, queueId: number, owner = BROKER_OWNER): void {
-    this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true }, owner)
+    this.#add({ topic, group, queueId, to: 0, from: undefined, isRestart: true }, owner)
   }
 
   /** Drops pending resets that another offset change supersedes. */
@@ -59,12 +60,12 @@ export class PullResets {
    * running consumers still hold those offsets, even for queues that the latest topic of that name did not have.
    */
   forgetResets(scope: QueueScope): void {
-    this.#resets.deleteIn(scope, ({ isAnew }) => !isAnew)
+    this.#resets.deleteIn(scope, ({ isRestart }) => !isRestart)
   }
 
   /** A consumer queried its start offset and the group has none, so it holds no offset from a deleted topic. */
   onFreshStart(topic: string, group: string, queueId: number): void {
-    if (this.#resets.get(topic, group, queueId)?.isAnew === true) this.#resets.delete(topic, group, queueId)
+    if (this.#resets.get(topic, group, queueId)?.isRestart === true) this.#resets.delete(topic, group, queueId)
   }
 
   /**
@@ -82,7 +83,7 @@ export class PullResets {
   restart(moved: Iterable<MovedQueue>): void {
     this.#resets.takeAll()
     for (const { topic, group, queueId, to } of moved) {
-      this.#add({ topic, group, queueId, to: to ?? 0, from: undefined, isAnew: to === undefined })
+      this.#add({ topic, group, queueId, to: to ?? 0, from: undefined, isRestart: to === undefined })
     }
   }
 

@@ -301,7 +301,12 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
         ? LAGGING
         : ((pull.queueOffset === 0 ? STATUSES_AT_START[result.status] : undefined) ?? STATUSES[result.status])
     if (status.outcome === 'offsetMoved' && isBeyondEnd) {
-      deps.truncatedQueues.observe({ topic, queueId, readTo: pull.queueOffset, end: result.maxQueueOffset })
+      deps.truncatedQueues.observe({
+        topic,
+        queueId,
+        consumedQueueOffset: pull.queueOffset,
+        end: result.maxQueueOffset,
+      })
     }
     if (status.outcome === 'empty' && mayPark && park(pull)) return
     const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset

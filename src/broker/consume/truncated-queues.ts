@@ -12,7 +12,7 @@ export interface TruncatedQueue {
    * The queueOffset after the last message that a consumer has seen, according to its pulls, commits or
    * acknowledgements.
    */
-  readonly readTo: number
+  readonly consumedQueueOffset: number
   /** The end of the queue when the truncation was detected. */
   readonly end: number
 }
@@ -41,19 +41,19 @@ export class TruncatedQueues {
   /** Records a consumer's position, and warns if it is beyond the end of the queue. */
   observe(queue: TruncatedQueue): void {
     const { isElectedUncleanly, log } = this.#deps
-    const { topic, queueId, readTo, end } = queue
-    if (readTo <= end || !isElectedUncleanly()) return
+    const { topic, queueId, consumedQueueOffset, end } = queue
+    if (consumedQueueOffset <= end || !isElectedUncleanly()) return
     const key = `${topic}@${queueId}`
     const known = this.#queues.get(key)
     if (known !== undefined) {
-      if (readTo > known.readTo) this.#queues.set(key, { ...known, readTo })
+      if (consumedQueueOffset > known.consumedQueueOffset) this.#queues.set(key, { ...known, consumedQueueOffset })
       return
     }
     if (this.#queues.size >= QUEUES_MAX) return
     this.#queues.set(key, queue)
     log.warn(
       { ...queue },
-      `queue ${queueId} of ${topic} was consumed up to queueOffset ${readTo} but ends at ${end}: consumed messages were lost, and new messages will reuse their offsets`,
+      `queue ${queueId} of ${topic} was consumed up to queueOffset ${consumedQueueOffset} but ends at ${end}: consumed messages were lost, and new messages will reuse their offsets`,
     )
   }
 }

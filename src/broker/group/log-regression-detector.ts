@@ -21,9 +21,9 @@ export class LogRegressionDetector {
     const before = term === this.#term ? this.#matchIndexes : new Map<string, number>()
     this.#term = term
     this.#matchIndexes = new Map(
-      Object.entries(progress).map(([member, { match, filled }]) => {
+      Object.entries(progress).map(([member, { match, isSynced }]) => {
         // The vote of a member that has not completed its initial sync does not count, so it is harmless.
-        if (!filled) return [member, 0]
+        if (!isSynced) return [member, 0]
         const held = before.get(member) ?? 0
         if (match === 0 || match >= held) return [member, Math.max(match, held)]
         this.#log.warn(

@@ -12,7 +12,7 @@ import { lossCommands, type EarlyAckBound, type Loss } from '../metadata/losses.
 import type { Leadership } from '../replication/leadership.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 
-export type Exposure = Pick<Loss, 'maxBytes' | 'inDoubt'>
+export type Exposure = Pick<Loss, 'maxBytes' | 'isUnclean'>
 
 export interface LossReportDeps {
   readonly ownId: string
@@ -41,7 +41,7 @@ const RETRY_MS = 250
  */
 export function exposureOf(early: EarlyAckBound, missingBytes: number): Exposure | undefined {
   const maxBytes = early.maxBytes + missingBytes
-  return maxBytes > 0 ? { maxBytes, inDoubt: missingBytes > 0 } : undefined
+  return maxBytes > 0 ? { maxBytes, isUnclean: missingBytes > 0 } : undefined
 }
 
 export class LossReport {
@@ -63,11 +63,11 @@ export class LossReport {
     this.#declaredTerm = term
     const exposed = exposure()
     // A leader that is re-elected in the next term has lost nothing, because its own log prevails.
-    if (exposed === undefined || (!exposed.inDoubt && early.value.term === term - 1)) return onDeclared()
-    const { maxBytes, inDoubt } = exposed
+    if (exposed === undefined || (!exposed.isUnclean && early.value.term === term - 1)) return onDeclared()
+    const { maxBytes, isUnclean } = exposed
     const amount = maxBytes === Infinity ? 'any number of' : `up to ${maxBytes}`
-    log.warn({ term, maxBytes, inDoubt }, `the election of term ${term} may have lost ${amount} acknowledged bytes`)
-    proposals.command(lossCommands.open({ term, maxBytes, inDoubt })).then(
+    log.warn({ term, maxBytes, isUnclean }, `the election of term ${term} may have lost ${amount} acknowledged bytes`)
+    proposals.command(lossCommands.open({ term, maxBytes, isUnclean })).then(
       () => {
         // If it was committed in a later term, that term's leader must make its own declaration.
         if (leadership.term === term) onDeclared()
@@ -123,9 +123,9 @@ export class LossReport {
     }
     await lost.resolvePending(() => true)
     const { messages, bytes } = await lost.count(term)
-    const [from, to] = early.value.rotten ?? [0, 0]
-    const rottenBytes = to - from
-    const isLossless = messages === 0 && rottenBytes === 0
+    const [from, to] = early.value.corrupt ?? [0, 0]
+    const corruptBytes = to - from
+    const isLossless = messages === 0 && corruptBytes === 0
     if (isLossless) log.info({ term }, `no messages acknowledged by this node in term ${term} were lost`)
     if (messages > 0) {
       log.warn(
@@ -133,13 +133,13 @@ export class LossReport {
         `${messages} messages that this node may have acknowledged in term ${term} were truncated and quarantined (see raftmq lost)`,
       )
     }
-    if (rottenBytes > 0) {
+    if (corruptBytes > 0) {
       log.warn(
-        { term, rottenBytes },
-        `up to ${rottenBytes} bytes that this node may have acknowledged in term ${term} are unrecoverable because of corruption or power loss`,
+        { term, corruptBytes },
+        `up to ${corruptBytes} bytes that this node may have acknowledged in term ${term} are unrecoverable because of corruption or power loss`,
       )
     }
-    const report = lossCommands.seen(term, { node: ownId, messages, bytes, rottenBytes })
+    const report = lossCommands.seen(term, { node: ownId, messages, bytes, corruptBytes })
     // Retry the same report until a leader commits it, so that it is computed and recorded only once.
     while (!(await this.#tryPropose(report))) {
       await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))

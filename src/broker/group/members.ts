@@ -34,10 +34,10 @@ export interface MemberRow {
   /** A `leaving` member still votes until the membership change completes. */
   readonly role: 'voter' | 'learner' | 'leaving'
   /** The peer address (`host:port`), or null if it is unknown. */
-  readonly place: string | null
+  readonly peerAddress: string | null
   readonly isLeader: boolean
   /** False during the member's initial sync. */
-  readonly isFilled: boolean
+  readonly isSynced: boolean
   readonly matchIndex: number
   readonly lagEntries: number
   readonly lastContactMs: number
@@ -86,7 +86,7 @@ export class Members {
   #warnOfEmptyDisk({ voters, clusterId }: Membership): void {
     const { ownId, replica, log } = this.#deps
     // A voter of an existing group has completed its initial sync before. A bootstrapping group has no cluster id yet.
-    if (this.#hasWarnedOfEmptyDisk || clusterId === undefined || !voters.includes(ownId) || replica.status().filled)
+    if (this.#hasWarnedOfEmptyDisk || clusterId === undefined || !voters.includes(ownId) || replica.status().isSynced)
       return
     this.#hasWarnedOfEmptyDisk = true
     log.warn(
@@ -97,12 +97,12 @@ export class Members {
   }
 
   /** Warns once if dLegerPeers in the configuration file differs from the membership in the log, which overrides it. */
-  #compareWithConfig({ voters, learners, places = {} }: Membership): void {
+  #compareWithConfig({ voters, learners, addresses = {} }: Membership): void {
     const { configuredAddresses, isMasterSlave, log } = this.#deps
     if (this.#isCompared || isMasterSlave) return
     this.#isCompared = true
     const fromLog = [...voters, ...learners]
-      .map((id) => `${id}-${places[id] ?? configuredAddresses.get(id) ?? '?'}`)
+      .map((id) => `${id}-${addresses[id] ?? configuredAddresses.get(id) ?? '?'}`)
       .sort()
     const fromFile = [...configuredAddresses].map(([id, address]) => `${id}-${address}`).sort()
     if (fromLog.join() === fromFile.join()) return
@@ -130,14 +130,14 @@ export class Members {
     const { members, progress, term, lastIndex } = replica.status()
     const rows = membersOf(members).map((id): MemberRow => {
       const isLeader = id === ownId
-      const { match = 0, lagEntries = lastIndex, lastContactMs = 0, filled = false } = progress[id] ?? {}
+      const { match = 0, lagEntries = lastIndex, lastContactMs = 0, isSynced = false } = progress[id] ?? {}
       return {
         id,
         role: roleOf(members, id),
-        place: this.#addressOf(members, id) ?? null,
+        peerAddress: this.#addressOf(members, id) ?? null,
         isLeader,
         // The state of a member that has never responded is unknown.
-        isFilled: isLeader || (filled && match > 0),
+        isSynced: isLeader || (isSynced && match > 0),
         matchIndex: isLeader ? lastIndex : match,
         lagEntries: isLeader ? 0 : lagEntries,
         lastContactMs: Math.round(lastContactMs),
@@ -169,7 +169,7 @@ export class Members {
           await replica.transferLeadership(successor)
           throw brokerError('BROKER_NOT_LEADER', 'leadership was transferred')
         }
-        const result = replica.changeMembership({ ...target, places: this.#addressesFor(target, members) })
+        const result = replica.changeMembership({ ...target, addresses: this.#addressesFor(target, members) })
         if (typeof result === 'string') throw raftErrors.create(result, rejectionMessage(result, change))
       } else if (this.#isSettled) return
       await this.#waitUntilSettled(deadlineMs)
@@ -184,7 +184,7 @@ export class Members {
     // Prefer healthy disks: a node with a full or corrupt disk always declines leadership.
     const diskScore = (id: string): number => Number(progress[id]?.isHealthy ?? false)
     const [successor] = target.voters
-      .filter((id) => members.voters.includes(id) && progress[id]?.filled === true)
+      .filter((id) => members.voters.includes(id) && progress[id]?.isSynced === true)
       .sort((a, b) => diskScore(b) - diskScore(a) || (progress[b]?.match ?? 0) - (progress[a]?.match ?? 0))
     if (successor === undefined)
       throw raftErrors.create('RAFT_WOULD_LOSE_QUORUM', 'no remaining voter could become the leader')
@@ -195,24 +195,24 @@ export class Members {
    * The first membership change writes every peer address to the log. From then on the configuration file is ignored.
    */
   #addressesFor(target: MembershipTarget, members: Membership): Readonly<Record<string, string>> {
-    const places: Record<string, string> = { ...target.places }
+    const addresses: Record<string, string> = { ...target.addresses }
     for (const id of [...target.voters, ...target.learners]) {
-      const address = places[id] ?? this.#addressOf(members, id)
+      const address = addresses[id] ?? this.#addressOf(members, id)
       if (address === undefined) {
         throw brokerError('BROKER_REJECTED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
       }
-      places[id] = address
+      addresses[id] = address
     }
-    const [duplicate] = Object.entries(places).filter(([id, address]) =>
-      Object.entries(places).some(([other, otherAddress]) => other < id && otherAddress === address),
+    const [duplicate] = Object.entries(addresses).filter(([id, address]) =>
+      Object.entries(addresses).some(([other, otherAddress]) => other < id && otherAddress === address),
     )
     // Slaves report their addresses one at a time, so duplicates occur temporarily after addresses are reassigned.
-    if (duplicate === undefined || this.#deps.isMasterSlave) return places
+    if (duplicate === undefined || this.#deps.isMasterSlave) return addresses
     throw brokerError('BROKER_INVALID_PARAMETER', `${duplicate[1]} is the address of another member`)
   }
 
   #addressOf(members: Membership, id: string): string | undefined {
-    return members.places?.[id] ?? this.#deps.configuredAddresses.get(id)
+    return members.addresses?.[id] ?? this.#deps.configuredAddresses.get(id)
   }
 
   get #isSettled(): boolean {

@@ -73,7 +73,7 @@ export class ModeSwitch {
       this.settle()
     }
     // Rejected while any member runs a version without this table, so retry.
-    proposals.command(modeCommands.form(initialMode)).then(retry, () => clock.after(INIT_RETRY_MS, retry))
+    proposals.command(modeCommands.initialize(initialMode)).then(retry, () => clock.after(INIT_RETRY_MS, retry))
   }
 
   #warn(mode: Mode): void {

@@ -8,7 +8,10 @@ import type { ReplicaStatus } from '../../raft/core/status.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { PeerServices } from '../peers/peers.ts'
 
-type Status = Pick<ReplicaStatus, 'id' | 'leader' | 'filled' | 'trusted' | 'commitIndex' | 'appliedIndex' | 'progress'>
+type Status = Pick<
+  ReplicaStatus,
+  'id' | 'leader' | 'isSynced' | 'trusted' | 'commitIndex' | 'appliedIndex' | 'progress'
+>
 
 export interface ReadinessDeps {
   readonly replica: { status(): Status }
@@ -33,11 +36,11 @@ export class Readiness {
 
   /** A short reason why the node is not ready, or undefined if it is. Never rejects. */
   async notReadyReason(): Promise<string | undefined> {
-    const { id, leader, filled, trusted, commitIndex, appliedIndex } = this.#deps.replica.status()
+    const { id, leader, isSynced, trusted, commitIndex, appliedIndex } = this.#deps.replica.status()
     if (leader === null) return 'no leader'
     if (leader === id)
       return this.#deps.leadership.isServing ? undefined : 'this node was elected but is not serving yet'
-    if (!filled || !trusted) return 'initial sync in progress'
+    if (!isSynced || !trusted) return 'initial sync in progress'
     if (commitIndex - appliedIndex >= LAG_MAX) return 'this node is still applying committed entries'
     return this.#queryLeader(leader)
   }
@@ -56,5 +59,5 @@ export class Readiness {
 /** Always false on a node that is no longer the leader. */
 function isCaughtUp({ progress }: Status, id: string): boolean {
   const member = progress[id]
-  return member?.filled === true && member.lagEntries < LAG_MAX
+  return member?.isSynced === true && member.lagEntries < LAG_MAX
 }

@@ -28,7 +28,7 @@ export interface Slave {
   readonly id: string | undefined
   readonly clusterId: string | undefined
   /** The `host:port` at which the master reaches the slave. */
-  readonly place: string
+  readonly peerAddress: string
 }
 
 /** The id last assigned to an address. */
@@ -91,21 +91,21 @@ export class SlaveJoins {
     }
   }
 
-  async #join({ id, place }: Slave): Promise<string> {
+  async #join({ id, peerAddress }: Slave): Promise<string> {
     const { members } = this.#deps
     if (id !== undefined) {
       if (hasId(members.list().removed, id))
         throw brokerError('BROKER_REMOVED', `${id} was permanently removed from the group`)
-      await members.change({ kind: 'move', id, place })
+      await members.change({ kind: 'move', id, peerAddress })
       return id
     }
-    const previous = members.list().members.find((row) => row.role === 'learner' && row.place === place)
-    const last = this.#assignments.get(place)
+    const previous = members.list().members.find((row) => row.role === 'learner' && row.peerAddress === peerAddress)
+    const last = this.#assignments.get(peerAddress)
     const isUnclaimed = previous?.matchIndex === 0 && previous.id === last?.id
     const assignment = isUnclaimed ? last : this.#next(last)
     if (previous !== undefined && !isUnclaimed) await members.change({ kind: 'remove', id: previous.id })
-    this.#remember(place, assignment)
-    const add = (): Promise<void> => members.change({ kind: 'add', id: assignment.id, place })
+    this.#remember(peerAddress, assignment)
+    const add = (): Promise<void> => members.change({ kind: 'add', id: assignment.id, peerAddress })
     await add().catch(async (error: unknown) => {
       // A slave on ephemeral storage rejoins with a new address and id after each restart, so stale learners
       // accumulate.

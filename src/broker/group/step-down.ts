@@ -43,10 +43,10 @@ export class StepDown {
 
 /** Whether a follower is a valid transfer target: initial sync complete, healthy disk and recent contact. */
 export function isFitToLead(
-  { filled, isHealthy, lastContactMs }: FollowerStatus,
+  { isSynced, isHealthy, lastContactMs }: FollowerStatus,
   { contactTimeoutMs }: Pick<ReplicaStatus, 'contactTimeoutMs'>,
 ): boolean {
-  return filled && isHealthy && lastContactMs <= contactTimeoutMs
+  return isSynced && isHealthy && lastContactMs <= contactTimeoutMs
 }
 
 /** The voter with the highest match index among those fit to lead. */

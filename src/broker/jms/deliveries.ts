@@ -47,7 +47,7 @@ const READ_COUNT = 256
 const SLICE_MS = 10
 
 /** What is left of the limits of one request. */
-class Budget {
+class TakeLimits {
   readonly records: Buffer[] = []
   readonly #clock: Clock
   readonly #maxCount: number
@@ -136,17 +136,17 @@ export class Deliveries {
     const { table, clock } = this.#deps
     const group = groupOf({ kind: 'queue', topic, name: '' })
     const judge = this.#judge({ kind: 'queue', excludedOrigin: '' }, compileSelector(selector))
-    const budget = new Budget(clock, maxCount, selector)
+    const limits = new TakeLimits(clock, maxCount, selector)
     const messages: Result['messages'][number][] = []
     const reached: QueuePosition[] = []
     for (const queue of this.#queues(topic, group)) {
       const { queueId } = queue
       let at = positions.find((one) => one.topic === queue.topic && one.queueId === queueId)?.queueOffset ?? 0
-      while (!budget.isSpent) {
+      while (!limits.isSpent) {
         const fresh = Math.max(at, table.backlogs.position(queue), this.#bounds(queue).min)
-        const [from, count] = this.#availableRun(queue, at, budget.readCount) ?? [fresh, budget.readCount]
+        const [from, count] = this.#availableRun(queue, at, limits.readCount) ?? [fresh, limits.readCount]
         if (from >= this.#bounds(queue).max) break
-        at = await this.#scan(queue, [from, count], budget, (queueOffset, record) => {
+        at = await this.#scan(queue, [from, count], limits, (queueOffset, record) => {
           if (judge(record) !== 'take') return false
           const pending = table.backlogs.pending(group, { topic: queue.topic, queueId, queueOffset })
           return messages.push({ record, failures: pending ? reportedFailures(pending) : 0, isSuspect: false }) > 0
@@ -155,7 +155,7 @@ export class Deliveries {
       }
       reached.push({ topic: queue.topic, queueId, queueOffset: at })
     }
-    return { messages, hasMore: budget.isSpent, positions: reached }
+    return { messages, hasMore: limits.isSpent, positions: reached }
   }
 
   /** The record at a position. Undefined if retention has deleted it or it is lost. */
@@ -179,13 +179,13 @@ export class Deliveries {
     if (consumer.delivered !== request.received) await proposals.command(destinationCommand('undoTake', attempt))
     if (!this.#selectors.has(consumer)) this.#selectors.set(consumer, compileSelector(selector))
     const judge = this.#judge(subscription, this.#selectors.get(consumer))
-    const budget = new Budget(clock, request.maxCount, selector, maxBytes)
+    const limits = new TakeLimits(clock, request.maxCount, selector, maxBytes)
     const all = this.#queues(subscription.topic, group)
     let taken: unknown
     try {
       const queues: QueueTake[] = []
       for (const queue of all) {
-        const take = budget.isSpent ? undefined : await this.#plan(queue, id, judge, budget)
+        const take = limits.isSpent ? undefined : await this.#plan(queue, id, judge, limits)
         if (take !== undefined) queues.push(take)
       }
       taken =
@@ -196,16 +196,16 @@ export class Deliveries {
     }
     if (!Array.isArray(taken)) return { messages: [], hasMore: true }
     const histories: readonly unknown[] = taken
-    const messages = budget.records.map((record, at) => {
+    const messages = limits.records.map((record, at) => {
       const history = histories[at]
       assert(History(history), 'a take returns the history of each message')
       return { record, ...history }
     })
-    return { messages, hasMore: budget.isSpent }
+    return { messages, hasMore: limits.isSpent }
   }
 
   /** Examines the available messages of a queue, then the new ones. Undefined if nothing would change. */
-  async #plan(queue: GroupQueue, consumer: string, judge: Judge, budget: Budget): Promise<QueueTake | undefined> {
+  async #plan(queue: GroupQueue, consumer: string, judge: Judge, limits: TakeLimits): Promise<QueueTake | undefined> {
     const { backlogs } = this.#deps.table
     const { topic, queueId } = queue
     const from = backlogs.position(queue)
@@ -214,13 +214,13 @@ export class Deliveries {
     let at = scanned?.get(consumer) ?? 0
     // A release during the scan lowers this mark.
     scanned?.set(consumer, Infinity)
-    for (let run; !budget.isSpent && (run = this.#availableRun(queue, at, budget.readCount)) !== undefined; ) {
+    for (let run; !limits.isSpent && (run = this.#availableRun(queue, at, limits.readCount)) !== undefined; ) {
       const [first, count] = run
       const kept = new Set<number>()
       const reached =
         first >= this.#bounds(queue).max
           ? Infinity
-          : await this.#scan(queue, run, budget, (queueOffset, record) => {
+          : await this.#scan(queue, run, limits, (queueOffset, record) => {
               const verdict = judge(record)
               if (verdict !== 'drop') kept.add(queueOffset)
               if (backlogs.pending(queue.group, { topic, queueId, queueOffset })?.refusers?.has(consumer)) return false
@@ -238,11 +238,11 @@ export class Deliveries {
     // A queue that lost its tail continues at its new end, after its pending messages are gone.
     if (from <= max || backlogs.get(queue) === undefined) take.next = Math.min(Math.max(from, min), max)
     // New messages must not overtake released ones.
-    while (take.next < max && !budget.isSpent) {
+    while (take.next < max && !limits.isSpent) {
       const room = backlogs.room(queue) - take.taken.length - take.passed.length
       if (room <= 0 || wasReleased) break
       const first = take.next
-      take.next = await this.#scan(queue, [first, Math.min(room, budget.readCount)], budget, (queueOffset, record) => {
+      take.next = await this.#scan(queue, [first, Math.min(room, limits.readCount)], limits, (queueOffset, record) => {
         const verdict = judge(record)
         if (verdict === 'pass') take.passed.push(queueOffset)
         return verdict === 'take' && take.taken.push(queueOffset) > 0
@@ -256,7 +256,7 @@ export class Deliveries {
   async #scan(
     { topic, group, queueId }: GroupQueue,
     [from, count]: readonly [number, number],
-    budget: Budget,
+    limits: TakeLimits,
     takes: (queueOffset: number, record: Buffer) => boolean,
   ): Promise<number> {
     const read = await this.#deps.reader.pull(group, {
@@ -270,12 +270,12 @@ export class Deliveries {
       for (let at = 0; at < slice.length; ) {
         const record = slice.subarray(at, (at += recordSize(slice, at)))
         const queueOffset = recordQueueOffset(record, 0)
-        if (budget.isSpent || queueOffset >= from + count) return queueOffset
-        const pause = budget.examined(takes(queueOffset, record) ? record : undefined)
+        if (limits.isSpent || queueOffset >= from + count) return queueOffset
+        const pause = limits.examined(takes(queueOffset, record) ? record : undefined)
         if (pause !== undefined) await pause
       }
     }
-    if (read.count === 0) await budget.examined(undefined)
+    if (read.count === 0) await limits.examined(undefined)
     return Math.max(from, read.nextQueueOffset)
   }
 

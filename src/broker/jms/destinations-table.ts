@@ -15,13 +15,13 @@ import { Backlogs, DEAD, encodeBacklog, type QueueTake, REFUSAL_BYTES } from './
 import { groupOf, isTemporaryTopic } from './names.ts'
 import { dataBytes, type Growth, NO_GROWTH, sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
 
-export interface Lease {
+export interface ConnectionLease {
   readonly id: string
   readonly username: string
   /** Scoped by user, as are the names of subscriptions. */
   readonly clientId: string
   readonly durationMs: number
-  /** By lane, the sequence of the last committed transaction. */
+  /** By slot, the sequence of the last committed transaction. */
   readonly commits: Record<string, number>
 }
 
@@ -57,7 +57,7 @@ interface Attempt {
 
 interface Changes {
   /** Returns false if another lease has the client id. */
-  openLease: Lease
+  openLease: ConnectionLease
   /** The messages of its consumers are interrupted. Only their gateway could have told which one was being handled. */
   closeLease: { readonly id: string }
   /** With an empty `lease`, marks the topic for deletion. */
@@ -75,7 +75,7 @@ interface Changes {
   /** The entry carries the sends. The leader has checked that it applies in full. */
   commit: {
     readonly lease: string
-    readonly lane: number
+    readonly slot: number
     readonly sequence: number
     readonly settlements: readonly Settlement[]
   }
@@ -100,7 +100,7 @@ export const destinationCommand = <Op extends keyof Changes>(op: Op, change: Cha
 
 const INDEX_BYTES = 100
 const LANE_BYTES = 48
-const leaseBytes = ({ username, clientId, commits }: Lease): number =>
+const leaseBytes = ({ username, clientId, commits }: ConnectionLease): number =>
   INDEX_BYTES + 200 + textBytes(username) + textBytes(clientId) + LANE_BYTES * Object.keys(commits).length
 const consumerBytes = ({ lease, group, selector }: Consumer): number =>
   INDEX_BYTES + 100 + textBytes(lease) + textBytes(group) + textBytes(selector)
@@ -114,7 +114,7 @@ const trusted = (value: unknown): never => value as never
 
 export class DestinationsTable implements ReplicatedTable {
   readonly name = TABLE
-  readonly leases = new TableRows<Lease>({ name: 'jmsLeases', bytes: leaseBytes })
+  readonly leases = new TableRows<ConnectionLease>({ name: 'jmsLeases', bytes: leaseBytes })
   readonly consumers = new TableRows<Consumer>({ name: 'jmsConsumers', bytes: consumerBytes })
   /** By consumer group. */
   readonly subscriptions = new TableRows<SubscriptionDefinition>({
@@ -161,7 +161,7 @@ export class DestinationsTable implements ReplicatedTable {
     return this.leases.size + this.subscriptions.size + this.temporaries.size === 0
   }
 
-  leaseOfClient(clientId: string): Lease | undefined {
+  leaseOfClient(clientId: string): ConnectionLease | undefined {
     const [id] = this.#leasesByClient.values(clientId)
     return id === undefined ? undefined : this.leases.get(id)
   }
@@ -275,8 +275,8 @@ export class DestinationsTable implements ReplicatedTable {
       }
     },
     settle: ({ settlements }) => ({ jmsBacklogs: refusalBytes(settlements) }),
-    commit: ({ lease, lane, settlements }) => ({
-      jmsLeases: this.leases.get(lease)?.commits[lane] === undefined ? LANE_BYTES : 0,
+    commit: ({ lease, slot, settlements }) => ({
+      jmsLeases: this.leases.get(lease)?.commits[slot] === undefined ? LANE_BYTES : 0,
       jmsBacklogs: refusalBytes(settlements),
     }),
     closeLease: undefined,
@@ -379,10 +379,10 @@ export class DestinationsTable implements ReplicatedTable {
       }
     },
 
-    commit: ({ lease: id, lane, sequence, settlements }) => {
+    commit: ({ lease: id, slot, sequence, settlements }) => {
       const lease = this.leases.get(id)
-      assert(lease !== undefined && sequence > (lease.commits[lane] ?? 0), 'a transaction commits once, in its lease')
-      lease.commits[lane] = sequence
+      assert(lease !== undefined && sequence > (lease.commits[slot] ?? 0), 'a transaction commits once, in its lease')
+      lease.commits[slot] = sequence
       this.leases.touch(id)
       this.#changes.settle({ settlements })
     },

@@ -26,7 +26,7 @@ import { whileClaimed } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { DestinationServices } from './destination-services.ts'
-import { type Conflict, destinationCommand, type Lease } from './destinations-table.ts'
+import { type Conflict, destinationCommand, type ConnectionLease } from './destinations-table.ts'
 import { groupOf, isTemporaryTopic } from './names.ts'
 import { ownerOf } from '../limits/owner.ts'
 
@@ -241,7 +241,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     },
 
     async commitTransaction(request, context) {
-      const { lease, lane, sequence, sends, settlements } = request
+      const { lease, slot, sequence, sends, settlements } = request
       await leaseOf(lease, context)
       if (isCommitted(request)) return repeatedCommit(request)
       const unresolved = sends.filter((send) => validator.existingTopic(send) === undefined)
@@ -263,7 +263,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const write = {
         requester: context,
         sends: prepareSends(request, context),
-        command: destinationCommand('commit', { lease, lane, sequence, settlements }, ownerOf(context)),
+        command: destinationCommand('commit', { lease, slot, sequence, settlements }, ownerOf(context)),
         // Like other acknowledgements, those of a transaction do not wait for a slave.
         skipsSlaves: sends.length === 0,
       }
@@ -284,13 +284,13 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     return { status: sends.length === 0 ? 'stored' : await writePath.confirmApplied() } as const
   }
 
-  function isCommitted({ lease, lane, sequence }: TransactionRequest): boolean {
-    return sequence <= (table.leases.get(lease)?.commits[lane] ?? 0)
+  function isCommitted({ lease, slot, sequence }: TransactionRequest): boolean {
+    return sequence <= (table.leases.get(lease)?.commits[slot] ?? 0)
   }
 
-  /** A later transaction of the lane waits too, unless the claimed one has been applied. */
-  function claimOf({ lease, lane }: TransactionRequest): string {
-    return `${lease}/${lane}/${table.leases.get(lease)?.commits[lane] ?? 0}`
+  /** A later transaction of the slot waits too, unless the claimed one has been applied. */
+  function claimOf({ lease, slot }: TransactionRequest): string {
+    return `${lease}/${slot}/${table.leases.get(lease)?.commits[slot] ?? 0}`
   }
 
   function holdsAll({ lease, settlements }: TransactionRequest): boolean {
@@ -313,7 +313,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     throw brokerError('BROKER_MESSAGE_ILLEGAL', `a transaction may send at most ${TRANSACTION_BYTES_MAX} bytes`)
   }
 
-  async function leaseOf(id: string, { principal }: RequestContext): Promise<Lease> {
+  async function leaseOf(id: string, { principal }: RequestContext): Promise<ConnectionLease> {
     // A deposed leader does not know the leases that its successor opened.
     if (!table.leases.has(id)) await leadership.readBarrier()
     const lease = table.leases.get(id)

@@ -7,7 +7,7 @@ import { brokerError } from '../common/errors.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { Claims, whileClaimed } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import { destinationCommand, type DestinationsTable, type Lease } from './destinations-table.ts'
+import { destinationCommand, type DestinationsTable, type ConnectionLease } from './destinations-table.ts'
 
 export interface LeasesDeps {
   readonly table: DestinationsTable
@@ -25,7 +25,7 @@ interface Liveness {
 
 export class Leases {
   readonly #deps: LeasesDeps
-  readonly #liveness = new WeakMap<Lease, Liveness>()
+  readonly #liveness = new WeakMap<ConnectionLease, Liveness>()
   /** Leases and consumers whose closing has been proposed. Nothing may commit for them afterwards. */
   readonly #closing: Claims<string>
 
@@ -34,7 +34,7 @@ export class Leases {
     this.#closing = new Claims(deps.leadership)
   }
 
-  renew(lease: Lease): void {
+  renew(lease: ConnectionLease): void {
     Object.assign(this.#livenessOf(lease), { renewedMs: this.#deps.clock.monotonicMs(), silentMs: 0 })
   }
 
@@ -57,7 +57,7 @@ export class Leases {
   }
 
   /** Adds `elapsedMs` to the silence of every lease, and returns those that have now expired. */
-  age(elapsedMs: number): Lease[] {
+  age(elapsedMs: number): ConnectionLease[] {
     return [...this.#deps.table.leases.values()].filter(
       (lease) => (this.#livenessOf(lease).silentMs += elapsedMs) > lease.durationMs && !this.isClosing(lease.id),
     )
@@ -68,7 +68,7 @@ export class Leases {
     await whileClaimed(this.#closing, [id], () => this.#deps.proposals.command(command))
   }
 
-  #livenessOf(lease: Lease): Liveness {
+  #livenessOf(lease: ConnectionLease): Liveness {
     const { term } = this.#deps.leadership
     let liveness = this.#liveness.get(lease)
     if (liveness?.term !== term) this.#liveness.set(lease, (liveness = { term, renewedMs: -Infinity, silentMs: 0 }))

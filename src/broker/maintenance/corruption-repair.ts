@@ -1,7 +1,7 @@
 /**
  * Repairs corruption in the durable part of the log, which is never truncated or served. The entries are fetched from a
  * peer, verified against this node's indexes and terms, and rewritten in place (FAST'18, "Protocol-Aware Recovery"). If
- * no peer still has entries that this node must apply, it needs a snapshot from the leader (`NodeHealth.stuckAt`). Entries
+ * no peer still has entries that this node must apply, it needs a snapshot from the leader (`NodeHealth.unrepairableIndex`). Entries
  * that no other node ever had are handled by `lost-entries.ts`.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
@@ -30,7 +30,7 @@ export interface CorruptionRepairDeps {
     status(): Pick<ReplicaStatus, 'id' | 'appliedIndex' | 'commitIndex'> & {
       readonly members: Pick<Membership, 'voters'>
     }
-    setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'stuckAt'>): void
+    setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'unrepairableIndex'>): void
   }
   readonly clock: Clock
   readonly logger: Log
@@ -57,7 +57,7 @@ export class CorruptionRepair {
   #isRunning = false
   #closed = false
   /** The unrepairable index that was last logged. */
-  #loggedStuckAt = 0
+  #loggedIndex = 0
 
   constructor(deps: CorruptionRepairDeps) {
     this.#deps = deps
@@ -96,18 +96,18 @@ export class CorruptionRepair {
     const ranges = log.corruptRanges()
     const range = ranges.find(({ last }) => last > commitIndex)
     const stuck = ranges.find(({ first, last }) => last > appliedIndex && first <= commitIndex)
-    const stuckAt = stuck && Math.max(stuck.first, appliedIndex + 1)
-    if (stuckAt !== undefined) this.#logStuck(stuckAt)
+    const unrepairableIndex = stuck && Math.max(stuck.first, appliedIndex + 1)
+    if (unrepairableIndex !== undefined) this.#logStuck(unrepairableIndex)
     if (members.voters.every((voter) => voter === id)) {
-      return replica.setHealth({ corruptFrom: undefined, stuckAt: undefined })
+      return replica.setHealth({ corruptFrom: undefined, unrepairableIndex: undefined })
     }
-    replica.setHealth({ corruptFrom: range && Math.max(range.first, commitIndex + 1), stuckAt })
+    replica.setHealth({ corruptFrom: range && Math.max(range.first, commitIndex + 1), unrepairableIndex })
   }
 
   /** Logs once per index, because a node that is stuck here looks alive but serves nothing. */
   #logStuck(index: number): void {
-    if (index === this.#loggedStuckAt) return
-    this.#loggedStuckAt = index
+    if (index === this.#loggedIndex) return
+    this.#loggedIndex = index
     const text =
       `committed entry ${index} is corrupt and no peer can currently supply it, so this node cannot apply later entries. If no copy ` +
       'exists, run raftmq recover --force-single-node to continue without it'

@@ -66,7 +66,7 @@ export function canSpare({ status, own, others }: KnownDisks, id: string): boole
   return hasQuorum(status.members, (voter) => {
     const follower = status.progress[voter]
     const disks = follower === undefined ? own : others.get(voter)
-    return voter !== id && disks !== undefined && follower?.filled !== false && freeOf(disks) > ENTRIES_BYTES
+    return voter !== id && disks !== undefined && follower?.isSynced !== false && freeOf(disks) > ENTRIES_BYTES
   })
 }
 

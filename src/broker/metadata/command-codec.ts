@@ -23,8 +23,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   delayOffsets: 1,
   destinations: 4,
   groupForbidden: 2,
-  // Pending half messages.
-  halves: 2,
+  halfMessages: 2,
   logStart: 1,
   losses: 2,
   mode: 2,

@@ -3,7 +3,7 @@
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `form` | rows | adds the missing rows; initializes a new group |
+ * | `initialize` | rows | adds the missing rows; initializes a new group |
  * | `create` | one row each | adds the rows whose names do not exist |
  * | `update` | rows, attribute changes per row | replaces the rows and merges their attributes |
  * | `delete` | name, detail | removes the row and, through `deleted`, related rows in other tables |
@@ -50,7 +50,7 @@ export interface ConfigTableDeps<Row extends Config> {
   readonly deleted: (name: string, detail: unknown, row: Row | undefined) => void
 }
 
-type ConfigOp = 'form' | 'create' | 'update' | 'delete'
+type ConfigOp = 'initialize' | 'create' | 'update' | 'delete'
 
 /** Cannot collide with a topic or group, because `@` is not allowed in names. */
 const VERSION_KEY = '@version'
@@ -142,7 +142,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   }
 
   readonly commands = {
-    form: (rows: readonly Row[]): Command => this.#command('form', [rows]),
+    initialize: (rows: readonly Row[]): Command => this.#command('initialize', [rows]),
     create: (...rows: readonly Row[]): Command => this.#command('create', rows),
     update: (rows: readonly Row[], changes: readonly AttributeChanges[]): Command =>
       this.#command('update', [rows, changes]),
@@ -173,7 +173,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   /** Returns whether anything changed. */
   #change(op: string, args: readonly unknown[]): boolean {
     switch (op) {
-      case 'form': {
+      case 'initialize': {
         const added = this.#rowsOf(args[0]).filter((row) => !this.has(this.#deps.nameOf(row)))
         for (const row of added) this.#rows.set(this.#deps.nameOf(row), row)
         return added.length > 0

@@ -12,7 +12,7 @@ const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
 /**
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `form` | flush, replication | sets the initial mode if there is none |
+ * | `initialize` | flush, replication | sets the initial mode if there is none |
  * | `set` | flush or null, replication or null | changes the non-null values |
  */
 export class GroupMode implements ReplicatedTable {
@@ -34,8 +34,8 @@ export class GroupMode implements ReplicatedTable {
 
   apply(op: string, args: readonly unknown[]): undefined {
     const [flush, replication] = args
-    assert(op === 'form' || op === 'set', 'unknown mode operation %', op)
-    if (op === 'form' && this.#mode !== undefined) return undefined
+    assert(op === 'initialize' || op === 'set', 'unknown mode operation %', op)
+    if (op === 'initialize' && this.#mode !== undefined) return undefined
     const before = this.#mode ?? { flush: 'sync', replication: 'sync' }
     this.#mode = {
       flush: parseSyncMode(flush) ?? before.flush,
@@ -66,7 +66,11 @@ export class GroupMode implements ReplicatedTable {
 }
 
 export const modeCommands = {
-  form: ({ flush, replication }: Mode): Command => ({ table: TABLE, op: 'form', args: [flush, replication] }),
+  initialize: ({ flush, replication }: Mode): Command => ({
+    table: TABLE,
+    op: 'initialize',
+    args: [flush, replication],
+  }),
   set: ({ flush = null, replication = null }: Partial<{ [Key in keyof Mode]: Mode[Key] | null }>): Command => ({
     table: TABLE,
     op: 'set',

@@ -20,7 +20,7 @@ const EARLY_KEY = 'early'
 const ROWS_MAX = 32
 /** Only a row's newest reports are kept, but its totals include the older ones. */
 const REPORTS_MAX = 32
-const NO_ROW = { maxBytes: 0, inDoubt: false, found: undefined }
+const NO_ROW = { maxBytes: 0, isUnclean: false, found: undefined }
 const NO_EARLY: EarlyAckBound = { term: 0, maxBytes: 0 }
 const NOTHING_REPORTED = { messages: 0, bytes: 0, reports: [] }
 
@@ -30,7 +30,7 @@ export interface Loss {
   /** Infinity after `raftmq recover --force-single-node`, because the surviving node's gap is unknown. */
   readonly maxBytes: number
   /** Possibly incomplete logs decided the election. Anything lost is in no log and cannot be recovered. */
-  readonly inDoubt: boolean
+  readonly isUnclean: boolean
   /** Undefined until the former leader has reported. */
   readonly found: ReportedLoss | undefined
 }
@@ -43,7 +43,7 @@ interface Count {
   readonly messages: number
   readonly bytes: number
   /** Upper bound on log bytes that could not be quarantined because of corruption or power loss. Absent if 0. */
-  readonly rottenBytes?: number
+  readonly corruptBytes?: number
 }
 
 /** Totals and individual reports. There are several reports if several terms preceded the election. */
@@ -78,11 +78,11 @@ export class Losses implements ReplicatedTable {
 
   /** The term of the last election that may have lost messages, or 0 if none is known. */
   get lastTerm(): number {
-    return this.#rows.findLast(({ inDoubt, found }) => inDoubt || found === undefined || isLoss(found))?.term ?? 0
+    return this.#rows.findLast(({ isUnclean, found }) => isUnclean || found === undefined || isLoss(found))?.term ?? 0
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
-    const [term, second, third, bytes, rottenBytes = 0] = args
+    const [term, second, third, bytes, corruptBytes = 0] = args
     assert(typeof term === 'number', 'loss command must have a term')
     if (op === 'early') {
       assert(typeof second === 'number', 'early must have a byte bound')
@@ -90,16 +90,16 @@ export class Losses implements ReplicatedTable {
     } else if (op === 'open') {
       if (term > this.#early.term) this.#setEarly(NO_EARLY)
       assert(typeof second === 'number' && typeof third === 'boolean', 'open must have a byte bound and a flag')
-      this.#open({ term, maxBytes: second, inDoubt: third })
+      this.#open({ term, maxBytes: second, isUnclean: third })
     } else {
       assert(op === 'seen', 'unknown loss operation %', op)
       assert(
         typeof second === 'string' && typeof third === 'number' && typeof bytes === 'number',
         'seen must have a node and counts',
       )
-      assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
+      assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
       this.account(term)
-      this.#addReport({ node: second, term, messages: third, bytes, ...unrecoverableOf(rottenBytes) })
+      this.#addReport({ node: second, term, messages: third, bytes, ...unrecoverableOf(corruptBytes) })
     }
     return undefined
   }
@@ -119,8 +119,8 @@ export class Losses implements ReplicatedTable {
   }
 
   *rows(): Generator<readonly [key: string, value: unknown]> {
-    for (const { term, maxBytes, inDoubt, found } of this.#rows) {
-      yield [keyOf(term), [term, maxBytes, inDoubt, found === undefined ? null : encodeFound(found)]]
+    for (const { term, maxBytes, isUnclean, found } of this.#rows) {
+      yield [keyOf(term), [term, maxBytes, isUnclean, found === undefined ? null : encodeFound(found)]]
     }
     const { term, maxBytes } = this.#early
     if (term > 0) yield [EARLY_KEY, [term, maxBytes]]
@@ -140,13 +140,13 @@ export class Losses implements ReplicatedTable {
     this.#early = early
   }
 
-  #open({ term, maxBytes, inDoubt }: Omit<Loss, 'found'>): void {
+  #open({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>): void {
     const row = this.#rows.find((candidate) => candidate.term === term)
     if (row !== undefined && !isUndeclared(row)) return
     // A report that arrived before the declaration is kept, giving the same row as the opposite order.
     const reportedBytes = lostBytes(row?.found)
-    const bound = inDoubt ? maxBytes + reportedBytes : Math.max(maxBytes, reportedBytes)
-    this.#put({ term, maxBytes: bound, inDoubt, found: row?.found })
+    const bound = isUnclean ? maxBytes + reportedBytes : Math.max(maxBytes, reportedBytes)
+    this.#put({ term, maxBytes: bound, isUnclean, found: row?.found })
   }
 
   #addReport(report: Report): void {
@@ -157,7 +157,7 @@ export class Losses implements ReplicatedTable {
     // A node that lost nothing may have reported first.
     const isLost = isLoss(report)
     const replacesReport = reported === undefined || (!isLoss(reported) && isLost)
-    if (next !== undefined && !next.inDoubt && replacesReport) {
+    if (next !== undefined && !next.isUnclean && replacesReport) {
       return this.#put({ ...next, found: sum(NOTHING_REPORTED, report) })
     }
     if (!isLost) return
@@ -177,15 +177,15 @@ export class Losses implements ReplicatedTable {
 
 export const lossCommands = {
   early: ({ term, maxBytes }: EarlyAckBound): Command => ({ table: TABLE, op: 'early', args: [term, maxBytes] }),
-  open: (row: Pick<Loss, 'term' | 'maxBytes' | 'inDoubt'>): Command => ({
+  open: (row: Pick<Loss, 'term' | 'maxBytes' | 'isUnclean'>): Command => ({
     table: TABLE,
     op: 'open',
-    args: [row.term, row.maxBytes, row.inDoubt],
+    args: [row.term, row.maxBytes, row.isUnclean],
   }),
-  seen: (term: number, { node, messages, bytes, rottenBytes = 0 }: Omit<Report, 'term'>): Command => ({
+  seen: (term: number, { node, messages, bytes, corruptBytes = 0 }: Omit<Report, 'term'>): Command => ({
     table: TABLE,
     op: 'seen',
-    args: [term, node, messages, bytes, ...(rottenBytes > 0 ? [rottenBytes] : [])],
+    args: [term, node, messages, bytes, ...(corruptBytes > 0 ? [corruptBytes] : [])],
   }),
 }
 
@@ -195,27 +195,27 @@ export function isEarlyAckCommand(command: Command | undefined): boolean {
 }
 
 /** Whether the row was created by a report, in which case its bound equals the reported bytes. */
-function isUndeclared({ maxBytes, inDoubt, found }: Loss): boolean {
-  return !inDoubt && found !== undefined && maxBytes === lostBytes(found)
+function isUndeclared({ maxBytes, isUnclean, found }: Loss): boolean {
+  return !isUnclean && found !== undefined && maxBytes === lostBytes(found)
 }
 
-function isLoss({ messages, rottenBytes = 0 }: Count): boolean {
-  return messages > 0 || rottenBytes > 0
+function isLoss({ messages, corruptBytes = 0 }: Count): boolean {
+  return messages > 0 || corruptBytes > 0
 }
 
-function lostBytes({ bytes, rottenBytes = 0 }: Pick<Count, 'bytes' | 'rottenBytes'> = { bytes: 0 }): number {
-  return bytes + rottenBytes
+function lostBytes({ bytes, corruptBytes = 0 }: Pick<Count, 'bytes' | 'corruptBytes'> = { bytes: 0 }): number {
+  return bytes + corruptBytes
 }
 
-function unrecoverableOf(rottenBytes: number): Pick<Count, 'rottenBytes'> {
-  return rottenBytes > 0 ? { rottenBytes } : {}
+function unrecoverableOf(corruptBytes: number): Pick<Count, 'corruptBytes'> {
+  return corruptBytes > 0 ? { corruptBytes } : {}
 }
 
 function sum(found: ReportedLoss, report: Report): ReportedLoss {
   return {
     messages: found.messages + report.messages,
     bytes: found.bytes + report.bytes,
-    ...unrecoverableOf((found.rottenBytes ?? 0) + (report.rottenBytes ?? 0)),
+    ...unrecoverableOf((found.corruptBytes ?? 0) + (report.corruptBytes ?? 0)),
     reports: [...found.reports, report].slice(-REPORTS_MAX),
   }
 }
@@ -237,41 +237,41 @@ function decodeEarly(value: unknown): EarlyAckBound {
 function decode(value: unknown): Loss {
   assert(Array.isArray(value), 'loss row must be an array')
   const fields: readonly unknown[] = value
-  const [term, maxBytes, inDoubt, found] = fields
+  const [term, maxBytes, isUnclean, found] = fields
   assert(
-    typeof term === 'number' && typeof maxBytes === 'number' && typeof inDoubt === 'boolean',
+    typeof term === 'number' && typeof maxBytes === 'number' && typeof isUnclean === 'boolean',
     'loss row fields have the wrong types',
   )
-  return { term, maxBytes, inDoubt, found: found === null ? undefined : decodeFound(found) }
+  return { term, maxBytes, isUnclean, found: found === null ? undefined : decodeFound(found) }
 }
 
-function encodeFound({ messages, bytes, reports, rottenBytes = 0 }: ReportedLoss): unknown {
+function encodeFound({ messages, bytes, reports, corruptBytes = 0 }: ReportedLoss): unknown {
   const rows = reports.map((report) => {
-    return [report.node, report.term, report.messages, report.bytes, report.rottenBytes ?? 0]
+    return [report.node, report.term, report.messages, report.bytes, report.corruptBytes ?? 0]
   })
-  return [messages, bytes, rows, rottenBytes]
+  return [messages, bytes, rows, corruptBytes]
 }
 
 function decodeFound(value: unknown): ReportedLoss {
   assert(Array.isArray(value), 'loss totals must be an array')
   const fields: readonly unknown[] = value
-  const [messages, bytes, reports, rottenBytes] = fields
+  const [messages, bytes, reports, corruptBytes] = fields
   assert(
     typeof messages === 'number' && typeof bytes === 'number' && Array.isArray(reports),
     'row fields have the wrong types',
   )
-  assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
-  return { messages, bytes, ...unrecoverableOf(rottenBytes), reports: reports.map(decodeReport) }
+  assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
+  return { messages, bytes, ...unrecoverableOf(corruptBytes), reports: reports.map(decodeReport) }
 }
 
 function decodeReport(value: unknown): Report {
   assert(Array.isArray(value), 'loss report must be an array')
   const fields: readonly unknown[] = value
-  const [node, term, messages, bytes, rottenBytes] = fields
+  const [node, term, messages, bytes, corruptBytes] = fields
   assert(
     typeof node === 'string' && typeof term === 'number' && typeof messages === 'number' && typeof bytes === 'number',
     'loss report fields have the wrong types',
   )
-  assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
-  return { node, term, messages, bytes, ...unrecoverableOf(rottenBytes) }
+  assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
+  return { node, term, messages, bytes, ...unrecoverableOf(corruptBytes) }
 }

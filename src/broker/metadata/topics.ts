@@ -127,7 +127,7 @@ export interface SystemTopicOptions {
   readonly reviveQueueNum: number
 }
 
-/** The built-in topics, for the initial `form` command (RocketMQ TopicConfigManager.init). */
+/** The built-in topics, for the initial `initialize` command (RocketMQ TopicConfigManager.init). */
 export function systemTopics(options: SystemTopicOptions): TopicConfig[] {
   const { clusterName, brokerName } = options
   const readWrite = Perm.read | Perm.write

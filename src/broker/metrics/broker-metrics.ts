@@ -208,7 +208,7 @@ export const families: readonly Family[] = [
   raft('appliedIndex', 'Raft index of the last applied entry'),
   raft('inFlightBytes', 'Bytes proposed but not yet committed'),
   raft('unreplicatedBytes', 'Bytes acknowledged before their commit (async replication)'),
-  raft('badRanges', 'Corrupt ranges of the log that have not been repaired from a peer yet', 'corrupt_ranges'),
+  raft('corruptRanges', 'Corrupt ranges of the log that have not been repaired from a peer yet', 'corrupt_ranges'),
   counter('raftmq_corrupt_messages_total', 'Corrupt messages skipped because no replica has a valid copy', (scrape) =>
     scrape.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
   ),
@@ -224,7 +224,7 @@ export const families: readonly Family[] = [
       runtime.followers.map(({ id, lastContactMs }) => ({ labels: { follower: id }, value: lastContactMs / 1_000 })),
   ),
   raft(
-    'filled',
+    'isSynced',
     'Whether this node has completed its initial sync. Until then its vote cannot complete a quorum',
     'initial_sync_complete',
   ),

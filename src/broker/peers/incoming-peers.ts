@@ -1,4 +1,4 @@
-/** Inbound peer connections, one per peer and lane, including their handshake. Outbound traffic uses `PeerLinks`. */
+/** Inbound peer connections, one per peer and link kind, including their handshake. Outbound traffic uses `PeerLinks`. */
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -12,7 +12,7 @@ import {
   type Hello,
   type Identity,
   type KnownMembers,
-  type Lane,
+  type LinkKind,
   type Rejection,
 } from './peer-handshake.ts'
 import type { PeerSocket } from './peer-socket.ts'
@@ -28,20 +28,20 @@ export interface IncomingPeersDeps {
   readonly onHello: (hello: Hello) => void
   readonly raftFrame: (from: string, frame: PeerFrame) => void
   readonly serviceFrame: (socket: PeerSocket, from: string, frame: PeerFrame) => void
-  /** Called when the connection of a lane closes. */
-  readonly lost: (peer: string, lane: Lane) => void
+  /** Called when the connection of a link kind closes. */
+  readonly lost: (peer: string, linkKind: LinkKind) => void
   /** Called when the last connection from `peer` closes. */
   readonly left: (peer: string) => void
 }
 
 interface InboundPeer {
   readonly from: string
-  readonly lane: Lane
+  readonly linkKind: LinkKind
   /** The peer was permanently removed, so its Raft messages are ignored. */
   isRemoved: boolean
 }
 
-/** Two lanes each for twice the maximum group size. Known members are admitted even beyond this limit. */
+/** Two connections each for twice the maximum group size. Known members are admitted even beyond this limit. */
 const CONNECTIONS_MAX = 64
 
 export class IncomingPeers {
@@ -63,7 +63,7 @@ export class IncomingPeers {
         const inbound = this.#connections.get(socket)
         if (inbound === undefined) this.#handshake(socket, frame)
         else if (frame.kind === PeerFrameKind.ping) socket.send(PeerFrameKind.pong, null, [])
-        else if (inbound.lane === 'service') this.#deps.serviceFrame(socket, inbound.from, frame)
+        else if (inbound.linkKind === 'service') this.#deps.serviceFrame(socket, inbound.from, frame)
         else if (!inbound.isRemoved) this.#deps.raftFrame(inbound.from, frame)
       },
       closed: (error) => {
@@ -71,8 +71,8 @@ export class IncomingPeers {
         this.#connections.delete(socket)
         this.#handshakes.delete(socket)
         if (inbound === undefined) return this.#warnIfIncompatible(error)
-        const { from, lane, isRemoved } = inbound
-        if (lane === 'service' || !isRemoved) this.#deps.lost(from, lane)
+        const { from, linkKind, isRemoved } = inbound
+        if (linkKind === 'service' || !isRemoved) this.#deps.lost(from, linkKind)
         if (!this.isConnected(from)) this.#deps.left(from)
       },
     })
@@ -140,30 +140,30 @@ export class IncomingPeers {
     const members = this.#deps.members()
     const send = (kind: PeerFrameKind, response: Hello | Rejection): void =>
       void socket.send(kind, response, proofs === undefined ? [] : [proofs.ofAcceptor(response)])
-    const { from, lane } = hello
+    const { from, linkKind } = hello
     const rejection = rejectionOf(own, hello, members)
     if (rejection !== undefined) return send(PeerFrameKind.rejection, rejection)
     if (!members.ids.has(from) && this.#connections.size >= CONNECTIONS_MAX) {
       return send(PeerFrameKind.rejection, { reason: 'too many peers are connected', isRemoved: false })
     }
-    this.#closePrevious(from, lane)
-    this.#connections.set(socket, { from, lane, isRemoved: false })
+    this.#closePrevious(from, linkKind)
+    this.#connections.set(socket, { from, linkKind, isRemoved: false })
     this.#handshakes.delete(socket)
-    socket.admit(lane === 'service')
+    socket.admit(linkKind === 'service')
     this.#deps.onHello(hello)
-    send(PeerFrameKind.welcome, helloOf(own, from, lane))
+    send(PeerFrameKind.welcome, helloOf(own, from, linkKind))
   }
 
   /**
-   * Closes the peer's previous connection on this lane, which may belong to a dead process. Its state is released now,
+   * Closes the peer's previous connection of this kind, which may belong to a dead process. Its state is released now,
    * before the new connection carries anything, because a late close event would discard the new state.
    */
-  #closePrevious(peer: string, lane: Lane): void {
+  #closePrevious(peer: string, linkKind: LinkKind): void {
     for (const [socket, inbound] of this.#connections) {
-      if (inbound.from !== peer || inbound.lane !== lane) continue
+      if (inbound.from !== peer || inbound.linkKind !== linkKind) continue
       this.#connections.delete(socket)
       socket.close()
-      if (lane === 'service') this.#deps.lost(peer, lane)
+      if (linkKind === 'service') this.#deps.lost(peer, linkKind)
     }
   }
 

@@ -58,7 +58,7 @@ export class PeerAddresses {
     const addresses = new Map<string, PeerAddress>()
     for (const { membership } of this.#members) {
       for (const id of membersOf(membership)) {
-        const advertised = membership.places?.[id] ?? configured.get(id)
+        const advertised = membership.addresses?.[id] ?? configured.get(id)
         const address = this.#overrides.get(id) ?? (advertised === undefined ? undefined : parseAddress(advertised))
         if (address === undefined) continue
         const fromConfig = dialled.get(id)

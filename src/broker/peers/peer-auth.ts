@@ -8,7 +8,7 @@
  *                                       ←     welcome or rejection + HMAC(accept, D, A, hello, that response)
  *
  * Nonces and proofs are frame payloads. The nonces prevent replay, and the distinct purposes prevent reflection. The
- * hello contains both ids, the group, the cluster and the lane, so a proof is valid for one connection only. The
+ * hello contains both ids, the group, the cluster and the link kind, so a proof is valid for one connection only. The
  * acceptor sends its proof only after verifying the dialler's, so connecting to a member yields nothing to relay or
  * brute-force.
  */
@@ -62,8 +62,8 @@ const covered = [
   'from',
   'to',
   'incarnation',
-  'lane',
-  'place',
+  'linkKind',
+  'peerAddress',
   'maxUnflushedBytes',
   'nowMs',
   'reason',

@@ -4,7 +4,7 @@ import { isNodeId } from '../../raft/protocol/message-guards.ts'
 import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
 
 /** The kind of peer connection: Raft messages, or RPCs between nodes. */
-export type Lane = 'raft' | 'service'
+export type LinkKind = 'raft' | 'service'
 
 /** The names under which a node registers. All nodes of a group must agree; earlier versions do not send them. */
 interface RouteNames {
@@ -22,9 +22,9 @@ export interface Hello extends RouteNames {
   readonly to: string
   /** Changes at every process start, so that a leader resets the match index of a restarted peer. */
   readonly incarnation: string
-  readonly lane: Lane
+  readonly linkKind: LinkKind
   /** The sender's advertised peer address (`host:port`), or undefined if it does not listen for peers. */
-  readonly place: string | undefined
+  readonly peerAddress: string | undefined
   /** The sender's configured limit on unflushed bytes with async flush. */
   readonly maxUnflushedBytes: number
   /** The sender's wall clock time. */
@@ -37,7 +37,7 @@ export interface Identity extends RouteNames {
   readonly clusterId: string | undefined
   readonly incarnation: string
   /** The advertised peer address, as in `Hello`. */
-  readonly place: string | undefined
+  readonly peerAddress: string | undefined
   readonly maxUnflushedBytes: number
   readonly nowMs: number
 }
@@ -56,7 +56,7 @@ export interface Rejection {
   readonly isRemoved: boolean
 }
 
-export function helloOf(own: Identity, to: string, lane: Lane): Hello {
+export function helloOf(own: Identity, to: string, linkKind: LinkKind): Hello {
   return {
     formatVersion: PEER_FORMAT_VERSION,
     commandVersion: COMMAND_VERSION,
@@ -67,8 +67,8 @@ export function helloOf(own: Identity, to: string, lane: Lane): Hello {
     from: own.id,
     to,
     incarnation: own.incarnation,
-    lane,
-    place: own.place,
+    linkKind,
+    peerAddress: own.peerAddress,
     maxUnflushedBytes: own.maxUnflushedBytes,
     nowMs: own.nowMs,
   }
@@ -84,8 +84,8 @@ const isHello = struct<Hello>({
   from: isNodeId,
   to: isString,
   incarnation: isString,
-  lane: literal('raft', 'service'),
-  place: maybe(isString),
+  linkKind: literal('raft', 'service'),
+  peerAddress: maybe(isString),
   maxUnflushedBytes: isCount,
   nowMs: maybe(isNumber),
 })

@@ -1,6 +1,6 @@
 /**
- * An outbound connection to one peer on one lane, with handshake and reconnection. Nothing is queued: a frame that
- * cannot be sent now is dropped (raft lane) or fails (service lane).
+ * An outbound connection to one peer of one kind, with handshake and reconnection. Nothing is queued: a frame that
+ * cannot be sent now is dropped (raft link) or fails (service link).
  */
 import { Alarm } from '../../lib/alarm.ts'
 import { assert } from '../../lib/assert.ts'
@@ -16,7 +16,7 @@ import {
   readRejection,
   type Hello,
   type Identity,
-  type Lane,
+  type LinkKind,
   type Rejection,
 } from './peer-handshake.ts'
 import type { PeerNetwork, PeerSocket } from './peer-socket.ts'
@@ -30,7 +30,7 @@ export interface PeerAddress {
   readonly fallback?: PeerAddress
 }
 
-/** An RPC over a peer's service lane. */
+/** An RPC over a peer's service link. */
 export interface ServiceRequest {
   /** The name that the peer registered with `Peers.handle`. */
   readonly method: string
@@ -48,7 +48,7 @@ export type OnServiceResponse = (error: Error | undefined, response: ServiceResp
 
 export interface PeerLinkDeps {
   readonly peer: string
-  readonly lane: Lane
+  readonly linkKind: LinkKind
   readonly address: PeerAddress
   readonly identity: () => Identity
   readonly auth: PeerAuth | undefined
@@ -217,9 +217,9 @@ export class PeerLink {
     assert(this.#socket === undefined, 'a link has at most one socket')
     this.#socket = socket
     socket.listen({ frame: (frame) => this.#frame(frame), closed: () => this.#lost() })
-    const { identity, peer, lane, clock, auth } = this.#deps
+    const { identity, peer, linkKind, clock, auth } = this.#deps
     this.#handshakeTimer = clock.after(options.dialTimeoutMs, () => socket.close())
-    const hello = helloOf(identity(), peer, lane)
+    const hello = helloOf(identity(), peer, linkKind)
     this.#proofs = undefined
     this.#offer = auth === undefined ? undefined : { hello, nonce: newNonce() }
     socket.send(PeerFrameKind.hello, hello, this.#offer === undefined ? [] : [this.#offer.nonce])

@@ -1,12 +1,12 @@
 /** This node's outbound links, two per peer (raft and service), opened and closed as the membership changes. */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import type { KnownMembers, Lane } from './peer-handshake.ts'
+import type { KnownMembers, LinkKind } from './peer-handshake.ts'
 import type { PeerAddress, PeerLink } from './peer-link.ts'
 
 export interface PeerLinksDeps {
   readonly ownId: string
   readonly clock: Clock
-  readonly link: (peer: string, address: PeerAddress, lane: Lane) => PeerLink
+  readonly link: (peer: string, address: PeerAddress, linkKind: LinkKind) => PeerLink
 }
 
 interface Pair {

@@ -37,7 +37,7 @@ export const PeerFrameKind = {
   rejection: 7,
   /** A Raft message whose meta uses the binary layout in `raft-layout.ts`. */
   fixedLayout: 8,
-  /** A liveness probe, answered immediately on either lane. */
+  /** A liveness probe, answered immediately on either link. */
   ping: 9,
   pong: 10,
   /** Authentication steps (`peer-auth.ts`). */

@@ -1,5 +1,5 @@
 /**
- * Transport between this node and its peers. Each direction has a raft lane (one-way, at most once) and a service lane
+ * Transport between this node and its peers. Each direction has a raft link (one-way, at most once) and a service link
  * (request/response, for forwarding, the client registry and repair).
  */
 import type { Clock } from '../../lib/clock.ts'
@@ -10,7 +10,7 @@ import type { Envelope } from '../../raft/protocol/ports.ts'
 import { isFollowerReply } from '../../raft/protocol/message.ts'
 import { IncomingPeers } from './incoming-peers.ts'
 import type { PeerAuth } from './peer-auth.ts'
-import type { Hello, Identity, KnownMembers, Lane } from './peer-handshake.ts'
+import type { Hello, Identity, KnownMembers, LinkKind } from './peer-handshake.ts'
 import { parseAddress } from '../config/options-values.ts'
 import {
   PeerLink,
@@ -32,7 +32,7 @@ export interface RaftReceiver {
   receive(from: string, envelope: Envelope): void
   peerStarted(peer: string, incarnation: string): void
   /**
-   * Called for every closed connection, because a peer's last message on one lane may arrive after the other closes.
+   * Called for every closed connection, because a peer's last message on one link may arrive after the other closes.
    */
   peerLost(peer: string): void
 }
@@ -91,7 +91,7 @@ export class Peers {
     this.#links = new PeerLinks({
       ownId: this.#ownId,
       clock: deps.clock,
-      link: (peer, address, lane) => this.#link(peer, address, lane),
+      link: (peer, address, linkKind) => this.#link(peer, address, linkKind),
     })
     this.#links.reconcile(deps.addresses, NO_NODES, () => false)
     this.#incoming = new IncomingPeers({
@@ -106,8 +106,8 @@ export class Peers {
       },
       raftFrame: (from, frame) => this.#raftFrame(from, frame),
       serviceFrame: (socket, from, frame) => void this.#handlers.respond(socket, from, frame),
-      lost: (peer, lane) => {
-        if (lane === 'service') for (const listener of this.#lostListeners) listener(peer)
+      lost: (peer, linkKind) => {
+        if (linkKind === 'service') for (const listener of this.#lostListeners) listener(peer)
         this.#raft?.peerLost(peer)
       },
       left: (peer) => {
@@ -231,11 +231,11 @@ export class Peers {
     await this.#listener?.close()
   }
 
-  #link(peer: string, address: PeerAddress, lane: Lane): PeerLink {
+  #link(peer: string, address: PeerAddress, linkKind: LinkKind): PeerLink {
     const { identity, auth, network, clock, log, link } = this.#deps
     return new PeerLink({
       peer,
-      lane,
+      linkKind,
       address,
       identity,
       auth,
@@ -245,7 +245,7 @@ export class Peers {
       options: link,
       onWelcome: (welcome) => this.#recordHello(peer, welcome),
       opened: () => {
-        if (lane === 'service') for (const listener of this.#openedListeners) listener(peer)
+        if (linkKind === 'service') for (const listener of this.#openedListeners) listener(peer)
       },
       removed: () => {
         this.#isRemoved = true
@@ -277,8 +277,8 @@ export class Peers {
   }
 
   /** Links back to an unknown peer, so that a new or lagging node can respond to it. */
-  #linkIfUnknown({ from, place }: Hello): void {
-    const address = place === undefined ? undefined : parseAddress(place)
+  #linkIfUnknown({ from, peerAddress }: Hello): void {
+    const address = peerAddress === undefined ? undefined : parseAddress(peerAddress)
     if (address !== undefined && !this.#members.ids.has(from)) this.#links.addTemporary(from, address)
   }
 

@@ -3,7 +3,7 @@
  * about 5% of a node's CPU time at low write rates. The sender and receiver are implied by the connection.
  *
  *   append        1 | term | session | prevIndex | prevTerm | commit | durable | term, first, last of each run …
- *   appendReply   2 | term | session | match     | end      | durable | filling
+ *   appendReply   2 | term | session | match     | end      | durable | syncIncarnation
  *
  * The first field is one byte; all others are 8 bytes, big-endian.
  */
@@ -44,7 +44,7 @@ function encodeAppend({ term, session, prevIndex, prevTerm, commit, durable, run
   return bytes
 }
 
-function encodeReply({ term, session, match, end, durable, filling }: AppendReply): Buffer {
+function encodeReply({ term, session, match, end, durable, syncIncarnation }: AppendReply): Buffer {
   const bytes = Buffer.allocUnsafe(REPLY_BYTES)
   bytes[0] = APPEND_REPLY
   writeInt64(bytes, 1, term)
@@ -52,7 +52,7 @@ function encodeReply({ term, session, match, end, durable, filling }: AppendRepl
   writeInt64(bytes, 1 + 2 * INT, match)
   writeInt64(bytes, 1 + 3 * INT, end)
   writeInt64(bytes, 1 + 4 * INT, durable)
-  writeInt64(bytes, 1 + 5 * INT, filling)
+  writeInt64(bytes, 1 + 5 * INT, syncIncarnation)
   return bytes
 }
 
@@ -99,6 +99,6 @@ function decodeReply(bytes: Uint8Array, from: string, to: string): AppendReply {
     match: readInt64(bytes, 1 + 2 * INT),
     end: readInt64(bytes, 1 + 3 * INT),
     durable: readInt64(bytes, 1 + 4 * INT),
-    filling: readInt64(bytes, 1 + 5 * INT),
+    syncIncarnation: readInt64(bytes, 1 + 5 * INT),
   }
 }

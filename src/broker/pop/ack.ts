@@ -163,7 +163,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     deps.truncatedQueues.observe({
       topic: queue.topic,
       queueId: queue.queueId,
-      readTo: queueOffset + 1,
+      consumedQueueOffset: queueOffset + 1,
       end: boundsOf(queue).max,
     })
   }

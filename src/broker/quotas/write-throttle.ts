@@ -40,7 +40,7 @@ export interface PacedWrite {
 }
 
 /** The writes of one connection to one topic, which keep their order. It exists only while they are throttled. */
-interface Lane {
+interface WaitingLine {
   readonly key: string
   /** The number of its writes that are waiting, and when the last one is due. */
   waiting: number
@@ -61,7 +61,7 @@ interface Held {
 
 interface Waiting extends Held {
   readonly dueMs: number
-  readonly lanes: readonly Lane[]
+  readonly lines: readonly WaitingLine[]
 }
 
 interface Charge {
@@ -80,14 +80,14 @@ export const WAITING_BYTES_MAX = 16 * 1024 * 1024
 const WRITE_OVERHEAD_BYTES = 1_024
 const SWEEP_MS = 10_000
 
-const laneKey = ({ session }: RequestContext, { topic = '' }: TopicUsage): string => `${session.remoteAddress} ${topic}`
+const lineKey = ({ session }: RequestContext, { topic = '' }: TopicUsage): string => `${session.remoteAddress} ${topic}`
 
 export class WriteThrottle {
   readonly #deps: WriteThrottleDeps
   readonly #connections = new TopicConnections()
-  readonly #lanes = new Map<string, Lane>()
-  /** The lanes that are closed, in the order in which they open. */
-  readonly #closed = new Set<Lane>()
+  readonly #lines = new Map<string, WaitingLine>()
+  /** The lines that are closed, in the order in which they open. */
+  readonly #closed = new Set<WaitingLine>()
   /** Sorted by `dueMs`, then by arrival. */
   readonly #waiting: Waiting[] = []
   readonly #heldBytes = new FairShares()
@@ -102,7 +102,7 @@ export class WriteThrottle {
   /** False if `pace` would let every write pass. */
   get isActive(): boolean {
     const { quotas } = this.#deps
-    return quotas.hasAny('user') || quotas.hasAny('topic') || this.#lanes.size > 0
+    return quotas.hasAny('user') || quotas.hasAny('topic') || this.#lines.size > 0
   }
 
   /** Charges a write and calls its `done`, possibly before it returns. */
@@ -150,7 +150,7 @@ export class WriteThrottle {
   releaseAll(): void {
     const held: Held[] = this.#waiting.splice(0)
     for (const { parked } of this.#closed) for (const one of parked) held.push(one)
-    this.#lanes.clear()
+    this.#lines.clear()
     this.#closed.clear()
     this.#alarm.cancel()
     for (const { write, owner, heldBytes } of held) {
@@ -163,8 +163,8 @@ export class WriteThrottle {
     const { write, owner, heldBytes } = held
     const { requester, usage, mayWait } = write
     const charges = this.#charges(owner, usage, nowMs)
-    const lanes = this.#lanes.size === 0 ? [] : usage.flatMap((one) => this.#lanes.get(laneKey(requester, one)) ?? [])
-    const closed = lanes.find(({ closedUntilMs }) => closedUntilMs > 0)
+    const lines = this.#lines.size === 0 ? [] : usage.flatMap((one) => this.#lines.get(lineKey(requester, one)) ?? [])
+    const closed = lines.find(({ closedUntilMs }) => closedUntilMs > 0)
     if (closed?.cause !== undefined) return this.#refuse(held, closed.cause, nowMs)
     const delayMsMax = Math.max(0, Math.min(DELAY_MS_MAX, ((requester.deadlineMs ?? Infinity) - nowMs) / 2))
     let cause: Meter | undefined
@@ -175,21 +175,21 @@ export class WriteThrottle {
       if (neededMs > delayMs) [delayMs, cause] = [neededMs, meter]
     }
     let dueMs = nowMs + Math.min(delayMs, delayMsMax)
-    for (const lane of lanes) {
-      dueMs = Math.max(dueMs, lane.dueMs)
-      cause ??= lane.cause
+    for (const line of lines) {
+      dueMs = Math.max(dueMs, line.dueMs)
+      cause ??= line.cause
     }
     const waits = cause !== undefined && mayWait
-    const isOutOfOrder = !mayWait && lanes.length > 0
+    const isOutOfOrder = !mayWait && lines.length > 0
     if (cause !== undefined && (isOutOfOrder || (waits && !this.#hasRoom(held))))
       return this.#refuse(held, cause, nowMs)
     for (const { meter, messages, bytes } of charges) meter.take(messages, bytes)
     if (cause === undefined || !waits) return write.done(undefined)
 
-    const own = usage.map((one) => this.#laneOf(laneKey(requester, one)))
-    for (const lane of own) Object.assign(lane, { waiting: lane.waiting + 1, dueMs, cause })
+    const own = usage.map((one) => this.#lineOf(lineKey(requester, one)))
+    for (const line of own) Object.assign(line, { waiting: line.waiting + 1, dueMs, cause })
     const at = partitionPoint(this.#waiting, (other) => other.dueMs <= dueMs)
-    this.#waiting.splice(at, 0, { dueMs, lanes: own, ...held })
+    this.#waiting.splice(at, 0, { dueMs, lines: own, ...held })
     this.#heldBytes.add(owner, heldBytes)
     const stats = this.#deps.meters.statsOf(cause)
     stats.delays++
@@ -201,18 +201,18 @@ export class WriteThrottle {
   #refuse(held: Held, cause: Meter, nowMs: number): void {
     const { write, owner, heldBytes, arrivedMs } = held
     const { requester, usage } = write
-    const lanes = usage.map((one) => {
-      const lane = this.#laneOf(laneKey(requester, one))
-      if (lane.closedUntilMs > 0) return lane
-      lane.closedUntilMs = nowMs + CLOSED_MS
-      lane.cause = cause
-      this.#closed.add(lane)
-      this.#alarm.fireBy(lane.closedUntilMs)
-      return lane
+    const lines = usage.map((one) => {
+      const line = this.#lineOf(lineKey(requester, one))
+      if (line.closedUntilMs > 0) return line
+      line.closedUntilMs = nowMs + CLOSED_MS
+      line.cause = cause
+      this.#closed.add(line)
+      this.#alarm.fireBy(line.closedUntilMs)
+      return line
     })
     const mayPark = requester.isOneway === true && write.mayWait && nowMs - arrivedMs < PARKED_MS_MAX
-    if (mayPark && lanes.length === 1 && this.#hasRoom(held)) {
-      lanes[0]?.parked.push(held)
+    if (mayPark && lines.length === 1 && this.#hasRoom(held)) {
+      lines[0]?.parked.push(held)
       return this.#heldBytes.add(owner, heldBytes)
     }
     this.#deps.meters.statsOf(cause).rejections++
@@ -222,23 +222,23 @@ export class WriteThrottle {
   #release(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     const dueCount = partitionPoint(this.#waiting, ({ dueMs }) => dueMs <= nowMs)
-    for (const { write, owner, heldBytes, lanes } of this.#waiting.splice(0, dueCount)) {
+    for (const { write, owner, heldBytes, lines } of this.#waiting.splice(0, dueCount)) {
       this.#heldBytes.add(owner, -heldBytes)
-      for (const lane of lanes) {
-        lane.waiting--
-        this.#dropIfIdle(lane)
+      for (const line of lines) {
+        line.waiting--
+        this.#dropIfIdle(line)
       }
       write.done(undefined)
     }
-    for (const lane of this.#closed) {
-      if (lane.closedUntilMs > nowMs) {
-        this.#alarm.fireBy(lane.closedUntilMs)
+    for (const line of this.#closed) {
+      if (line.closedUntilMs > nowMs) {
+        this.#alarm.fireBy(line.closedUntilMs)
         break
       }
-      this.#closed.delete(lane)
-      lane.closedUntilMs = 0
-      this.#dropIfIdle(lane)
-      for (const held of lane.parked.splice(0)) {
+      this.#closed.delete(line)
+      line.closedUntilMs = 0
+      this.#dropIfIdle(line)
+      for (const held of line.parked.splice(0)) {
         this.#heldBytes.add(held.owner, -held.heldBytes)
         this.#schedule(held, nowMs)
       }
@@ -289,14 +289,14 @@ export class WriteThrottle {
     return this.#heldBytes.total === 0 || this.#heldBytes.fits(owner, heldBytes, WAITING_BYTES_MAX)
   }
 
-  #laneOf(key: string): Lane {
-    let lane = this.#lanes.get(key)
-    if (lane === undefined)
-      this.#lanes.set(key, (lane = { key, waiting: 0, dueMs: 0, closedUntilMs: 0, cause: undefined, parked: [] }))
-    return lane
+  #lineOf(key: string): WaitingLine {
+    let line = this.#lines.get(key)
+    if (line === undefined)
+      this.#lines.set(key, (line = { key, waiting: 0, dueMs: 0, closedUntilMs: 0, cause: undefined, parked: [] }))
+    return line
   }
 
-  #dropIfIdle({ key, waiting, closedUntilMs }: Lane): void {
-    if (waiting === 0 && closedUntilMs === 0) this.#lanes.delete(key)
+  #dropIfIdle({ key, waiting, closedUntilMs }: WaitingLine): void {
+    if (waiting === 0 && closedUntilMs === 0) this.#lines.delete(key)
   }
 }

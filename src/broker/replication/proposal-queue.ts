@@ -27,7 +27,7 @@ const MAX_ENTRY_RECORDS = 4096
 /** The array is compacted once this many items have been dequeued. */
 const MAX_TAKEN = 1024
 
-class Lane {
+class OwnerQueue {
   items: ProposalItem[] = []
   /** Items before this position have been dequeued. */
   #head = 0
@@ -58,9 +58,9 @@ class Lane {
 
 export class ProposalQueue {
   readonly #options: { readonly maxEntryBytes: number }
-  readonly #commands = new Lane()
-  /** By owner, in the order of their turns. No lane is empty. */
-  readonly #records = new Map<string, Lane>()
+  readonly #commands = new OwnerQueue()
+  /** By owner, in the order of their turns. No queue is empty. */
+  readonly #records = new Map<string, OwnerQueue>()
   #bytes = 0
   #heldUntilMs = -Infinity
 
@@ -77,9 +77,9 @@ export class ProposalQueue {
   }
 
   push(item: ProposalItem): void {
-    let lane = item.command === undefined ? this.#records.get(item.owner) : this.#commands
-    if (lane === undefined) this.#records.set(item.owner, (lane = new Lane()))
-    lane.items.push(item)
+    let queue = item.command === undefined ? this.#records.get(item.owner) : this.#commands
+    if (queue === undefined) this.#records.set(item.owner, (queue = new OwnerQueue()))
+    queue.items.push(item)
     this.#bytes += item.bytes
   }
 
@@ -126,10 +126,10 @@ export class ProposalQueue {
     const served: string[] = []
     const windowBytes = shares?.windowBytes(this.#records.size) ?? Infinity
     let [room, bytes, records] = [capacityBytes, 0, 0]
-    for (const [owner, lane] of this.#records) {
+    for (const [owner, queue] of this.#records) {
       let logged = shares?.loggedBytes(owner) ?? 0
       const before = taken.length
-      for (let item = lane.first; item !== undefined && item.order < end; item = lane.first) {
+      for (let item = queue.first; item !== undefined && item.order < end; item = queue.first) {
         const isFirst = taken.length === 0
         if (logged > 0 && logged + item.bytes > windowBytes) break
         if (
@@ -143,7 +143,7 @@ export class ProposalQueue {
           break
         }
         taken.push(item)
-        lane.shift()
+        queue.shift()
         bytes += item.bytes
         logged += item.bytes
         records += item.records
@@ -151,9 +151,9 @@ export class ProposalQueue {
       if (taken.length > before) served.push(owner)
     }
     for (const owner of served) {
-      const lane = present(this.#records.get(owner), 'an owner that was served has a lane')
+      const queue = present(this.#records.get(owner), 'an owner that was served has a queue')
       this.#records.delete(owner)
-      if (lane.first !== undefined) this.#records.set(owner, lane)
+      if (queue.first !== undefined) this.#records.set(owner, queue)
     }
     this.#bytes -= bytes
     return taken
@@ -163,9 +163,9 @@ export class ProposalQueue {
   #takeWhere(matches: (item: ProposalItem) => boolean): ProposalItem[] {
     const taken: ProposalItem[] = []
     this.#commands.takeWhere(matches, taken)
-    for (const [owner, lane] of this.#records) {
-      lane.takeWhere(matches, taken)
-      if (lane.first === undefined) this.#records.delete(owner)
+    for (const [owner, queue] of this.#records) {
+      queue.takeWhere(matches, taken)
+      if (queue.first === undefined) this.#records.delete(owner)
     }
     for (const { bytes } of taken) this.#bytes -= bytes
     return taken.sort((a, b) => a.order - b.order)

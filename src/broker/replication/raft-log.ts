@@ -76,10 +76,10 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
 }
 
 export function encodeMembership(membership: Membership): Buffer {
-  const { voters, outgoing, learners, clusterId, learnersNext = [], removed = [], places = {} } = membership
+  const { voters, outgoing, learners, clusterId, learnersNext = [], removed = [], addresses = {} } = membership
   // Compact the ids: older leaders list removed members individually, and the log start file is limited to 4 KiB.
   const removedIds = withIds(removed, [])
-  return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, removedIds, Object.entries(places)])
+  return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, removedIds, Object.entries(addresses)])
 }
 
 /** The space available for a membership in the 4 KiB log start file. */
@@ -96,9 +96,12 @@ export function checkMembershipSize(membership: Membership): void {
 export function decodeMembership(bytes: Uint8Array): Membership {
   const fields: unknown = unpack(bytes)
   assert(Array.isArray(fields), 'membership must be an array')
-  const [voters, outgoing, learners, clusterId, learnersNext, removed, places] = fields as unknown[]
+  const [voters, outgoing, learners, clusterId, learnersNext, removed, addresses] = fields as unknown[]
   assert(isIds(voters) && isIds(outgoing) && isIds(learners), 'membership must list node ids')
-  assert(isIds(learnersNext) && isRemovedIds(removed) && isPairs(places), 'membership must list node ids and addresses')
+  assert(
+    isIds(learnersNext) && isRemovedIds(removed) && isPairs(addresses),
+    'membership must list node ids and addresses',
+  )
   const named = typeof clusterId === 'string' ? { clusterId } : {}
   return withoutEmpty({
     voters,
@@ -106,7 +109,7 @@ export function decodeMembership(bytes: Uint8Array): Membership {
     learners,
     learnersNext,
     removed,
-    places: Object.fromEntries(places),
+    addresses: Object.fromEntries(addresses),
     ...named,
   })
 }

@@ -15,7 +15,7 @@ import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows } from '../metadata/table-rows.ts'
 
 /** The serialized name of the half message table. */
-const TABLE = 'halves'
+const TABLE = 'halfMessages'
 const FROM = 'from'
 const MESSAGES_PER_ROW = 1024
 

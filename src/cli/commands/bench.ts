@@ -104,7 +104,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
     const load = new SendLoad({ clock, producers, inFlight, ratePerSecond: rate, message: () => message })
     let previous = 0
     const progress = clock.every(1_000, () => {
-      const { acknowledged, failed, undecided: indeterminate, latencyMs, seconds: elapsedSeconds } = load.report()
+      const { acknowledged, failed, indeterminate, latencyMs, seconds: elapsedSeconds } = load.report()
       const failures = failed + indeterminate > 0 ? `, ${failed} failed, ${indeterminate} indeterminate` : ''
       printStatus(
         io,
@@ -122,8 +122,9 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
         ? `${JSON.stringify({ topic, size, connections, inFlight, ...rounded(sendJson(report)) })}\n`
         : sendText(report),
     )
-    const { failed, undecided } = report
-    if (failed + undecided > 0) throw new Error(`${failed} sends failed and ${undecided} have an unknown outcome`)
+    const { failed, indeterminate } = report
+    if (failed + indeterminate > 0)
+      throw new Error(`${failed} sends failed and ${indeterminate} have an unknown outcome`)
   } finally {
     await Promise.all(producers.map((producer) => producer.close()))
   }
@@ -162,7 +163,7 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
 }
 
 function sendText(report: SendReport): string {
-  const { acksPerSecond, acknowledged, failed, undecided: indeterminate, longestGapMs, errors } = report
+  const { acksPerSecond, acknowledged, failed, indeterminate, longestGapMs, errors } = report
   const failures = Object.entries(errors).map(([code, count]) => `  ${code}: ${count}\n`)
   return [
     `${formatCount(acksPerSecond)} acknowledged/s (${formatCount(acknowledged)} in ${report.seconds.toFixed(1)} s)\n`,
@@ -182,7 +183,7 @@ function latencyText({ p50, p99, p999, max }: LatencySummary): string {
   return `p50 ${formatMs(p50)}, p99 ${formatMs(p99)}, p99.9 ${formatMs(p999)}, max ${formatMs(max)}`
 }
 
-function sendJson({ undecided: indeterminate, ...report }: SendReport): object {
+function sendJson({ indeterminate, ...report }: SendReport): object {
   return { ...report, indeterminate }
 }
 

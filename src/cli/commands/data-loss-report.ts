@@ -43,16 +43,16 @@ export function lossText(leader: { readonly losses: readonly LossStatus[] } | un
   return (leader?.losses ?? []).map(lossLine).join('')
 }
 
-function lossLine({ term, maxBytes, inDoubt, found }: LossStatus): string {
-  const bound = `  the election in term ${term} may have lost ${boundText(maxBytes, inDoubt)}\n`
+function lossLine({ term, maxBytes, isUnclean, found }: LossStatus): string {
+  const bound = `  the election in term ${term} may have lost ${boundText(maxBytes, isUnclean)}\n`
   if (found === null) return bound
   // A former leader's report does not cover what incomplete logs lost, so the bound still applies.
-  return `${inDoubt ? bound : ''}${confirmedLossText(term, found)}`
+  return `${isUnclean ? bound : ''}${confirmedLossText(term, found)}`
 }
 
-function boundText(maxBytes: number, inDoubt: boolean): string {
+function boundText(maxBytes: number, isUnclean: boolean): string {
   if (maxBytes === Infinity) return 'an unknown number of acknowledged messages (forced single-node recovery)'
-  const reason = inDoubt ? 'the voters had possibly incomplete logs' : 'unconfirmed until the former leader rejoins'
+  const reason = isUnclean ? 'the voters had possibly incomplete logs' : 'unconfirmed until the former leader rejoins'
   return `up to ${formatBytes(maxBytes)} of acknowledged messages (${reason})`
 }
 

@@ -91,7 +91,7 @@ async function reachableMembers(
   clock: Clock,
 ): Promise<string[]> {
   const probes = others.map(async (id) => {
-    const address = dialPeers.find((peer) => peer.id === id) ?? parseAddress(membership.places?.[id] ?? '')
+    const address = dialPeers.find((peer) => peer.id === id) ?? parseAddress(membership.addresses?.[id] ?? '')
     const isReachable = address !== undefined && (await acceptsConnections(address, clock))
     return isReachable ? [`${id} at ${formatAddress(address)}`] : []
   })

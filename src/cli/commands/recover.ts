@@ -135,7 +135,7 @@ function describe(responding: readonly BrokerNode[], voters: readonly string[], 
 }
 
 function isEmpty(node: BrokerNode): boolean {
-  return runtimeValue(node, 'filled') === 'false'
+  return runtimeValue(node, 'isSynced') === 'false'
 }
 
 function runtimeValue(node: BrokerNode | undefined, key: string): string {

@@ -36,7 +36,7 @@ interface FollowerStatus {
   readonly lagBytes: number
   readonly lastContactMs: number
   /**
-   * `filling` during the initial sync: the disk was empty or the log may be incomplete, so the node cannot vote until
+   * `initialSync` during the initial sync: the disk was empty or the log may be incomplete, so the node cannot vote until
    * it has caught up.
    */
   readonly state: string
@@ -95,11 +95,11 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   const nodes = brokerNodes.map(nodeStatus)
   const problems = findProblems(brokerNodes, report)
   const reported = {
-    rejected: report.rejected.map(({ isRival: isConflictingMaster, ...broker }) => ({
+    rejected: report.rejected.map(({ isConflictingMaster, ...broker }) => ({
       ...broker,
       isConflictingMaster,
     })),
-    authFailures: Object.fromEntries(report.authRefusals),
+    authFailures: Object.fromEntries(report.authFailures),
   }
   await print(
     io,
@@ -140,8 +140,8 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     clusterId: text('clusterId'),
     followers: parseFollowers(text('followers')),
     losses: parseLosses(text('losses')),
-    truncatedQueues: parseTruncatedQueues(text('cutQueues')),
-    corruptMessages: parseCorruptMessages(text('rottenMessages')),
+    truncatedQueues: parseTruncatedQueues(text('truncatedQueues')),
+    corruptMessages: parseCorruptMessages(text('corruptMessages')),
     error: error ?? null,
   }
 }
@@ -273,7 +273,8 @@ function roleText(node: NodeStatus, follower: FollowerStatus | undefined): strin
 }
 
 function conditions({ trusted, diskFull }: NodeStatus, follower: FollowerStatus | undefined): string {
-  const log = trusted === false ? ' (log possibly incomplete)' : follower?.state === 'filling' ? ' (initial sync)' : ''
+  const log =
+    trusted === false ? ' (log possibly incomplete)' : follower?.state === 'initialSync' ? ' (initial sync)' : ''
   return `${log}${diskFull === true ? ' (disk full)' : ''}`
 }
 
@@ -299,7 +300,9 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
   if (nodes.length === 0) return ['no broker is registered']
   if (nodes.every(({ runtime }) => runtime === undefined)) return ['no node reported its status']
   const groups = [...new Set(nodes.map(({ brokerName }) => brokerName))]
-  const conflicting = new Set(report.rejected.filter(({ isRival }) => isRival).map(({ brokerName }) => brokerName))
+  const conflicting = new Set(
+    report.rejected.filter(({ isConflictingMaster }) => isConflictingMaster).map(({ brokerName }) => brokerName),
+  )
   return [
     ...groups.flatMap((group) => leaderProblem(group, nodes) ?? []),
     ...[...conflicting].map((group) => `${group} has conflicting masters`),
@@ -315,10 +318,10 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
 }
 
 /** Any client can trigger a rejection, so these lines alone do not fail the command. */
-function namesrvReportText({ rejected, authRefusals: authFailures }: NamesrvReport): string {
+function namesrvReportText({ rejected, authFailures: authFailures }: NamesrvReport): string {
   const lines = rejected.map(
-    ({ brokerName, address, reason, isRival }) =>
-      `${brokerName}: ${isRival ? 'CONFLICTING MASTER' : 'the name server rejected'} ${address}: ${reason}\n`,
+    ({ brokerName, address, reason, isConflictingMaster }) =>
+      `${brokerName}: ${isConflictingMaster ? 'CONFLICTING MASTER' : 'the name server rejected'} ${address}: ${reason}\n`,
   )
   const failures = [...authFailures.values()].reduce((sum, count) => sum + count, 0)
   if (failures > 0) lines.push(`name server authentication failures: ${failures}\n`)
@@ -338,5 +341,5 @@ function parseRejections({ runtime }: BrokerNode): NamesrvRejections {
 }
 
 function parsePeerRejections({ runtime }: BrokerNode): PeerRejections {
-  return PeerRejections.decode(Buffer.from(runtime?.get('raftmq.peerRefusals') ?? '[]'))
+  return PeerRejections.decode(Buffer.from(runtime?.get('raftmq.peerRejections') ?? '[]'))
 }

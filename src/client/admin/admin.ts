@@ -275,7 +275,7 @@ export class Admin {
   async acceptUntrustedVotes(address: string, voters: readonly string[]): Promise<void> {
     checkString('address', address)
     const header = { voters: voters.join(',') }
-    succeeded(await this.#connection.invoke(address, { code: RaftmqCode.ACCEPT_DOUBT, header }))
+    succeeded(await this.#connection.invoke(address, { code: RaftmqCode.ACCEPT_UNTRUSTED_VOTES, header }))
   }
 
   /**

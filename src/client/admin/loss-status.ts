@@ -7,7 +7,7 @@ export interface LossStatus {
   /** Upper bound of the loss. Infinity (null in JSON) if unknown. */
   readonly maxBytes: number
   /** Whether the election was unclean: it depended on possibly incomplete logs. */
-  readonly inDoubt: boolean
+  readonly isUnclean: boolean
   readonly found: (LossCount & { readonly reports: readonly (LossCount & LossReporter)[] }) | null
 }
 
@@ -32,12 +32,12 @@ export interface TruncatedQueueStatus {
   readonly maxOffset: number
 }
 
-/** Parses `raftmq.cutQueues` from a node's runtime information. */
+/** Parses `raftmq.truncatedQueues` from a node's runtime information. */
 export function parseTruncatedQueues(text: string | null): TruncatedQueueStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
     queue: numberField(row, 'queueId'),
-    consumedOffset: numberField(row, 'readTo'),
+    consumedOffset: numberField(row, 'consumedQueueOffset'),
     maxOffset: numberField(row, 'end'),
   }))
 }
@@ -48,7 +48,7 @@ export interface CorruptMessagesStatus {
   readonly messages: number
 }
 
-/** Parses `raftmq.rottenMessages` from a node's runtime information. */
+/** Parses `raftmq.corruptMessages` from a node's runtime information. */
 export function parseCorruptMessages(text: string | null): CorruptMessagesStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
@@ -63,7 +63,7 @@ export function parseLosses(text: string | null): LossStatus[] {
     return {
       term: numberField(row, 'term'),
       maxBytes: integerOf(field(row, 'maxBytes')) ?? Infinity,
-      inDoubt: field(row, 'inDoubt') === true,
+      isUnclean: field(row, 'isUnclean') === true,
       found:
         found === undefined
           ? null
@@ -77,7 +77,7 @@ const numberField = (row: unknown, name: string): number => integerOf(field(row,
 const parseCount = (row: unknown): LossCount => ({
   messages: numberField(row, 'messages'),
   bytes: numberField(row, 'bytes'),
-  unrecoverableBytes: numberField(row, 'rottenBytes'),
+  unrecoverableBytes: numberField(row, 'corruptBytes'),
 })
 
 const parseReport = (row: unknown): LossCount & LossReporter => ({

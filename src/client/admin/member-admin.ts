@@ -120,9 +120,9 @@ export async function changeMembers(
   change: GroupChange,
   timeoutMs: number,
 ): Promise<void> {
-  // The wire format calls the peer address `place`.
+  // The wire format calls the peer address `peerAddress`.
   const header =
-    'peerAddress' in change ? { change: change.change, id: change.id, place: change.peerAddress } : { ...change }
+    'peerAddress' in change ? { change: change.change, id: change.id, peerAddress: change.peerAddress } : { ...change }
   const request = { code: RaftmqCode.CHANGE_MEMBERS, header }
   const work = (): Promise<unknown> => retryTransient(deps, () => invokeAnyNode(deps, broker, request))
   await withKeepAlive(deps.clock, () => retryUntil(deps, timeoutMs, (code) => code === NOT_CAUGHT_UP, work))
@@ -190,9 +190,9 @@ function membersOf(body: unknown): GroupMembers {
     members: listOf(field(body, 'members')).map((row) => ({
       id: textOf(field(row, 'id')) ?? '',
       role: textOf(field(row, 'role')) ?? '',
-      peerAddress: textOf(field(row, 'place')) ?? null,
+      peerAddress: textOf(field(row, 'peerAddress')) ?? null,
       isLeader: field(row, 'isLeader') === true,
-      isInitialSyncComplete: field(row, 'isFilled') === true,
+      isInitialSyncComplete: field(row, 'isSynced') === true,
       lagEntries: integerOf(field(row, 'lagEntries')) ?? 0,
       lastContactMs: integerOf(field(row, 'lastContactMs')) ?? 0,
     })),

@@ -45,7 +45,7 @@ const WORKER_QUANTUM = 64
  */
 const TIME_SLICE_MS = 20
 
-export class Dispatcher {
+export class HandlerScheduler {
   readonly #deps: DispatcherDeps
   readonly #contextSettings: ContextSettings
   readonly #ordered: boolean

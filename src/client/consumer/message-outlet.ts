@@ -3,15 +3,15 @@ import { clientErrors } from '../core/errors.ts'
 import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ObservedHandling } from './observed-handling.ts'
-import type { Dispatcher } from './dispatcher.ts'
+import type { HandlerScheduler } from './dispatcher.ts'
 import type { MessageHandler } from './message-context.ts'
 
 export class MessageOutlet {
-  readonly #dispatcher: Dispatcher
+  readonly #dispatcher: HandlerScheduler
   readonly #observed: ObservedHandling
   #mode: 'none' | 'handler' | 'iteration' = 'none'
 
-  constructor(dispatcher: Dispatcher, observed: ObservedHandling) {
+  constructor(dispatcher: HandlerScheduler, observed: ObservedHandling) {
     this.#dispatcher = dispatcher
     this.#observed = observed
   }

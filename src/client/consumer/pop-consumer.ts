@@ -16,7 +16,7 @@ import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { ObservedHandling } from './observed-handling.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
-import { Dispatcher } from './dispatcher.ts'
+import { HandlerScheduler } from './dispatcher.ts'
 import { FailureHandling, sendBackVia } from './failure-handling.ts'
 import type { MessageHandler } from './message-context.ts'
 import { MessageOutlet } from './message-outlet.ts'
@@ -47,7 +47,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #core: ClientCore
   readonly #subscriptions = new Map<string, SubscriptionData>()
   readonly #feeds: PoppedFeeds
-  readonly #dispatcher: Dispatcher
+  readonly #dispatcher: HandlerScheduler
   readonly #observed: ObservedHandling
   readonly #outlet: MessageOutlet
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
@@ -90,7 +90,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     })
     this.#observed = new ObservedHandling(this.#options)
     const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
-    this.#dispatcher = new Dispatcher({ options: this.#options, clock, log, failures })
+    this.#dispatcher = new HandlerScheduler({ options: this.#options, clock, log, failures })
     this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
   }
 

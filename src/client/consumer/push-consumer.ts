@@ -18,7 +18,7 @@ import { brokerAssignment } from './broker-assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { resolveConsumerOptions, type PushConsumerOptions, type ResolvedConsumerOptions } from './consumer-options.ts'
 import { consumerRequests } from './consumer-requests.ts'
-import { Dispatcher } from './dispatcher.ts'
+import { HandlerScheduler } from './dispatcher.ts'
 import { FailureHandling, sendBackVia } from './failure-handling.ts'
 import { Membership } from './membership.ts'
 import type { MessageHandler } from './message-context.ts'
@@ -52,7 +52,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #core: ClientCore
   readonly #membership: Membership
   readonly #popped: PoppedFeeds | undefined
-  readonly #dispatcher: Dispatcher
+  readonly #dispatcher: HandlerScheduler
   readonly #observed: ObservedHandling
   readonly #outlet: MessageOutlet
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
@@ -105,7 +105,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     })
     this.#observed = new ObservedHandling(this.#options)
     const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
-    this.#dispatcher = new Dispatcher({ options: this.#options, clock, log, failures })
+    this.#dispatcher = new HandlerScheduler({ options: this.#options, clock, log, failures })
     this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
   }
 

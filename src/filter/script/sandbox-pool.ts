@@ -23,7 +23,7 @@ interface Waiter {
   readonly start: (sandbox: Sandbox | undefined) => void
 }
 
-interface Lane {
+interface Backlog {
   readonly waiters: Waiter[]
   bytes: number
   isRunning: boolean
@@ -47,7 +47,7 @@ export class SandboxPool {
    */
   readonly #free: Sandbox[]
   /** By owner, in the order of their turns. */
-  readonly #lanes = new Map<string, Lane>()
+  readonly #backlogs = new Map<string, Backlog>()
   readonly #quarantinedUntilMs = new Map<string, number>()
   #isQuarantineBusy = false
   #bytes = 0
@@ -63,19 +63,19 @@ export class SandboxPool {
    * undefined under overload, and rejects like `Sandbox.run`.
    */
   run(owner: string, bytes: number, prepare: () => SandboxJob): Promise<PoolResult | undefined> {
-    const lane = this.#lanes.get(owner) ?? { waiters: [], bytes: 0, isRunning: false }
-    const isFull = lane.bytes >= OWNER_BYTES_MAX || (lane.bytes > 0 && this.#bytes >= TOTAL_BYTES_MAX)
+    const backlog = this.#backlogs.get(owner) ?? { waiters: [], bytes: 0, isRunning: false }
+    const isFull = backlog.bytes >= OWNER_BYTES_MAX || (backlog.bytes > 0 && this.#bytes >= TOTAL_BYTES_MAX)
     if (isFull || this.#isClosed) return Promise.resolve(undefined)
     return new Promise((resolve) => {
       const waiter: Waiter = {
         bytes: Math.max(bytes, JOB_BYTES_MIN),
         sinceMs: this.#deps.clock.monotonicMs(),
-        start: (sandbox) => resolve(sandbox && this.#execute(owner, lane, sandbox, prepare)),
+        start: (sandbox) => resolve(sandbox && this.#execute(owner, backlog, sandbox, prepare)),
       }
-      lane.waiters.push(waiter)
-      lane.bytes += waiter.bytes
+      backlog.waiters.push(waiter)
+      backlog.bytes += waiter.bytes
       this.#bytes += waiter.bytes
-      this.#lanes.set(owner, lane)
+      this.#backlogs.set(owner, backlog)
       this.#dispatch()
     })
   }
@@ -88,19 +88,19 @@ export class SandboxPool {
 
   #dispatch(): void {
     const nowMs = this.#deps.clock.monotonicMs()
-    for (const [owner, lane] of this.#lanes) {
+    for (const [owner, backlog] of this.#backlogs) {
       const isExpired = ({ sinceMs }: Waiter): boolean => this.#isClosed || nowMs - sinceMs > WAIT_MAX_MS
-      while (lane.waiters[0] !== undefined && isExpired(lane.waiters[0])) this.#startNext(lane, undefined)
-      if (lane.isRunning) continue
-      if (lane.waiters.length === 0) this.#lanes.delete(owner)
+      while (backlog.waiters[0] !== undefined && isExpired(backlog.waiters[0])) this.#startNext(backlog, undefined)
+      if (backlog.isRunning) continue
+      if (backlog.waiters.length === 0) this.#backlogs.delete(owner)
       else if (this.#free.length > 0 && !(this.#isQuarantineBusy && this.#isQuarantined(owner)))
-        this.#startNext(lane, this.#isQuarantined(owner) ? this.#free.shift() : this.#free.pop())
+        this.#startNext(backlog, this.#isQuarantined(owner) ? this.#free.shift() : this.#free.pop())
     }
   }
 
-  #startNext(lane: Lane, sandbox: Sandbox | undefined): void {
-    const waiter = lane.waiters.shift()
-    lane.bytes -= waiter?.bytes ?? 0
+  #startNext(backlog: Backlog, sandbox: Sandbox | undefined): void {
+    const waiter = backlog.waiters.shift()
+    backlog.bytes -= waiter?.bytes ?? 0
     this.#bytes -= waiter?.bytes ?? 0
     waiter?.start(sandbox)
   }
@@ -109,11 +109,11 @@ export class SandboxPool {
     return (this.#quarantinedUntilMs.get(owner) ?? -Infinity) > this.#deps.clock.monotonicMs()
   }
 
-  async #execute(owner: string, lane: Lane, sandbox: Sandbox, prepare: () => SandboxJob): Promise<PoolResult> {
+  async #execute(owner: string, backlog: Backlog, sandbox: Sandbox, prepare: () => SandboxJob): Promise<PoolResult> {
     const { clock } = this.#deps
     const isQuarantined = this.#isQuarantined(owner)
     const startedMs = clock.monotonicMs()
-    lane.isRunning = true
+    backlog.isRunning = true
     if (isQuarantined) this.#isQuarantineBusy = true
     try {
       // Always asynchronous, so that the `finally` block does not run inside `#dispatch`.
@@ -126,12 +126,12 @@ export class SandboxPool {
       }
       return { verdicts, error, scriptMs, elapsedMs }
     } finally {
-      lane.isRunning = false
+      backlog.isRunning = false
       if (isQuarantined) this.#isQuarantineBusy = false
       if (this.#isQuarantined(owner)) this.#free.unshift(sandbox)
       else this.#free.push(sandbox)
-      this.#lanes.delete(owner)
-      this.#lanes.set(owner, lane)
+      this.#backlogs.delete(owner)
+      this.#backlogs.set(owner, backlog)
       this.#dispatch()
     }
   }

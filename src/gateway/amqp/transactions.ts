@@ -38,7 +38,7 @@ export class Transactions {
   /** By id, in hex. */
   readonly #open = new Map<string, Transaction>()
   /** By channel, the end of the last discharge. */
-  readonly #lanes = new Map<number, Promise<unknown>>()
+  readonly #slots = new Map<number, Promise<unknown>>()
   #lastId = 0
   #sequence = 0
 
@@ -65,7 +65,7 @@ export class Transactions {
       },
       close: async () => {
         const own = [...this.#open].filter(([, transaction]) => transaction.coordinator === coordinator)
-        await Promise.all([this.#lanes.get(channel), ...own.map(([id]) => this.#discharge(id, channel, false))])
+        await Promise.all([this.#slots.get(channel), ...own.map(([id]) => this.#discharge(id, channel, false))])
       },
     }
     return coordinator
@@ -110,12 +110,12 @@ export class Transactions {
     return id
   }
 
-  #discharge(id: string, lane: number, isCommit: boolean): Promise<void> {
+  #discharge(id: string, slot: number, isCommit: boolean): Promise<void> {
     const peer = this.#peer()
     const transaction = this.#get(id)
     this.#open.delete(id)
-    const discharged = (this.#lanes.get(lane) ?? Promise.resolve()).then(async () => {
-      const failure = isCommit ? await this.#commit(transaction, lane) : undefined
+    const discharged = (this.#slots.get(slot) ?? Promise.resolve()).then(async () => {
+      const failure = isCommit ? await this.#commit(transaction, slot) : undefined
       const isCommitted = isCommit && (failure === undefined || failure.condition === 'internal-error')
       peer.hold(-transaction.bytes)
       if (failure?.condition !== 'connection:forced') peer.counters[isCommitted ? 'commits' : 'rollbacks']++
@@ -123,8 +123,8 @@ export class Transactions {
       await Promise.all(transaction.enlistments.map((enlistment) => enlistment.end(isCommitted)))
       if (failure !== undefined) throw failure
     })
-    this.#lanes.set(
-      lane,
+    this.#slots.set(
+      slot,
       discharged.catch(() => undefined),
     )
     return discharged
@@ -134,7 +134,7 @@ export class Transactions {
    * Returns `transaction:rollback`, `connection:forced` if the outcome is unknown, or `internal-error` if the transaction is
    * committed on a SYNC_MASTER alone.
    */
-  async #commit({ sends, enlistments, failure }: Transaction, lane: number): Promise<AmqpError | undefined> {
+  async #commit({ sends, enlistments, failure }: Transaction, slot: number): Promise<AmqpError | undefined> {
     const { client } = this.#peer()
     if (failure !== undefined) return rolledBack(failure.message)
     if (enlistments.length > TRANSACTION_MESSAGES_MAX)
@@ -148,17 +148,17 @@ export class Transactions {
       )
     const transaction = {
       lease: client.lease,
-      lane,
+      slot,
       sequence: ++this.#sequence,
       sends: sends.map(({ request, brokers }) => (brokers[0] === broker ? request : { ...request, queueId: 0 })),
       settlements: enlistments.map(({ settlement }) => settlement),
     }
-    const attempts = { isInDoubt: false }
+    const attempts = { hadUnknownOutcome: false }
     try {
       await client.openLease(broker)
       const { status } = await client.persist(() =>
         client.call(broker, 'commitTransaction', transaction).catch((error: unknown) => {
-          attempts.isInDoubt ||= errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
+          attempts.hadUnknownOutcome ||= errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
           throw error
         }),
       )
@@ -166,7 +166,7 @@ export class Transactions {
       return new AmqpError('internal-error', 'the transaction is committed, but no slave confirmed it')
     } catch (error) {
       const { message } = toAmqpError(error)
-      if (!attempts.isInDoubt) return rolledBack(message)
+      if (!attempts.hadUnknownOutcome) return rolledBack(message)
       return new AmqpError('connection:forced', `the outcome of a commit is unknown: ${message}`)
     }
   }

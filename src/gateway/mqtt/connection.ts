@@ -20,7 +20,7 @@ import { Channel, type ChannelDeps, type ChannelListener } from './channel.ts'
 import { decode, type Decoded, encode, encodeAcknowledgement, FrameReader } from './codec.ts'
 import type { Feed } from './feed.ts'
 import { count, type MqttStats } from './metrics.ts'
-import { Outbox } from './outbox.ts'
+import { OutgoingMessages } from './outbox.ts'
 import { malformed, ProtocolError, Reason, type ReasonName, violation } from './protocol-error.ts'
 import { PacketType, protocolOf, type UserProperties } from './validation.ts'
 
@@ -80,7 +80,7 @@ const RETURN_CODES: Partial<Record<ReasonName, number>> = {
 export class Connection extends Session implements ChannelListener, UpdatesListener {
   readonly token: number
   /** Set while it holds a session and is open. */
-  outbox: Outbox | undefined
+  outbox: OutgoingMessages | undefined
   /** Monotonic time at which it got its session. */
   establishedAtMs = Infinity
   readonly #deps: ConnectionDeps
@@ -504,7 +504,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     return new ProtocolError('packetTooLarge', `${name} exceeds the Maximum Packet Size of ${this.#packetBytesMax}`)
   }
 
-  #newOutbox(state: MqttSessionState, receiveMaximum = Infinity): Outbox {
+  #newOutbox(state: MqttSessionState, receiveMaximum = Infinity): OutgoingMessages {
     const { feed, link, stats, clock, options } = this.#deps
     const deps = {
       clientId: this.#clientId,
@@ -520,7 +520,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       isAuthorized: this.#isAuthorized.bind(this),
       fail: this.fail.bind(this),
     }
-    return new Outbox(deps, state)
+    return new OutgoingMessages(deps, state)
   }
 
   #publish(packet: IPublishPacket, userProperties: UserProperties | undefined, bytes: number): void {
@@ -554,7 +554,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     return resolved
   }
 
-  #subscribe({ messageId = 0, subscriptions, properties }: ISubscribePacket, outbox: Outbox): void {
+  #subscribe({ messageId = 0, subscriptions, properties }: ISubscribePacket, outbox: OutgoingMessages): void {
     for (const { topic, nl } of subscriptions) {
       if (!isTopicFilter(topic)) throw malformed('a topic filter is invalid')
       if (nl === true && isShared(topic)) throw violation('a shared subscription must not set No Local')
@@ -577,7 +577,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     }
   }
 
-  #unsubscribe(messageId: number, filters: readonly string[], outbox: Outbox): void {
+  #unsubscribe(messageId: number, filters: readonly string[], outbox: OutgoingMessages): void {
     if (!filters.every(isTopicFilter)) throw malformed('a topic filter is invalid')
     this.#checkResponseSize('unsuback', filters)
     const granted: number[] = []

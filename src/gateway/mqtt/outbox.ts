@@ -65,7 +65,7 @@ const QUERIES_MAX = 20_000
 const idsOf = ({ id }: MqttSubscription): number[] => (id === 0 ? [] : [id])
 const lower = (a: Qos, b: Qos): Qos => (a < b ? a : b)
 
-export class Outbox implements Subscriber {
+export class OutgoingMessages implements Subscriber {
   isLive = false
   position: number
   /** The last cursor sent to the broker. */

@@ -74,10 +74,10 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     term: numberOf(source, 'raftmq.term'),
     mode: Mode.safeParse(mode).data ?? null,
     nodes,
-    losses: parseLosses(source?.get('raftmq.losses') ?? null).map(({ term, maxBytes, inDoubt, found }) => ({
+    losses: parseLosses(source?.get('raftmq.losses') ?? null).map(({ term, maxBytes, isUnclean, found }) => ({
       term,
       maxBytes: Number.isFinite(maxBytes) ? maxBytes : null,
-      unclean: inDoubt,
+      unclean: isUnclean,
       messages: found?.messages ?? null,
     })),
   }
@@ -90,9 +90,9 @@ function nodeView(node: NodeReading | { readonly id: string }, progress: unknown
   const role = reading === undefined ? 'down' : roleOf(reading)
   const conditions = [
     ['diskFull', runtime?.get('raftmq.diskFull') === 'true'],
-    ['initialSync', runtime?.get('raftmq.filled') === 'false' || textOf(field(progress, 'state')) === 'filling'],
+    ['initialSync', runtime?.get('raftmq.isSynced') === 'false' || textOf(field(progress, 'state')) === 'initialSync'],
     ['untrustedLog', runtime?.get('raftmq.trusted') === 'false'],
-    ['corruptRanges', (numberOf(runtime, 'raftmq.badRanges') ?? 0) > 0],
+    ['corruptRanges', (numberOf(runtime, 'raftmq.corruptRanges') ?? 0) > 0],
   ] as const
   return {
     id: node.id ?? null,

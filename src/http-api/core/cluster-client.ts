@@ -23,7 +23,7 @@ class HedgedConnection extends AdminConnection {
   }
 }
 
-export class ClusterClient {
+export class ConsoleClient {
   readonly connection: AdminConnection
   readonly admin: Admin
   readonly #options: ClientOptions

@@ -6,7 +6,7 @@ import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Broker, Cluster, ClusterEvent, SeriesPoint } from '../api/schemas.ts'
 import { brokerView, changesOf, leaderIn, type NodeReading, type Runtime, seriesPoint } from './broker-view.ts'
-import { type ClusterClient, within } from './cluster-client.ts'
+import { type ConsoleClient, within } from './cluster-client.ts'
 import { isDenied } from './errors.ts'
 
 const PERIOD_MS = 1_000
@@ -64,7 +64,7 @@ interface WatchedGroup {
 
 export interface ClusterMonitorDeps {
   /** Reads the cluster. Without it, or if brokers reject it, the client of the latest permitted viewer is used. */
-  readonly client: ClusterClient | undefined
+  readonly client: ConsoleClient | undefined
   readonly clock: Clock
   readonly log: Log
 }
@@ -75,9 +75,9 @@ export class ClusterMonitor {
   readonly #deps: ClusterMonitorDeps
   readonly #groups = new Map<string, WatchedGroup>()
   readonly #registry = new Poll<BrokerGroup[]>()
-  readonly #permittedAtMs = new WeakMap<ClusterClient, number>()
+  readonly #permittedAtMs = new WeakMap<ConsoleClient, number>()
   readonly #timer: Timer
-  #client: ClusterClient | undefined
+  #client: ConsoleClient | undefined
   #round: Promise<void> | undefined
   #cluster: Cluster | undefined
   #readAtMs = -Infinity
@@ -97,7 +97,7 @@ export class ClusterMonitor {
   }
 
   /** Throws the broker's rejection unless `client` may read the state of the cluster. */
-  async authorize(client: ClusterClient): Promise<void> {
+  async authorize(client: ConsoleClient): Promise<void> {
     if (client === this.#deps.client && !(await this.isRejected())) return
     const { clock } = this.#deps
     const permittedAtMs = this.#permittedAtMs.get(client)

@@ -7,7 +7,7 @@ import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Log } from '../../lib/log.ts'
 import { AuthThrottle } from '../../net/auth-throttle.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { ClusterClient, within } from './cluster-client.ts'
+import { ConsoleClient, within } from './cluster-client.ts'
 import { consoleError } from './errors.ts'
 
 export interface LoginsDeps {
@@ -18,7 +18,7 @@ export interface LoginsDeps {
 }
 
 interface Login {
-  readonly client: ClusterClient
+  readonly client: ConsoleClient
   usedAtMs: number
   checkedAtMs: number
 }
@@ -40,9 +40,9 @@ export class Logins {
   readonly #salt = randomBytes(32)
   /** By a digest of the credentials. */
   readonly #logins = new Map<string, Login>()
-  readonly #sessions = new Map<string, { readonly client: ClusterClient; readonly endsAtMs: number }>()
-  readonly #keys = new WeakMap<ClusterClient, string>()
-  readonly #verifying = new Map<string, Promise<ClusterClient>>()
+  readonly #sessions = new Map<string, { readonly client: ConsoleClient; readonly endsAtMs: number }>()
+  readonly #keys = new WeakMap<ConsoleClient, string>()
+  readonly #verifying = new Map<string, Promise<ConsoleClient>>()
   readonly #sweeper: Timer
   #isClosed = false
 
@@ -71,7 +71,7 @@ export class Logins {
   }
 
   /** @throws `CONSOLE_UNAUTHENTICATED`, `CONSOLE_THROTTLED`, `CONSOLE_BUSY`, or like `checkEnforced`. */
-  async authenticate(username: string, password: string, remoteHost: string): Promise<ClusterClient> {
+  async authenticate(username: string, password: string, remoteHost: string): Promise<ConsoleClient> {
     const attempt = { request: 'login', connection: { remoteHost } }
     // Checked first, or the cache would answer guesses without a limit.
     if (this.#throttle.isThrottled(attempt, username))
@@ -93,14 +93,14 @@ export class Logins {
   }
 
   /** Returns the session's token. */
-  openSession(client: ClusterClient): string {
+  openSession(client: ConsoleClient): string {
     const token = randomBytes(32).toString('base64url')
     this.#sessions.set(token, { client, endsAtMs: this.#deps.clock.monotonicMs() + SESSION_MS })
     evictOldest(this.#sessions, SESSIONS_MAX)
     return token
   }
 
-  session(token: string): ClusterClient | undefined {
+  session(token: string): ConsoleClient | undefined {
     const session = this.#sessions.get(token)
     if (session === undefined || session.client.isClosed || session.endsAtMs < this.#deps.clock.monotonicMs())
       return undefined
@@ -117,7 +117,7 @@ export class Logins {
     for (const key of this.#logins.keys()) this.#drop(key)
   }
 
-  async #verify(key: string, username: string, password: string, remoteHost: string): Promise<ClusterClient> {
+  async #verify(key: string, username: string, password: string, remoteHost: string): Promise<ConsoleClient> {
     const client = this.#clientOf(username, password)
     try {
       const { accepting } = await this.#probe(client)
@@ -140,7 +140,7 @@ export class Logins {
     return client
   }
 
-  #use(key: string): ClusterClient | undefined {
+  #use(key: string): ConsoleClient | undefined {
     const login = this.#logins.get(key)
     if (login === undefined) return undefined
     this.#logins.delete(key)
@@ -162,12 +162,12 @@ export class Logins {
     this.#logins.delete(key)
   }
 
-  #clientOf(accessKey: string, secretKey: string): ClusterClient {
-    return new ClusterClient({ ...this.#deps.client, accessKey, secretKey })
+  #clientOf(accessKey: string, secretKey: string): ConsoleClient {
+    return new ConsoleClient({ ...this.#deps.client, accessKey, secretKey })
   }
 
   /** The addresses of the nodes that accept and that reject the client's credentials. Throws if there are none. */
-  async #probe({ connection }: ClusterClient): Promise<{ accepting: string[]; rejecting: string[] }> {
+  async #probe({ connection }: ConsoleClient): Promise<{ accepting: string[]; rejecting: string[] }> {
     const addresses = (await connection.brokers()).flatMap((group) => [...group.addresses.values()])
     const responses = await Promise.all(
       addresses.map((address) => within(this.#deps.clock, PROBE_TIMEOUT_MS, connection.invoke(address, PROBE))),

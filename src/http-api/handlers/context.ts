@@ -1,12 +1,12 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Output, ParsedInput, RouteName } from '../api/routes.ts'
-import { type ClusterClient, within } from '../core/cluster-client.ts'
+import { type ConsoleClient, within } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
 import { isDenied } from '../core/errors.ts'
 
 export interface Context {
   /** Acts with the credentials of the requester. */
-  readonly client: ClusterClient
+  readonly client: ConsoleClient
   readonly monitor: ClusterMonitor
   readonly clock: Clock
   /** Aborted when the requester disconnects. */

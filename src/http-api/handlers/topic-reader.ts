@@ -6,7 +6,7 @@ import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import type { Output } from '../api/routes.ts'
 import type { Message } from '../api/schemas.ts'
-import type { ClusterClient } from '../core/cluster-client.ts'
+import type { ConsoleClient } from '../core/cluster-client.ts'
 import { sum } from './context.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
 
@@ -31,7 +31,7 @@ const BATCH_MAX = 32
 const READ_CONCURRENCY = 16
 
 /** The retained messages of every readable queue. */
-export async function readableRanges({ admin, connection }: ClusterClient, topic: string): Promise<QueueRange[]> {
+export async function readableRanges({ admin, connection }: ConsoleClient, topic: string): Promise<QueueRange[]> {
   const [route, stats] = await Promise.all([connection.requireRoute(topic), admin.topicStats(topic)])
   const readable = new Set(route.readQueues.map(queueKey))
   return stats.flatMap(({ queue, minOffset: from, maxOffset: to }) => {
@@ -44,7 +44,7 @@ export async function readableRanges({ admin, connection }: ClusterClient, topic
 
 /** The oldest messages after the cursor. The returned cursor is null if there are no more. */
 export async function readPage(
-  client: ClusterClient,
+  client: ConsoleClient,
   all: readonly QueueRange[],
   { cursor, limit }: Paging,
   view: View,
@@ -60,7 +60,7 @@ export async function readPage(
 
 /** The newest messages after the cursor, oldest first. */
 export async function readTail(
-  client: ClusterClient,
+  client: ConsoleClient,
   all: readonly QueueRange[],
   { cursor, limit }: Paging,
   view: View,
@@ -91,7 +91,7 @@ function cursorOf(ranges: readonly QueueRange[], offsetOf: (range: QueueRange) =
 
 /** A k-way merge that reads each queue only as far as needed. */
 async function merge(
-  client: ClusterClient,
+  client: ConsoleClient,
   ranges: readonly QueueRange[],
   { limit, isBackward, view }: { readonly limit: number; readonly isBackward: boolean; readonly view: View },
 ): Promise<{ items: Message[]; hasMore: boolean }> {

@@ -12,7 +12,7 @@ import { plainHost } from '../../net/sockets.ts'
 import type { ChaosController } from '../api/chaos.ts'
 import { API_BASE, hasBody, type Route, routes } from '../api/routes.ts'
 import type { ApiError, Session } from '../api/schemas.ts'
-import type { ClusterClient } from '../core/cluster-client.ts'
+import type { ConsoleClient } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
 import { consoleError, statusOf } from '../core/errors.ts'
 import type { Logins } from '../core/logins.ts'
@@ -32,7 +32,7 @@ import { openApiDocument } from './openapi.ts'
 
 export interface AppDeps {
   /** The client for requests without a login. */
-  readonly client: ClusterClient
+  readonly client: ConsoleClient
   readonly isLoginRequired: () => Promise<boolean>
   readonly logins: Logins
   readonly monitor: ClusterMonitor
@@ -98,7 +98,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     },
   }
 
-  async function loginOf(c: Http): Promise<ClusterClient | undefined> {
+  async function loginOf(c: Http): Promise<ConsoleClient | undefined> {
     if (!(await deps.isLoginRequired())) return undefined
     const authorization = c.req.header('authorization')
     if (authorization === undefined) return logins.session(getCookie(c, cookieOf(c)) ?? '')
@@ -109,7 +109,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     return logins.authenticate(username, password, addressOf(c))
   }
 
-  async function clientOf(c: Http): Promise<ClusterClient> {
+  async function clientOf(c: Http): Promise<ConsoleClient> {
     const client = (await deps.isLoginRequired()) ? await loginOf(c) : deps.client
     if (client !== undefined) return client
     // No WWW-Authenticate challenge: a browser would remember the credentials and attach them to forged requests.

@@ -42,6 +42,6 @@ export function withFaultAgent(
 ): ProcessOptions {
   return {
     env: { ...env, [AGENT_SETTINGS]: JSON.stringify(settings) },
-    execArgv: [...execArgv, '--import', new URL('cluster/faults/fault-agent.js', distUrl).href],
+    execArgv: [...execArgv, '--import', new URL('local-cluster/faults/fault-agent.js', distUrl).href],
   }
 }

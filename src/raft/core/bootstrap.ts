@@ -2,7 +2,7 @@
  * Cluster bootstrap. Runs once, when every configured node is reachable and empty, and is coordinated by the voter with
  * the lowest id. It only makes nodes voters; the cluster id is assigned by the first log entry.
  *
- * 1. The coordinator sends `formAsk` to all nodes. Each replies with its incarnation and whether it is empty.
+ * 1. The coordinator sends `bootstrapQuery` to all nodes. Each replies with its incarnation and whether it is empty.
  * 2. If all are empty, the coordinator becomes a voter, persists that, and sends `form` with each node's incarnation.
  * 3. A node that restarted in between (possibly with another disk) has a new incarnation and ignores `form`.
  *
@@ -64,7 +64,7 @@ export class Bootstrap {
     this.#confirmed.clear()
     const members = membersOf(membership)
     for (const to of members) {
-      if (to !== id) this.#node.send({ type: 'formAsk', from: id, to, term: 0, round: this.#round, members })
+      if (to !== id) this.#node.send({ type: 'bootstrapQuery', from: id, to, term: 0, round: this.#round, members })
     }
     this.#bootstrapIfAllEmpty()
   }
@@ -78,7 +78,7 @@ export class Bootstrap {
   /** Returns true once a quorum of voters has confirmed, so that an election can start. */
   handleReply(message: BootstrapReply): boolean {
     if (!this.#isCoordinator || message.round !== this.#round) return false
-    if (message.filled && message.empty) this.#confirmed.add(message.from)
+    if (message.isSynced && message.empty) this.#confirmed.add(message.from)
     this.#replies.set(message.from, message)
     if (!this.#confirmedAll()) this.#bootstrapIfAllEmpty()
     const { membership, id, isSynced } = this.#node
@@ -95,7 +95,7 @@ export class Bootstrap {
 
   #reply({ from: to, round }: BootstrapQuery | BootstrapCommand, empty: boolean): void {
     const { id: from, term, isSynced, incarnation } = this.#node
-    this.#node.send({ type: 'formAnswer', from, to, term, round, empty, filled: isSynced, start: incarnation })
+    this.#node.send({ type: 'bootstrapReply', from, to, term, round, empty, isSynced, start: incarnation })
   }
 
   #confirmedAll(): boolean {
@@ -111,8 +111,8 @@ export class Bootstrap {
     }
     this.#node.completeInitialSync()
     for (const [to, reply] of this.#replies) {
-      if (reply.filled || !membership.voters.includes(to)) continue
-      this.#node.send({ type: 'form', from: id, to, term: 0, round: this.#round, start: reply.start })
+      if (reply.isSynced || !membership.voters.includes(to)) continue
+      this.#node.send({ type: 'bootstrap', from: id, to, term: 0, round: this.#round, start: reply.start })
     }
   }
 }

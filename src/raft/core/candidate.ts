@@ -44,7 +44,7 @@ export class Candidate {
     const base = { from: node.id, lastIndex, lastTerm }
     if (this.role === 'preCandidate') {
       this.#votes.set(node.id, true)
-      if (node.untrustedFields.doubt !== undefined) this.#untrustedVoters.set(node.id, node.incarnation)
+      if (node.untrustedFields.untrustedIncarnation !== undefined) this.#untrustedVoters.set(node.id, node.incarnation)
     } else {
       node.enterTerm(node.term + 1)
       node.voteFor(node.id)
@@ -84,8 +84,8 @@ export class Candidate {
     // A reply to an earlier request in the same term still counts.
     if (message.granted && message.type === 'preVoteReply' && message.term !== this.#node.term + 1) return
     this.#votes.set(message.from, message.granted)
-    if (message.doubt === undefined) this.#untrustedVoters.delete(message.from)
-    else this.#untrustedVoters.set(message.from, message.doubt)
+    if (message.untrustedIncarnation === undefined) this.#untrustedVoters.delete(message.from)
+    else this.#untrustedVoters.set(message.from, message.untrustedIncarnation)
     if (message.type === 'preVoteReply' && message.hasMore === true) this.#moreUpToDate.add(message.from)
     else this.#moreUpToDate.delete(message.from)
   }

@@ -231,19 +231,19 @@ export class RaftCore {
   acknowledgeSnapshotChunk(message: SnapshotChunk, position: number): void {
     const node = this.#node
     if (message.term !== node.term) return
-    const { from: to, session, reset } = message
-    const filling = node.syncIncarnation
+    const { from: to, session, transferId } = message
+    const syncIncarnation = node.syncIncarnation
     node.send({
-      type: 'resetReply',
+      type: 'snapshotReply',
       from: node.id,
       to,
       term: node.term,
       session,
-      reset,
+      transferId,
       position,
       done: false,
       match: 0,
-      filling,
+      syncIncarnation,
     })
   }
 
@@ -266,9 +266,9 @@ export class RaftCore {
 
   /** Handles bootstrap messages, which have no term. Returns false for any other message. */
   #stepBootstrap(message: Message): boolean {
-    if (message.type === 'formAsk') this.#bootstrap.handleQuery(message)
-    else if (message.type === 'form') this.#bootstrap.handleCommand(message)
-    else if (message.type === 'formAnswer') {
+    if (message.type === 'bootstrapQuery') this.#bootstrap.handleQuery(message)
+    else if (message.type === 'bootstrap') this.#bootstrap.handleCommand(message)
+    else if (message.type === 'bootstrapReply') {
       if (this.#bootstrap.handleReply(message) && this.role === 'follower') this.#campaign('preCandidate')
     } else return false
     return true

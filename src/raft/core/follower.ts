@@ -98,10 +98,10 @@ export class Follower {
         return this.#handleHeartbeat(message)
       case 'commit':
         return this.#commitTo(message.commit)
-      case 'resetChunk':
+      case 'snapshotChunk':
         return this.#handleSnapshotChunk(message)
-      case 'filled':
-        if (message.filling === this.#node.incarnation) this.#node.completeInitialSync()
+      case 'syncComplete':
+        if (message.syncIncarnation === this.#node.incarnation) this.#node.completeInitialSync()
     }
   }
 
@@ -155,7 +155,7 @@ export class Follower {
       end: message.runs.at(-1)?.last ?? message.prevIndex,
       // The outbox lowers this to the actual durable index when it sends the reply.
       durable: match,
-      filling: node.syncIncarnation,
+      syncIncarnation: node.syncIncarnation,
     })
   }
 
@@ -174,7 +174,7 @@ export class Follower {
       prevIndex: message.prevIndex,
       hintIndex: best.index,
       hintTerm: best.term,
-      filling: node.syncIncarnation,
+      syncIncarnation: node.syncIncarnation,
     })
   }
 
@@ -194,7 +194,7 @@ export class Follower {
       received: node.verified,
       match,
       durable: Math.min(match, node.durable),
-      filling: node.syncIncarnation,
+      syncIncarnation: node.syncIncarnation,
       ...node.healthFields,
     })
   }
@@ -214,16 +214,16 @@ export class Follower {
     node.verified = Math.max(node.verified, start.index)
     node.commitTo(start.index)
     node.sendStable({
-      type: 'resetReply',
+      type: 'snapshotReply',
       from: node.id,
       to: message.from,
       term: node.term,
       session: message.session,
-      reset: message.reset,
+      transferId: message.transferId,
       position: message.meta.byteLength,
       done: true,
       match: start.index,
-      filling: node.syncIncarnation,
+      syncIncarnation: node.syncIncarnation,
     })
   }
 }
@@ -243,7 +243,7 @@ const leaderMessageTypes: ReadonlySet<Message['type']> = new Set<LeaderMessage['
   'append',
   'heartbeat',
   'commit',
-  'resetChunk',
-  'filled',
+  'snapshotChunk',
+  'syncComplete',
   'timeoutNow',
 ])

@@ -246,7 +246,11 @@ export class Leader {
     if (!isFollowerReply(message)) return
     const progress = this.#followers.get(message.from)
     if (progress === undefined || message.session !== progress.session) return
-    if (message.filling !== progress.syncIncarnation && !this.#updateSyncState(progress, message.filling)) return
+    if (
+      message.syncIncarnation !== progress.syncIncarnation &&
+      !this.#updateSyncState(progress, message.syncIncarnation)
+    )
+      return
     progress.lastContactMs = this.#node.nowMs
     progress.isDisconnected = false
     this.#replication.handleReply(progress, message)
@@ -303,7 +307,7 @@ export class Leader {
       this.#node.commit < syncBarrierIndex
     )
       return
-    this.#node.send({ ...headerFor(this.#node, progress), type: 'filled', filling: syncIncarnation })
+    this.#node.send({ ...headerFor(this.#node, progress), type: 'syncComplete', syncIncarnation })
   }
 
   /** Only entries of the current term are committed by counting replicas (Raft §5.4.2, figure 8). */

@@ -47,15 +47,15 @@ export function validateMessage(core: RaftCore, message: Message, wallMs: () => 
   if (term === 0) return 'term 0 cannot have a leader'
   if (term === node.term && leader !== null && leader !== from) return `the leader of term ${term} is ${leader}`
   if (message.type === 'append') return validateAppend(node, message)
-  return message.type === 'resetChunk' ? validateSnapshotChunk(node, message) : undefined
+  return message.type === 'snapshotChunk' ? validateSnapshotChunk(node, message) : undefined
 }
 
 /** A reply can only echo values that this leader sent. */
 function validateReply(message: FollowerReply, lastIndex: number, round: number): string | undefined {
-  if (message.type === 'resetReply') return undefined
+  if (message.type === 'snapshotReply') return undefined
   if (message.type === 'heartbeatReply' && message.round > round) return `read round ${message.round} has not started`
   // It would ask for a snapshot of a log that was never compacted.
-  if (message.type === 'heartbeatReply' && message.stuckAt === 0) return 'there is no entry 0 to be stuck at'
+  if (message.type === 'heartbeatReply' && message.unrepairableIndex === 0) return 'there is no entry 0 to be stuck at'
   const echoed =
     message.type === 'appendReply' ? message.end : message.type === 'appendReject' ? message.prevIndex : message.sent
   return echoed > lastIndex ? `entry ${echoed} was never sent` : undefined

@@ -9,7 +9,7 @@ export interface FollowerStatus {
   readonly next: Index
   readonly state: ProgressState
   /** False during initial sync, when its acknowledgements do not count toward a quorum. */
-  readonly filled: boolean
+  readonly isSynced: boolean
   readonly lagEntries: number
   readonly lastContactMs: number
   /** The connection broke and no message has arrived since. */
@@ -33,7 +33,7 @@ export interface ReplicaStatus {
   readonly isFlushing: boolean
   readonly appliedIndex: Index
   /** Whether initial sync is complete. */
-  readonly filled: boolean
+  readonly isSynced: boolean
   /** False while the log may lack entries that were acknowledged before a power loss. */
   readonly trusted: boolean
   /** Leader only: the election was unclean, so acknowledged entries may be lost. */
@@ -55,7 +55,7 @@ export function replicaStatus(core: RaftCore, appliedIndex: Index, nowMs: number
       match: peer.match,
       next: peer.next,
       state: peer.state,
-      filled: peer.syncIncarnation === 0,
+      isSynced: peer.syncIncarnation === 0,
       lagEntries: node.log.lastIndex - peer.match,
       lastContactMs: nowMs - peer.lastContactMs,
       isDisconnected: peer.isDisconnected,
@@ -74,7 +74,7 @@ export function replicaStatus(core: RaftCore, appliedIndex: Index, nowMs: number
     durableIndex: node.durable,
     isFlushing: core.leaderState?.requiresFsync ?? false,
     appliedIndex,
-    filled: node.isSynced,
+    isSynced: node.isSynced,
     trusted: node.trusted,
     electedUncleanly: core.leaderState?.isUnclean ?? false,
     clusterId: node.clusterId,

@@ -194,7 +194,7 @@ export class EntrySender {
       open: () => store.openSnapshot(),
       send: (meta, position, payload) => {
         if (core.leaderState !== leader) return false
-        const message = leader.snapshotChunk(peer, { session, reset: transferId, meta, position })
+        const message = leader.snapshotChunk(peer, { session, transferId, meta, position })
         if (message !== undefined) send(message, payload)
         return message !== undefined
       },

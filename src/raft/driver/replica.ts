@@ -328,7 +328,7 @@ export class Replica<Draft> {
   #mayAssumeMatch(message: Message): boolean {
     const { log, commit, term } = this.#core.node
     let id: EntryId | undefined
-    if (message.type === 'resetChunk') id = message.meta.start
+    if (message.type === 'snapshotChunk') id = message.meta.start
     else if (message.type === 'append' && message.prevIndex <= log.start.index)
       id = lastEntryUpTo(message, log.start.index)
     if (id === undefined || id.index === 0 || id.index > commit || message.term < term || !log.conflictsWith(id))

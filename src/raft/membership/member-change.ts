@@ -4,10 +4,10 @@ import { isRemoved } from './memberships.ts'
 import type { Membership, MembershipTarget, NodeId } from '../protocol/types.ts'
 
 export type MemberChange =
-  /** Adds a learner with the peer address `place`. */
-  | { readonly kind: 'add'; readonly id: NodeId; readonly place: string }
+  /** Adds a learner with the peer address `peerAddress`. */
+  | { readonly kind: 'add'; readonly id: NodeId; readonly peerAddress: string }
   /** Changes a member's peer address. */
-  | { readonly kind: 'move'; readonly id: NodeId; readonly place: string }
+  | { readonly kind: 'move'; readonly id: NodeId; readonly peerAddress: string }
   /** Promotes a learner to voter. */
   | { readonly kind: 'promote'; readonly id: NodeId }
   | { readonly kind: 'remove'; readonly id: NodeId }
@@ -40,24 +40,24 @@ export function targetMembership(membership: Membership, change: MemberChange): 
 }
 
 function withLearner(
-  { places, ...membership }: Membership,
+  { addresses, ...membership }: Membership,
   current: MembershipTarget,
-  { id, place }: { readonly id: NodeId; readonly place: string },
+  { id, peerAddress }: { readonly id: NodeId; readonly peerAddress: string },
 ): MembershipTarget | undefined {
   if (isRemovedOrLeaving(membership, current, id)) requireMember(membership, current, id)
   if (!isMember(current, id))
-    return { voters: current.voters, learners: [...current.learners, id], places: { [id]: place } }
-  if (places?.[id] === place) return undefined
-  throw raftErrors.create('RAFT_ID_USED', `${id} is already a member, at ${places?.[id] ?? '?'}`)
+    return { voters: current.voters, learners: [...current.learners, id], addresses: { [id]: peerAddress } }
+  if (addresses?.[id] === peerAddress) return undefined
+  throw raftErrors.create('RAFT_ID_USED', `${id} is already a member, at ${addresses?.[id] ?? '?'}`)
 }
 
 function withAddress(
   membership: Membership,
   current: MembershipTarget,
-  { id, place }: { readonly id: NodeId; readonly place: string },
+  { id, peerAddress }: { readonly id: NodeId; readonly peerAddress: string },
 ): MembershipTarget | undefined {
   requireMember(membership, current, id)
-  return membership.places?.[id] === place ? undefined : { ...current, places: { [id]: place } }
+  return membership.addresses?.[id] === peerAddress ? undefined : { ...current, addresses: { [id]: peerAddress } }
 }
 
 function withVoter(membership: Membership, current: MembershipTarget, id: NodeId): MembershipTarget | undefined {

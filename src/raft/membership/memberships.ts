@@ -103,7 +103,7 @@ export function enterJoint(current: Membership, target: MembershipTarget): Membe
   const learnersNext = target.learners.filter((id) => current.voters.includes(id))
   const learners = target.learners.filter((id) => !learnersNext.includes(id))
   const joint = { ...current, voters: target.voters, outgoing: current.voters, learners, learnersNext }
-  return withRemovals({ ...joint, places: { ...current.places, ...target.places } }, current)
+  return withRemovals({ ...joint, addresses: { ...current.addresses, ...target.addresses } }, current)
 }
 
 /** Leaves the committed joint configuration; only the new majority counts from then on. */
@@ -120,7 +120,7 @@ export function leaveJoint(joint: Membership): Membership {
 export function forceSingleVoter(current: Membership, id: NodeId): Membership {
   const removed = withoutId(current.removed ?? [], id)
   return withRemovals(
-    { ...current, voters: [id], outgoing: [], learners: [], learnersNext: [], removed, places: {} },
+    { ...current, voters: [id], outgoing: [], learners: [], learnersNext: [], removed, addresses: {} },
     current,
   )
 }
@@ -130,8 +130,8 @@ function withRemovals(membership: Membership, before: Membership): Membership {
   const members = membersOf(membership)
   const departed = membersOf(before).filter((id) => !members.includes(id))
   const removed = withIds(membership.removed ?? [], departed)
-  const addresses = Object.entries(membership.places ?? {}).filter(([id]) => members.includes(id))
-  return withoutEmpty({ ...membership, removed, places: Object.fromEntries(addresses) })
+  const addresses = Object.entries(membership.addresses ?? {}).filter(([id]) => members.includes(id))
+  return withoutEmpty({ ...membership, removed, addresses: Object.fromEntries(addresses) })
 }
 
 /** Returns the canonical form of a membership, which omits empty optional fields. */
@@ -141,7 +141,7 @@ export function withoutEmpty({
   learners,
   learnersNext = [],
   removed = [],
-  places = {},
+  addresses = {},
   clusterId,
 }: Membership): Membership {
   return {
@@ -150,7 +150,7 @@ export function withoutEmpty({
     learners,
     ...(learnersNext.length === 0 ? {} : { learnersNext }),
     ...(removed.length === 0 ? {} : { removed }),
-    ...(Object.keys(places).length === 0 ? {} : { places }),
+    ...(Object.keys(addresses).length === 0 ? {} : { addresses }),
     ...(clusterId === undefined ? {} : { clusterId }),
   }
 }

@@ -18,7 +18,7 @@ import type { Message } from './message.ts'
 import type { SnapshotMeta } from './ports.ts'
 import type { EntryId, Membership, MembershipEntry, NodeId, TermRun } from './types.ts'
 
-/** Ids are used as object keys (`Membership.places`). */
+/** Ids are used as object keys (`Membership.addresses`). */
 export const isNodeId: Guard<NodeId> = (value): value is NodeId =>
   isString(value) && value.length > 0 && value.length <= 255 && !(value in Object.prototype)
 
@@ -33,7 +33,7 @@ export const isMembership = struct<Membership>({
   learners: isIds,
   learnersNext: maybe(isIds),
   removed: maybe(arrayOf(either(isNodeId, tupleOf(isCount, isCount)), 4096)),
-  places: maybe(recordOf(isString)),
+  addresses: maybe(recordOf(isString)),
   clusterId: maybe(isString),
 })
 
@@ -48,9 +48,13 @@ type Body<Type> = Omit<Extract<Message, { type: Type }>, 'type' | 'from' | 'to' 
 
 const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
   preVote: struct({ lastIndex: isIndex, lastTerm: isCount }),
-  preVoteReply: struct<Body<'preVoteReply'>>({ granted: isBoolean, doubt: maybe(isCount), hasMore: isTrue }),
+  preVoteReply: struct<Body<'preVoteReply'>>({
+    granted: isBoolean,
+    untrustedIncarnation: maybe(isCount),
+    hasMore: isTrue,
+  }),
   vote: struct({ lastIndex: isIndex, lastTerm: isCount, transfer: isBoolean }),
-  voteReply: struct<Body<'voteReply'>>({ granted: isBoolean, doubt: maybe(isCount) }),
+  voteReply: struct<Body<'voteReply'>>({ granted: isBoolean, untrustedIncarnation: maybe(isCount) }),
   append: struct({
     session: isCount,
     prevIndex: isIndex,
@@ -60,13 +64,13 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
     commit: isIndex,
     durable: isBoolean,
   }),
-  appendReply: struct({ session: isCount, match: isIndex, end: isIndex, durable: isIndex, filling: isCount }),
+  appendReply: struct({ session: isCount, match: isIndex, end: isIndex, durable: isIndex, syncIncarnation: isCount }),
   appendReject: struct({
     session: isCount,
     prevIndex: isIndex,
     hintIndex: isIndex,
     hintTerm: isCount,
-    filling: isCount,
+    syncIncarnation: isCount,
   }),
   heartbeat: struct({ session: isCount, round: isCount, sent: isIndex, commit: isIndex, durable: isBoolean }),
   heartbeatReply: struct<Body<'heartbeatReply'>>({
@@ -76,27 +80,27 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
     received: isIndex,
     match: isIndex,
     durable: isIndex,
-    filling: isCount,
+    syncIncarnation: isCount,
     diskBad: isTrue,
     diskFull: isTrue,
-    stuckAt: maybe(isIndex),
+    unrepairableIndex: maybe(isIndex),
   }),
   commit: struct({ session: isCount, commit: isIndex }),
   stale: isObject,
   timeoutNow: isObject,
-  resetChunk: struct({ session: isCount, reset: isCount, meta: isSnapshotMeta, position: isCount }),
-  resetReply: struct({
+  snapshotChunk: struct({ session: isCount, transferId: isCount, meta: isSnapshotMeta, position: isCount }),
+  snapshotReply: struct({
     session: isCount,
-    reset: isCount,
+    transferId: isCount,
     position: isCount,
     done: isBoolean,
     match: isIndex,
-    filling: isCount,
+    syncIncarnation: isCount,
   }),
-  filled: struct({ filling: isCount }),
-  formAsk: struct({ round: isCount, members: isIds }),
-  formAnswer: struct({ round: isCount, empty: isBoolean, filled: isBoolean, start: isCount }),
-  form: struct({ round: isCount, start: isCount }),
+  syncComplete: struct({ syncIncarnation: isCount }),
+  bootstrapQuery: struct({ round: isCount, members: isIds }),
+  bootstrapReply: struct({ round: isCount, empty: isBoolean, isSynced: isBoolean, start: isCount }),
+  bootstrap: struct({ round: isCount, start: isCount }),
 }
 
 const byType: ReadonlyMap<unknown, Guard<unknown>> = new Map(Object.entries(bodies))

@@ -3,12 +3,6 @@
  *
  * Every message carries the sender's term. A leader's requests also carry a `session`, which replies echo. The leader
  * starts a new session when a peer restarts, so that replies from the old process are ignored.
- *
- * Type tags and field names are part of the peer wire format. These differ from the usual terms:
- * - `resetChunk`, `resetReply`, `reset`: InstallSnapshot, its reply, and the id of the snapshot transfer.
- * - `formAsk`, `formAnswer`, `form`: cluster bootstrap.
- * - `filling`, `filled`: initial sync in progress, and complete.
- * - `doubt`: the sender's log is untrusted.
  */
 import type { SnapshotMeta } from './ports.ts'
 import type { Index, MembershipEntry, NodeId, Term, TermRun } from './types.ts'
@@ -31,7 +25,7 @@ export interface PreVoteReply extends MessageHeader {
   readonly type: 'preVoteReply'
   readonly granted: boolean
   /** The sender's incarnation. Present only if its log is untrusted. */
-  readonly doubt?: number
+  readonly untrustedIncarnation?: number
   /** Set on a rejection if the sender is able to lead and has a more up-to-date log. */
   readonly hasMore?: true
 }
@@ -49,7 +43,7 @@ export interface VoteReply extends MessageHeader {
   readonly type: 'voteReply'
   readonly granted: boolean
   /** As in `PreVoteReply`. */
-  readonly doubt?: number
+  readonly untrustedIncarnation?: number
 }
 
 /** AppendEntries (Raft figure 2). With no runs, it probes for the entry (prevIndex, prevTerm). */
@@ -77,7 +71,7 @@ export interface AppendReply extends MessageHeader {
   /** The highest fsynced index. At most `match`, and equal to it under sync flush. */
   readonly durable: Index
   /** The sender's incarnation while it is in initial sync or untrusted; otherwise 0. */
-  readonly filling: number
+  readonly syncIncarnation: number
 }
 
 /** The follower lacks the entry (prevIndex, prevTerm). The hint skips whole terms (end of Raft §5.3). */
@@ -89,7 +83,7 @@ export interface AppendReject extends MessageHeader {
   readonly hintIndex: Index
   readonly hintTerm: Term
   /** As in `AppendReply`. */
-  readonly filling: number
+  readonly syncIncarnation: number
 }
 
 export interface Heartbeat extends MessageHeader {
@@ -116,13 +110,13 @@ export interface HeartbeatReply extends MessageHeader {
   readonly match: Index
   readonly durable: Index
   /** As in `AppendReply`. */
-  readonly filling: number
+  readonly syncIncarnation: number
   /** The sender should not become leader: its disk is slow, full or corrupt, or it has apply lag (`NodeHealth`). */
   readonly diskBad?: true
   /** The sender cannot store entries (`NodeHealth.diskFull`). */
   readonly diskFull?: true
-  /** A corrupt entry that the sender can neither apply nor repair (`NodeHealth.stuckAt`). */
-  readonly stuckAt?: Index
+  /** A corrupt entry that the sender can neither apply nor repair (`NodeHealth.unrepairableIndex`). */
+  readonly unrepairableIndex?: Index
 }
 
 /** Announces the commit index when no append is due to carry it. Has no reply. */
@@ -144,56 +138,56 @@ export interface TimeoutNow extends MessageHeader {
 
 /** InstallSnapshot (Raft §7): one chunk of a snapshot, for a follower that needs compacted entries. */
 export interface SnapshotChunk extends MessageHeader {
-  readonly type: 'resetChunk'
+  readonly type: 'snapshotChunk'
   readonly session: number
   /** Identifies the snapshot transfer within the session. */
-  readonly reset: number
+  readonly transferId: number
   readonly meta: SnapshotMeta
   readonly position: number
 }
 
 /** The fields of a snapshot chunk without the message header. */
-export type SnapshotChunkInfo = Pick<SnapshotChunk, 'session' | 'reset' | 'meta' | 'position'>
+export type SnapshotChunkInfo = Pick<SnapshotChunk, 'session' | 'transferId' | 'meta' | 'position'>
 
 /** Acknowledges the bytes below `position`. `done` means that the snapshot is installed durably. */
 export interface SnapshotReply extends MessageHeader {
-  readonly type: 'resetReply'
+  readonly type: 'snapshotReply'
   readonly session: number
-  readonly reset: number
+  readonly transferId: number
   readonly position: number
   readonly done: boolean
   readonly match: Index
   /** As in `AppendReply`. */
-  readonly filling: number
+  readonly syncIncarnation: number
 }
 
 /** Completes a follower's initial sync: it now holds every committed entry. */
 export interface InitialSyncComplete extends MessageHeader {
-  readonly type: 'filled'
+  readonly type: 'syncComplete'
   /** The incarnation that the follower reported. A later one, possibly with another disk, ignores the message. */
-  readonly filling: number
+  readonly syncIncarnation: number
 }
 
 /** Bootstrap query from the voter with the lowest id: is the receiver empty and configured with the same members? */
 export interface BootstrapQuery extends MessageHeader {
-  readonly type: 'formAsk'
+  readonly type: 'bootstrapQuery'
   readonly round: number
   readonly members: readonly NodeId[]
 }
 
 export interface BootstrapReply extends MessageHeader {
-  readonly type: 'formAnswer'
+  readonly type: 'bootstrapReply'
   readonly round: number
   readonly empty: boolean
   /** Whether the sender has completed its initial sync. */
-  readonly filled: boolean
+  readonly isSynced: boolean
   /** The sender's incarnation. */
   readonly start: number
 }
 
 /** Makes the receiver a voter of the new cluster, once all configured nodes have reported that they are empty. */
 export interface BootstrapCommand extends MessageHeader {
-  readonly type: 'form'
+  readonly type: 'bootstrap'
   readonly round: number
   /** The incarnation from the receiver's reply. */
   readonly start: number
@@ -227,9 +221,9 @@ export function isTermIndependent(message: Message): boolean {
 const termIndependentTypes: ReadonlySet<Message['type']> = new Set<Message['type']>([
   'preVote',
   'preVoteReply',
-  'formAsk',
-  'formAnswer',
-  'form',
+  'bootstrapQuery',
+  'bootstrapReply',
+  'bootstrap',
 ])
 
 /** Caps the durable index of an acknowledgement at `durable`, its value at send time. */
@@ -265,5 +259,5 @@ const followerReplyTypes: ReadonlySet<Message['type']> = new Set<FollowerReply['
   'appendReply',
   'appendReject',
   'heartbeatReply',
-  'resetReply',
+  'snapshotReply',
 ])

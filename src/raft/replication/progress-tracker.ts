@@ -70,7 +70,7 @@ export class ProgressTracker {
     const { id, membership, isSynced, untrustedFields } = this.#node
     const sinceMs = this.#activeSinceMs
     return hasQuorum(membership, (voter) => {
-      if (voter === id) return isSynced && untrustedFields.doubt === undefined
+      if (voter === id) return isSynced && untrustedFields.untrustedIncarnation === undefined
       const progress = this.#progress.get(voter)
       return progress?.syncIncarnation === 0 && progress.match > 0 && progress.lastContactMs > sinceMs
     })
@@ -87,11 +87,11 @@ export class ProgressTracker {
     const { membership, id } = this.#node
     const sinceMs = this.#activeSinceMs
     const others = membership.voters.filter((voter) => voter !== id && this.isActive(voter, sinceMs))
-    const filled = others
+    const synced = others
       .flatMap((voter) => this.#progress.get(voter) ?? [])
       .filter(({ syncIncarnation }) => syncIncarnation === 0)
-    const withSpace = filled.filter(({ isDiskFull }) => !isDiskFull)
-    return mostAdvanced(filled.filter(({ isHealthy }) => isHealthy)) ?? mostAdvanced(withSpace) ?? mostAdvanced(filled)
+    const withSpace = synced.filter(({ isDiskFull }) => !isDiskFull)
+    return mostAdvanced(synced.filter(({ isHealthy }) => isHealthy)) ?? mostAdvanced(withSpace) ?? mostAdvanced(synced)
   }
 
   /** Whether full disks prevent the active voters from storing an entry on a quorum. */

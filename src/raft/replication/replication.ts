@@ -103,7 +103,7 @@ export class Replication {
   snapshotChunk(peer: NodeId, chunk: SnapshotChunkInfo): SnapshotChunk | undefined {
     const progress = this.#followers.get(peer)
     if (progress === undefined || progress.state !== 'snapshot' || progress.session !== chunk.session) return undefined
-    return { ...headerFor(this.#node, progress), type: 'resetChunk', ...chunk }
+    return { ...headerFor(this.#node, progress), type: 'snapshotChunk', ...chunk }
   }
 
   /** Sends the commit index to followers that have not received it with an append. */
@@ -132,7 +132,7 @@ export class Replication {
         return this.#handleAppendReject(progress, message)
       case 'heartbeatReply':
         return this.#handleHeartbeatReply(progress, message)
-      case 'resetReply':
+      case 'snapshotReply':
         return this.#handleSnapshotReply(progress, message)
     }
   }
@@ -169,7 +169,7 @@ export class Replication {
     progress.isDiskFull = message.diskFull === true
     this.#acked(progress, message.match, message.durable)
     // The follower's corrupt entry is compacted on the leader, so only a snapshot can repair it.
-    if ((message.stuckAt ?? Infinity) <= this.#node.log.start.index) {
+    if ((message.unrepairableIndex ?? Infinity) <= this.#node.log.start.index) {
       progress.needsRepairSnapshot = true
       return progress.becomeSnapshot()
     }
@@ -235,5 +235,5 @@ function heartbeatMessage(
 
 /** The leader's acknowledgement of its own entries, processed like a follower's. */
 export function selfAck({ id, term }: NodeState, session: number, match: Index): AppendReply {
-  return { type: 'appendReply', from: id, to: id, term, session, match, end: match, durable: match, filling: 0 }
+  return { type: 'appendReply', from: id, to: id, term, session, match, end: match, durable: match, syncIncarnation: 0 }
 }

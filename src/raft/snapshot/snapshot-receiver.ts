@@ -113,8 +113,10 @@ class IncomingSnapshot implements AsyncIterable<Uint8Array> {
   }
 
   isSameTransfer(message: SnapshotChunk): boolean {
-    const { term, from, session, reset } = this.#message
-    return message.term === term && message.from === from && message.session === session && message.reset === reset
+    const { term, from, session, transferId } = this.#message
+    return (
+      message.term === term && message.from === from && message.session === session && message.transferId === transferId
+    )
   }
 
   receive(message: SnapshotChunk, payload: readonly Uint8Array[]): void {

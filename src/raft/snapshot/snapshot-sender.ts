@@ -35,7 +35,7 @@ export class SnapshotSender {
   }
 
   handleReply(message: SnapshotReply): void {
-    if (message.reset !== this.transferId || this.#closed) return
+    if (message.transferId !== this.transferId || this.#closed) return
     if (message.done) return this.close()
     // The position returns to 0 if the follower lost the partial snapshot.
     this.#position = message.position

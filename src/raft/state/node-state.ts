@@ -68,7 +68,7 @@ export class NodeState {
   health: NodeHealth = {
     diskFull: false,
     corruptFrom: undefined,
-    stuckAt: undefined,
+    unrepairableIndex: undefined,
     diskSlow: false,
     hasApplyLag: false,
   }
@@ -123,7 +123,7 @@ export class NodeState {
   }
 
   get isSynced(): boolean {
-    return this.#hardState.filled
+    return this.#hardState.isSynced
   }
 
   /** False while the log may lack entries that this node acknowledged. */
@@ -132,15 +132,21 @@ export class NodeState {
   }
 
   /** The vote reply field that marks an untrusted log. */
-  get untrustedFields(): { readonly doubt?: number } {
-    return this.trusted && this.health.corruptFrom === undefined ? trustedFields : { doubt: this.incarnation }
+  get untrustedFields(): { readonly untrustedIncarnation?: number } {
+    return this.trusted && this.health.corruptFrom === undefined
+      ? trustedFields
+      : { untrustedIncarnation: this.incarnation }
   }
 
   /** The heartbeat reply fields that report this node's health. */
-  get healthFields(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> {
-    const { diskFull, diskSlow, hasApplyLag, stuckAt } = this.health
+  get healthFields(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'unrepairableIndex'> {
+    const { diskFull, diskSlow, hasApplyLag, unrepairableIndex } = this.health
     if (!diskSlow && !hasApplyLag && this.isHealthy) return healthyFields
-    return { diskBad: true, ...(diskFull && { diskFull }), ...(stuckAt !== undefined && { stuckAt }) }
+    return {
+      diskBad: true,
+      ...(diskFull && { diskFull }),
+      ...(unrepairableIndex !== undefined && { unrepairableIndex }),
+    }
   }
 
   get clusterId(): string | null {
@@ -190,8 +196,8 @@ export class NodeState {
 
   /** Whether the log has no unrepairable corrupt entries. */
   get isIntact(): boolean {
-    const { corruptFrom, stuckAt } = this.health
-    return corruptFrom === undefined && stuckAt === undefined
+    const { corruptFrom, unrepairableIndex } = this.health
+    return corruptFrom === undefined && unrepairableIndex === undefined
   }
 
   /** Whether a log ending in `last` is at least as up to date as the intact part of this log (Raft §5.4.1). */
@@ -229,8 +235,8 @@ export class NodeState {
 
   completeInitialSync(): void {
     if (this.isSynced && this.trusted) return
-    const { survivor: _survivor, ...hard } = this.#hardState
-    this.#setHardState({ ...hard, filled: true, trusted: true })
+    const { wasForced: _wasForced, ...hard } = this.#hardState
+    this.#setHardState({ ...hard, isSynced: true, trusted: true })
   }
 
   commitTo(index: Index): void {
@@ -285,8 +291,12 @@ export class NodeState {
 
   /** Whether a snapshot at `start` covers the corrupt entry that this node cannot apply. */
   isRepairedBySnapshot(incarnation: EntryId): boolean {
-    const { stuckAt } = this.health
-    return stuckAt !== undefined && stuckAt <= incarnation.index && incarnation.index > this.log.start.index
+    const { unrepairableIndex } = this.health
+    return (
+      unrepairableIndex !== undefined &&
+      unrepairableIndex <= incarnation.index &&
+      incarnation.index > this.log.start.index
+    )
   }
 
   /** Replaces the log with `state` after a snapshot was installed. */
@@ -297,7 +307,7 @@ export class NodeState {
     this.memberships = new Memberships(this.membership, state.memberships, state.start.index)
     const { corruptFrom = Infinity } = this.health
     const isCorrupt = corruptFrom <= this.log.lastIndex
-    this.health = { ...this.health, corruptFrom: isCorrupt ? corruptFrom : undefined, stuckAt: undefined }
+    this.health = { ...this.health, corruptFrom: isCorrupt ? corruptFrom : undefined, unrepairableIndex: undefined }
     this.#stable = this.log.lastIndex
     this.#durable = this.log.lastIndex
     this.verified = state.start.index

@@ -29,7 +29,7 @@ const RejectedBroker = objectOf({
   address: required(text),
   brokerName: required(text),
   /** Whether this broker and another live one both claim to be the master of `brokerName`. */
-  isRival: required(flag),
+  isConflictingMaster: required(flag),
   reason: required(text),
 })
 export type RejectedBroker = Of<typeof RejectedBroker>
@@ -37,7 +37,7 @@ export type RejectedBroker = Of<typeof RejectedBroker>
 /** The response field `raftmqReport` of a GET_BROKER_CLUSTER_INFO with `raftmqReport=true`. Stock name servers send none. */
 export const NamesrvReport = defineBody({
   /** Rejected requests since start-up, by kind. */
-  authRefusals: withDefault(mapOf(integer), new Map()),
+  authFailures: withDefault(mapOf(integer), new Map()),
   rejected: withDefault(listOf(RejectedBroker), []),
 })
 export type NamesrvReport = Of<typeof NamesrvReport>
@@ -46,6 +46,6 @@ export type NamesrvReport = Of<typeof NamesrvReport>
 export const NamesrvRejections = bodyOf(listOf(objectOf({ namesrv: required(text), reason: required(text) })))
 export type NamesrvRejections = ReturnType<typeof NamesrvRejections.decode>
 
-/** The row `raftmq.peerRefusals`: members of its group with which a broker's handshake fails. */
+/** The row `raftmq.peerRejections`: members of its group with which a broker's handshake fails. */
 export const PeerRejections = bodyOf(listOf(objectOf({ peer: required(text), reason: required(text) })))
 export type PeerRejections = ReturnType<typeof PeerRejections.decode>

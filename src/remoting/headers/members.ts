@@ -2,20 +2,20 @@
 import { defineHeader, type HeaderOf, string } from '../header.ts'
 
 /**
- * CHANGE_MEMBERS. `change` is add or move (with `place` as host:port), promote, remove, or replace (with `by`, the
+ * CHANGE_MEMBERS. `change` is add or move (with `peerAddress` as host:port), promote, remove, or replace (with `by`, the
  * replacement's id).
  */
 export const ChangeMembersRequestHeader = defineHeader({
   change: string.required(),
   id: string.required(),
-  place: string.optional(),
+  peerAddress: string.optional(),
   by: string.optional(),
 })
 export type ChangeMembersRequestHeader = HeaderOf<typeof ChangeMembersRequestHeader.fields>
 
-/** JOIN_MASTER, sent by a slave. `place` is its peer address as host:port. Without `id`, the master assigns one. */
+/** JOIN_MASTER, sent by a slave. `peerAddress` is its peer address as host:port. Without `id`, the master assigns one. */
 export const JoinMasterRequestHeader = defineHeader({
-  place: string.required(),
+  peerAddress: string.required(),
   id: string.optional(),
   clusterId: string.optional(),
 })

@@ -188,7 +188,7 @@ export interface LogSetupDeps {
 /** Replaces any existing log with an empty one at `start`. Idempotent across crashes. */
 export async function createLog(deps: LogSetupDeps, start: LogStart): Promise<OpenFile> {
   const { fileSystem, directory, descriptors, startFile, setMark } = deps
-  await startFile.save({ ...start, resetting: true })
+  await startFile.save({ ...start, replacing: true })
   for (const offset of await listSegments({ fileSystem, directory, startOffset: 0 })) {
     await removeSegment(fileSystem, directory, offset)
     descriptors.evict(offset)
@@ -200,6 +200,6 @@ export async function createLog(deps: LogSetupDeps, start: LogStart): Promise<Op
     memberships: start.membership === undefined ? [] : [start.membership],
   })
   const file = await createSegment(deps, start.position.offset)
-  await startFile.save({ ...start, resetting: false })
+  await startFile.save({ ...start, replacing: false })
   return file
 }

@@ -100,11 +100,11 @@ export class LogMaintenance {
     const work = this.#dropping.then(async () => {
       const { fileSystem, directory, startFile, descriptors, files } = this.#deps
       if (install !== undefined) {
-        await startFile.save({ position: start, membership, resetting: 'front' })
+        await startFile.save({ position: start, membership, replacing: 'front' })
         await install()
       }
       // Persist the new start before deleting files. After a crash in between, startup removes the leftovers.
-      await startFile.save({ position: start, membership, resetting: false })
+      await startFile.save({ position: start, membership, replacing: false })
       files.dropped(start.offset)
       for (let segment = this.#pendingDeletes[0]; segment !== undefined; segment = this.#pendingDeletes[0]) {
         descriptors.evict(segment.start.offset)

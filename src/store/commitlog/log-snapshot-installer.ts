@@ -3,7 +3,7 @@
  * they match the leader and were acknowledged. Otherwise the log is emptied. Each step is idempotent:
  *
  * 1. The caller durably stages the snapshot (tables and queue bounds) next to the old state.
- * 2. The log start file is marked `resetting`. The old log, or its prefix, is now invalid.
+ * 2. The log start file is marked `replacing`. The old log, or its prefix, is now invalid.
  * 3. `install` activates the snapshot, old segments are deleted, a new segment is created if needed, and the mark is
  *    cleared. After a crash, the next start repeats this step.
  */
@@ -53,9 +53,9 @@ export class LogSnapshotInstaller {
       throw storeErrors.create('RAFT_BAD_ENTRIES', `the snapshot at entry ${start.index} is older than the log start`)
     }
     if (outline.termAt(start.index) === start.term) return maintenance.dropBefore(start.offset, install)
-    await setup.startFile.save({ position: start, membership, resetting: true })
+    await setup.startFile.save({ position: start, membership, replacing: true })
     await install()
-    const file = await createLog(setup, { position: start, membership, resetting: false })
+    const file = await createLog(setup, { position: start, membership, replacing: false })
     await files.reset(start.offset, file)
     outline.reset(start, membership)
     segments.replace(new Segment(start))

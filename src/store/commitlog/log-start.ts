@@ -2,9 +2,9 @@
  * The log start: the position before the first entry, persisted because retention or a snapshot removed the earlier
  * entries. Slot file with the JSON value
  *
- *     {"at":[offset,index,term,crc,timestampMs],"membership":[index,base64]|null,"resetting":false}
+ *     {"at":[offset,index,term,crc,timestampMs],"membership":[index,base64]|null,"replacing":false}
  *
- * During snapshot installation, `resetting` is `true` if the whole old log must be deleted, or `"front"` if only the
+ * During snapshot installation, `replacing` is `true` if the whole old log must be deleted, or `"front"` if only the
  * part before this position must.
  */
 import type { FileSystem } from '../fs/file-system.ts'
@@ -16,7 +16,7 @@ export interface LogStart {
   readonly position: LogPosition
   /** The membership in effect at the log start; undefined for the initial configuration. */
   readonly membership: MembershipBytes | undefined
-  readonly resetting: ReplacementScope
+  readonly replacing: ReplacementScope
 }
 
 export type ReplacementScope = false | true | 'front'
@@ -46,7 +46,7 @@ export class LogStartFile {
     const fields = {
       at: positionFields(value.position),
       membership: membership === undefined ? null : [membership.index, membership.bytes.toString('base64')],
-      resetting: value.resetting,
+      replacing: value.replacing,
     }
     await this.#slots.save(Buffer.from(JSON.stringify(fields)))
     this.#value = value
@@ -60,13 +60,13 @@ export class LogStartFile {
 function decode(value: Buffer): LogStart | undefined {
   const fields: unknown = JSON.parse(value.toString())
   if (typeof fields !== 'object' || fields === null) return undefined
-  if (!('at' in fields) || !('membership' in fields) || !('resetting' in fields)) return undefined
+  if (!('at' in fields) || !('membership' in fields) || !('replacing' in fields)) return undefined
   const position = asPosition(fields.at)
-  const { resetting } = fields
-  if (position === undefined || (typeof resetting !== 'boolean' && resetting !== 'front')) return undefined
-  if (fields.membership === null) return { position, membership: undefined, resetting }
+  const { replacing } = fields
+  if (position === undefined || (typeof replacing !== 'boolean' && replacing !== 'front')) return undefined
+  if (fields.membership === null) return { position, membership: undefined, replacing }
   if (!Array.isArray(fields.membership)) return undefined
   const [index, bytes] = fields.membership as unknown[]
   if (typeof index !== 'number' || typeof bytes !== 'string') return undefined
-  return { position, membership: { index, bytes: Buffer.from(bytes, 'base64') }, resetting }
+  return { position, membership: { index, bytes: Buffer.from(bytes, 'base64') }, replacing }
 }

@@ -73,7 +73,7 @@ type Allocator = (length: number) => Buffer
 
 /**
  * Allocates pages in slabs. Thousands of separate buffers would fragment the malloc heap
- * (`cluster/node-environment.ts`).
+ * (`process/node-environment.ts`).
  */
 function slabAllocator(): Allocator {
   let rest = Buffer.alloc(0)

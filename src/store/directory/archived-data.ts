@@ -1,17 +1,17 @@
 /**
  * Archives the data of a node whose log has diverged from its group, so that it can resync from scratch. Everything
- * except `lost` and `early` is moved to `former`, which is kept until the next archiving.
+ * except `lost` and `early` is moved to `archive`, which is kept until the next archiving.
  *
- *     anew         marker: created before the node stops, removed once everything has moved
- *     former/      the archived data
+ *     archive-pending  marker: created before the node stops, removed once everything has moved
+ *     archive/         the archived data
  */
 import { errorCode } from '../../lib/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 
-const MARKER = 'anew'
-const ARCHIVE_NAME = 'former'
+const MARKER = 'archive-pending'
+const ARCHIVE_NAME = 'archive'
 /** Files that stay: the lock, lost messages and their reports, and `lost+found` at the root of a file system. */
-const NOT_ARCHIVED = /^(?:lock.*|lost|lost\+found|early.*|former|anew)$/
+const NOT_ARCHIVED = /^(?:lock.*|lost|lost\+found|early.*|archive|archive-pending)$/
 
 /** Durably marks the directory for archiving at the next start. */
 export async function markForArchiving(fileSystem: FileSystem, directories: readonly string[]): Promise<void> {

@@ -5,7 +5,7 @@
  *     identity     the owner (slot file): JSON {"format":1,"nodeId":…,"group":…,"clusterId":…|null}
  *     clean        clean-shutdown marker: JSON {"end":[offset,index,term,crc,timestampMs],"crc":…};
  *                  removed before the first write
- *     anew         archive the data at the next start (`archived-data.ts`)
+ *     archive-pending  archive the data at the next start (`archived-data.ts`)
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'

@@ -1,6 +1,6 @@
 /**
  * The last term in which this node, as leader, acknowledged messages before they were committed. Slot file `early` with
- * the JSON value {"term":7,"all":true,"rotten":[offset,end]}.
+ * the JSON value {"term":7,"all":true,"corrupt":[offset,end]}.
  *
  * It is durable before the first early acknowledgement of a term. When a new leader truncates the log, even after a
  * restart, it identifies the entries that may have been acknowledged.
@@ -15,7 +15,7 @@ export interface EarlyAckState {
   /** Whether all messages were acknowledged early (async replication), or only those with `WAIT=false`. */
   readonly all: boolean
   /** The range that could not be archived because of corruption or a power loss, if any. */
-  readonly rotten?: CorruptSpan
+  readonly corrupt?: CorruptSpan
 }
 
 /** A range of log offsets that bounds all corrupt bytes. It may include valid ones. */
@@ -56,10 +56,10 @@ export class EarlyAckFile {
 
   /** Durably records that a byte range is lost and cannot be archived. Idempotent. */
   async markCorrupt(offset: number, end: number): Promise<void> {
-    const { rotten: corrupt } = this.#value
+    const { corrupt } = this.#value
     const span: CorruptSpan = [Math.min(offset, corrupt?.[0] ?? offset), Math.max(end, corrupt?.[1] ?? end)]
     if (corrupt?.[0] === span[0] && corrupt[1] === span[1]) return
-    await this.save({ ...this.#value, rotten: span })
+    await this.save({ ...this.#value, corrupt: span })
   }
 
   async close(): Promise<void> {
@@ -73,8 +73,8 @@ function decode(bytes: Buffer): EarlyAckState | undefined {
   if (typeof fields !== 'object' || fields === null || !('term' in fields) || !('all' in fields)) return undefined
   const { term, all } = fields
   if (typeof term !== 'number' || typeof all !== 'boolean') return undefined
-  const corrupt = 'rotten' in fields ? spanOf(fields.rotten) : undefined
-  return { term, all, ...(corrupt === undefined ? {} : { rotten: corrupt }) }
+  const corrupt = 'corrupt' in fields ? spanOf(fields.corrupt) : undefined
+  return { term, all, ...(corrupt === undefined ? {} : { corrupt }) }
 }
 
 function spanOf(value: unknown): CorruptSpan | undefined {

@@ -8,7 +8,7 @@ export interface CachedPage {
   readonly through: number
 }
 
-/** Large enough for malloc to use mmap instead of its heap (`host/node-environment.ts`). */
+/** Large enough for malloc to use mmap instead of its heap (`process/node-environment.ts`). */
 const PAGES_PER_SLAB = 32
 
 /**

@@ -273,34 +273,34 @@ function assemble(deps: OpenLogDeps, opened: LogDirectory, recovered: RecoveredL
 /** Creates the log or completes an interrupted snapshot installation, and returns the segment offsets. */
 async function prepare({ directory, hooks }: OpenLogDeps, setup: LogDirectory): Promise<readonly number[]> {
   const { fileSystem, startFile, markFile } = setup
-  if (startFile.value?.resetting === 'front') {
+  if (startFile.value?.replacing === 'front') {
     await hooks.installSnapshot()
-    await startFile.save({ ...startFile.value, resetting: false })
+    await startFile.save({ ...startFile.value, replacing: false })
   }
   const start = startFile.value
   const mark = markFile.content
   const startOffset = start?.position.offset ?? 0
   const offsets =
-    directory.isNew || start?.resetting === true
+    directory.isNew || start?.replacing === true
       ? []
       : await listSegments({ fileSystem, directory: setup.directory, startOffset })
   const action = decide(DIRECTORY_CASES, {
     directory: directory.isNew ? 'new' : 'initialized',
-    start: start === undefined ? 'none' : start.resetting === true ? 'resetting' : 'valid',
+    start: start === undefined ? 'none' : start.replacing === true ? 'replacing' : 'valid',
     mark: mark === undefined ? 'none' : 'valid',
     // Gaps between segments are detected later, from their lengths.
     segments: offsets.length === 0 ? 'none' : offsets[0] === startOffset ? 'complete' : 'gap',
   })
   switch (action) {
     case 'create': {
-      const file = await createLog(setup, { position: LOG_ORIGIN, membership: undefined, resetting: false })
+      const file = await createLog(setup, { position: LOG_ORIGIN, membership: undefined, replacing: false })
       await file.close()
       return [LOG_ORIGIN.offset]
     }
     case 'finishSnapshot': {
       await hooks.installSnapshot()
       const position = start?.position ?? LOG_ORIGIN
-      const file = await createLog(setup, { position, membership: start?.membership, resetting: false })
+      const file = await createLog(setup, { position, membership: start?.membership, replacing: false })
       await file.close()
       return [position.offset]
     }

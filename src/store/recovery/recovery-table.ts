@@ -24,7 +24,7 @@ export function decide<Action extends string>(table: readonly Case<Action>[], fa
 export const DIRECTORY_FACTS = {
   /** `new` until the identity file is written. */
   directory: ['new', 'initialized'],
-  start: ['none', 'valid', 'resetting'],
+  start: ['none', 'valid', 'replacing'],
   mark: ['none', 'valid'],
   /** `complete`: contiguous from the log start to the segment that holds the sync mark. */
   segments: ['none', 'complete', 'gap'],
@@ -37,7 +37,7 @@ export const DIRECTORY_CASES: readonly Case<DirectoryAction>[] = [
   { when: { directory: ['new'] }, do: 'create' },
   { when: { directory: ['initialized'], start: ['none'] }, do: 'rejectFileMissing' },
   // Once a snapshot installation is recorded, the old log is invalid whatever state its files are in.
-  { when: { directory: ['initialized'], start: ['resetting'] }, do: 'finishSnapshot' },
+  { when: { directory: ['initialized'], start: ['replacing'] }, do: 'finishSnapshot' },
   { when: { directory: ['initialized'], start: ['valid'], mark: ['none'] }, do: 'rejectFileMissing' },
   {
     when: { directory: ['initialized'], start: ['valid'], mark: ['valid'], segments: ['none', 'gap'] },

@@ -1,6 +1,6 @@
 /**
  * Corrupt entries that no replica can repair and that an operator chose to skip with forced single-node recovery. No-op
- * entries are applied in their place. Slot file `given-up`, present only on such a node, with the JSON value
+ * entries are applied in their place. Slot file `unrecoverable`, present only on such a node, with the JSON value
  * [[offset,end,first,last],…] in ascending order.
  */
 import { FRAME_HEADER_BYTES, FrameKind, writePlainEntry } from '../../message/entry-frame.ts'

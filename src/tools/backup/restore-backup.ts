@@ -112,7 +112,7 @@ async function fill(
   const { log, stableStore } = state
   try {
     // Until the end, the node counts as not synchronized, so it cannot vote or lead if the restore is killed.
-    const hardState = { term: backup.startTerm, vote: null, filled: false, trusted: true, clusterId }
+    const hardState = { term: backup.startTerm, vote: null, isSynced: false, trusted: true, clusterId }
     await stableStore.save(hardState)
     await directory.join(clusterId)
     await BackupReader.read({ path, passphrase }, onProgress, async (reader) => {
@@ -125,7 +125,7 @@ async function fill(
       }
       if (reader.checksum !== backup.checksum) throw refused(`${path} changed during the restore`)
     })
-    await stableStore.save({ ...hardState, term: log.end.term, filled: true })
+    await stableStore.save({ ...hardState, term: log.end.term, isSynced: true })
   } catch (error) {
     await state.abandon()
     throw failure ?? error

@@ -121,11 +121,11 @@ export class VerifiedLoad {
 
   /** Until the audit, a message is verified when it is delivered, and lost when another one has its position. */
   get #counts(): ChaosState['counts'] {
-    const { sent, acknowledged, failed, undecided } = this.#checker.totals
+    const { sent, acknowledged, failed, indeterminate } = this.#checker.totals
     const { verified, replaced, storedTwice } = this.#checker.progress
     const lost = this.#report?.lost.length ?? replaced
     const found = this.#report === undefined ? verified : acknowledged - lost
-    return { sent, acknowledged, failed: failed + undecided, verified: found, lost, duplicated: storedTwice }
+    return { sent, acknowledged, failed: failed + indeterminate, verified: found, lost, duplicated: storedTwice }
   }
 
   get #violations(): string[] {

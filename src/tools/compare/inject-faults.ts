@@ -38,7 +38,7 @@ const POLL_INTERVAL_MS = 50
 
 export async function injectFaults(
   deps: InjectFaultsDeps,
-): Promise<Pick<FaultsResult, 'outcomes' | 'undecided' | 'violations'>> {
+): Promise<Pick<FaultsResult, 'outcomes' | 'indeterminate' | 'violations'>> {
   const { clock, group, parameters, signal, print: reportActivity } = deps
   const { namesrv } = group
   const events: HistoryEvent[] = []
@@ -71,7 +71,7 @@ export async function injectFaults(
     onMessage: (message) => verification.received('verifier', message),
     signal,
   })
-  const { lost, counts, findings, undecided } = await checkHistory(events, { isComplete: true })
+  const { lost, counts, findings, indeterminate } = await checkHistory(events, { isComplete: true })
   const violations = Object.entries(counts).flatMap(([kind, count]) => {
     if (count === 0 || kind === 'lost') return []
     return [`${count} ${kind}: ${findings.find((finding) => finding.kind === kind)?.text ?? ''}`]
@@ -80,7 +80,7 @@ export async function injectFaults(
   if (unattributed > 0) violations.push(`${unattributed} messages acknowledged after the last recovery were lost`)
   return {
     outcomes: faultOutcomes({ events, lost, faults }),
-    undecided,
+    indeterminate,
     violations,
   }
 }
@@ -129,7 +129,7 @@ async function lossesReportedSince(
   const known = new Set(before.map(({ term }) => term))
   for (;;) {
     const declared = (await group.losses()).filter(({ term }) => !known.has(term))
-    const isUnconfirmed = declared.some(({ inDoubt, foundMessages }) => !inDoubt && foundMessages === null)
+    const isUnconfirmed = declared.some(({ isUnclean, foundMessages }) => !isUnclean && foundMessages === null)
     if (!isUnconfirmed || clock.monotonicMs() >= endMs) return declared
     await sleep(clock, POLL_INTERVAL_MS, signal)
   }

@@ -63,11 +63,20 @@ async function measure(
       // An interval without an acknowledgement would report a latency of zero.
       do await sleep(clock, ms / INTERVALS, signal)
       while (load.report().acknowledged === 0 && load.report().seconds < STALL_SECONDS)
-      const { seconds, acknowledged, failed, undecided, latencyMs } = load.report()
+      const { seconds, acknowledged, failed, indeterminate, latencyMs } = load.report()
       if (acknowledged === 0) throw new Error(`no send was acknowledged for ${STALL_SECONDS} s`)
       const { p50: p50Ms, p99: p99Ms, p999: p999Ms, max: maxMs } = latencyMs
       const bytesWritten = (await group.bytesWritten()).bytes - before.bytes
-      intervals.push({ seconds, acknowledged, failed: failed + undecided, p50Ms, p99Ms, p999Ms, maxMs, bytesWritten })
+      intervals.push({
+        seconds,
+        acknowledged,
+        failed: failed + indeterminate,
+        p50Ms,
+        p99Ms,
+        p999Ms,
+        maxMs,
+        bytesWritten,
+      })
     }
   } finally {
     void load.stop()

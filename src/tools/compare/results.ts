@@ -33,7 +33,7 @@ export interface ReportedLoss {
   readonly term: number
   readonly maxBytes: number
   /** Whether the election was unclean: it depended on possibly incomplete logs. */
-  readonly inDoubt: boolean
+  readonly isUnclean: boolean
   /** Messages that the former leader truncated and saved; null if it has not reported. */
   readonly foundMessages: number | null
 }
@@ -59,7 +59,7 @@ export interface FaultsResult extends Step {
   readonly kind: Fault
   readonly outcomes: readonly FaultOutcome[]
   /** Sends with an unknown outcome: they failed, but may have been stored. */
-  readonly undecided: number
+  readonly indeterminate: number
   /** Checker findings other than lost messages. Empty for a correct run. */
   readonly violations: readonly string[]
 }

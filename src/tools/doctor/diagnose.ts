@@ -96,7 +96,7 @@ function* nameServers({ namesrvs, nodes }: Observation): Iterable<Finding> {
     for (const broker of rejected) {
       const problem = `name server ${address} rejected ${broker.brokerName} at ${broker.address}: ${broker.reason}`
       // Any client can cause a rejection, so only a conflict is certain to be a fault.
-      yield broker.isRival
+      yield broker.isConflictingMaster
         ? error(problem, 'Two groups have the same brokerName. Stop or rename one of them.')
         : warning(problem, 'If it is your broker, give it the cluster secret of the name server.')
     }
@@ -151,13 +151,13 @@ function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Findin
 function* replication(observation: Observation): Iterable<Finding> {
   for (const [group, members] of groupBy(responding(observation), ({ brokerName }) => brokerName)) {
     for (const node of members) {
-      for (const { peer, reason } of PeerRejections.decode(Buffer.from(row(node, 'peerRefusals') || '[]'))) {
+      for (const { peer, reason } of PeerRejections.decode(Buffer.from(row(node, 'peerRejections') || '[]'))) {
         yield error(
           `${nameOf(node)} failed the handshake with peer ${peer}: ${reason}`,
           'Use the same dLegerGroup, cluster secret and certificate authority on all members.',
         )
       }
-      if (row(node, 'filled') === 'false' || row(node, 'trusted') === 'false') {
+      if (row(node, 'isSynced') === 'false' || row(node, 'trusted') === 'false') {
         yield warning(`${nameOf(node)} has an incomplete log`, 'Restart no other node until it has caught up.')
       }
     }

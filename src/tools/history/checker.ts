@@ -42,7 +42,7 @@ export interface Totals {
   readonly acknowledged: number
   readonly failed: number
   /** Sends with an unknown outcome: they failed, but may have been stored. */
-  readonly undecided: number
+  readonly indeterminate: number
   /** Messages returned to readers. */
   readonly received: number
   /** Messages delivered to consumer groups, counted once for each group. */
@@ -102,7 +102,15 @@ export class HistoryChecker {
   readonly #unseen = new Set<Message>()
   /** Messages that were seen at more than one position. */
   readonly #repeated = new Set<Message>()
-  readonly #totals = { sent: 0, acknowledged: 0, failed: 0, undecided: 0, received: 0, delivered: 0, redelivered: 0 }
+  readonly #totals = {
+    sent: 0,
+    acknowledged: 0,
+    failed: 0,
+    indeterminate: 0,
+    received: 0,
+    delivered: 0,
+    redelivered: 0,
+  }
   #isAuditing = false
 
   constructor({ maxFindings = 100, nameOf = defaultName }: CheckerOptions = {}) {
@@ -138,8 +146,8 @@ export class HistoryChecker {
     switch (event.type) {
       case 'sent':
       case 'failed':
-      case 'undecided': {
-        const flags = { sent: 0, failed: MessageFlag.failed, undecided: MessageFlag.mayBeTwice }[event.type]
+      case 'indeterminate': {
+        const flags = { sent: 0, failed: MessageFlag.failed, indeterminate: MessageFlag.mayBeDuplicate }[event.type]
         messages.flags.mark(messages.numberOf(event), MessageFlag.sent | flags)
         this.#totals[event.type] += 1
         break
@@ -211,10 +219,10 @@ export class HistoryChecker {
   #acknowledged(event: EventOf<'acknowledged'>): Conflict | undefined {
     const messages = this.#messages
     const message = messages.numberOf(event)
-    const { mayBeTwice, isDurable = false } = event
+    const { mayBeDuplicate, isDurable = false } = event
     this.#totals.acknowledged += 1
     messages.acknowledge(message, event)
-    const how = (mayBeTwice ? MessageFlag.mayBeTwice : 0) | (isDurable ? MessageFlag.durable : 0)
+    const how = (mayBeDuplicate ? MessageFlag.mayBeDuplicate : 0) | (isDurable ? MessageFlag.durable : 0)
     messages.flags.mark(message, MessageFlag.sent | how | (this.#isAuditing ? MessageFlag.late : 0))
     if (!messages.flags.has(message, MessageFlag.seen)) this.#unseen.add(message)
     for (const group of this.#groups.values()) group.acknowledged(message)
@@ -295,7 +303,7 @@ export class HistoryChecker {
       const there = foundAt(queue, queueOffset)
       // If the reader disagrees with others about the position, that has been reported.
       if (isFound && (there > SAME || (there === SAME && !messages.isReplaced(message)))) return
-      const isRepeated = (flags & MessageFlag.mayBeTwice) !== 0
+      const isRepeated = (flags & MessageFlag.mayBeDuplicate) !== 0
       const text = `${messages.nameOf(message)}, acknowledged at ${positionText(queue, queueOffset)},`
       if (isFound && !isRepeated && queueOffset >= queue.minOffset) {
         findings.add('moved', `${text} is elsewhere for ${reader.name}`)
@@ -344,7 +352,7 @@ export class HistoryChecker {
         }
         if (this.#repeated.has(message) && queueOffset >= queue.minOffset) {
           const first = entryOf(firstCopies, message, at)
-          const isAllowed = (flags & MessageFlag.mayBeTwice) !== 0 && isIdempotent !== true
+          const isAllowed = (flags & MessageFlag.mayBeDuplicate) !== 0 && isIdempotent !== true
           if (first !== at() && isAllowed) allowed.add(message)
           else if (first !== at())
             findings.add('duplicated', `${messages.nameOf(message)} is at ${first} and at ${at()}`)

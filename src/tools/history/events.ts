@@ -26,14 +26,14 @@ export type HistoryEvent =
       MessageId &
         Position & {
           /** The message was or will be sent more than once, so it may be stored twice. */
-          mayBeTwice: boolean
+          mayBeDuplicate: boolean
           /** The send is known to have used sync flush and sync replication, so no declared loss covers it. */
           isDurable?: boolean
         }
     >
   | Event<'failed', MessageId & { code: string }>
   /** The outcome is unknown: the send failed, but may have been stored. */
-  | Event<'undecided', MessageId & { code: string }>
+  | Event<'indeterminate', MessageId & { code: string }>
   /** From now on, the group must receive every message (`first`), or every message that is sent later (`last`). */
   | Event<'subscribed', { group: string; from: 'first' | 'last'; order: DeliveryOrder }>
   /** A live consumer received a message. Some protocols do not reveal its position. */

@@ -10,7 +10,7 @@ export const MessageFlag = {
   sent: 1,
   acknowledged: 2,
   failed: 4,
-  mayBeTwice: 8,
+  mayBeDuplicate: 8,
   durable: 16,
   /** Acknowledged after the audit began. */
   late: 32,
@@ -115,7 +115,7 @@ export class Messages {
 
   /** Whether the acknowledged copy may have been lost, and another attempt stored later at the same position. */
   mayBeReplacement(message: Message): boolean {
-    return (this.flags.get(message) & (MessageFlag.mayBeTwice | MessageFlag.durable)) === MessageFlag.mayBeTwice
+    return (this.flags.get(message) & (MessageFlag.mayBeDuplicate | MessageFlag.durable)) === MessageFlag.mayBeDuplicate
   }
 
   /** Whether another message has been seen at the position of this acknowledged one. */

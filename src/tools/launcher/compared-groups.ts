@@ -138,10 +138,10 @@ class ComparedGroup implements Group {
 
   losses(): Promise<readonly ReportedLoss[]> {
     return this.#pollLeader((runtime) =>
-      parseLosses(runtime.get('raftmq.losses') ?? null).map(({ term, maxBytes, inDoubt, found }) => ({
+      parseLosses(runtime.get('raftmq.losses') ?? null).map(({ term, maxBytes, isUnclean, found }) => ({
         term,
         maxBytes,
-        inDoubt,
+        isUnclean,
         foundMessages: found?.messages ?? null,
       })),
     )

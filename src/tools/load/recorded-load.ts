@@ -70,13 +70,13 @@ export class RecordedLoad {
   }
 
   /** Stops sending and waits for the sends in flight. Resolves with undefined if the load never started. */
-  async stop(): Promise<Pick<SendReport, 'acknowledged' | 'failed' | 'undecided'> | undefined> {
+  async stop(): Promise<Pick<SendReport, 'acknowledged' | 'failed' | 'indeterminate'> | undefined> {
     await Promise.all(this.#loads.map((load) => load.stop()))
     const reports = this.#loads.map((load) => load.report())
     await Promise.all(this.#producers.map((producer) => producer.close()))
     if (reports.length === 0) return undefined
-    const sum = (counter: 'acknowledged' | 'failed' | 'undecided'): number =>
+    const sum = (counter: 'acknowledged' | 'failed' | 'indeterminate'): number =>
       reports.reduce((total, report) => total + report[counter], 0)
-    return { acknowledged: sum('acknowledged'), failed: sum('failed'), undecided: sum('undecided') }
+    return { acknowledged: sum('acknowledged'), failed: sum('failed'), indeterminate: sum('indeterminate') }
   }
 }

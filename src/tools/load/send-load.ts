@@ -31,7 +31,7 @@ export interface SendReport {
   readonly acknowledged: number
   readonly failed: number
   /** Sends with an unknown outcome: they failed, but may have been stored. */
-  readonly undecided: number
+  readonly indeterminate: number
   readonly acksPerSecond: number
   readonly latencyMs: LatencySummary
   readonly longestGapMs: number
@@ -50,7 +50,7 @@ export class SendLoad {
   #startMs: number
   #acknowledged = 0
   #failed = 0
-  #undecided = 0
+  #indeterminate = 0
 
   constructor(deps: SendLoadDeps) {
     this.#deps = deps
@@ -72,7 +72,7 @@ export class SendLoad {
       seconds,
       acknowledged: this.#acknowledged,
       failed: this.#failed,
-      undecided: this.#undecided,
+      indeterminate: this.#indeterminate,
       acksPerSecond: seconds === 0 ? 0 : this.#acknowledged / seconds,
       latencyMs: this.#latency.summary(),
       longestGapMs: this.#gap.longest(nowMs).lengthMs,
@@ -88,7 +88,7 @@ export class SendLoad {
     this.#errors.clear()
     this.#acknowledged = 0
     this.#failed = 0
-    this.#undecided = 0
+    this.#indeterminate = 0
   }
 
   /** Stops sending and waits for the sends in flight. */
@@ -116,7 +116,7 @@ export class SendLoad {
   #countError(error: Error): void {
     const code = errorCode(error) ?? 'UNKNOWN'
     this.#errors.set(code, (this.#errors.get(code) ?? 0) + 1)
-    if (mayBeStored(error)) this.#undecided += 1
+    if (mayBeStored(error)) this.#indeterminate += 1
     else this.#failed += 1
   }
 }

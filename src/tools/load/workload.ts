@@ -47,17 +47,17 @@ export class Workload {
     const common = { atMs: clock.monotonicMs(), producer, sequence }
     if (result === undefined) {
       const code = errorCode(error) ?? 'UNKNOWN'
-      history.append({ type: mayBeStored(error) ? 'undecided' : 'failed', code, ...common })
+      history.append({ type: mayBeStored(error) ? 'indeterminate' : 'failed', code, ...common })
       return
     }
     const { status, queueOffset, mayBeDuplicate } = result
     // The broker stored the message but promised neither its flush nor its replication.
-    if (status !== 'SEND_OK') return history.append({ type: 'undecided', code: status, ...common })
+    if (status !== 'SEND_OK') return history.append({ type: 'indeterminate', code: status, ...common })
     history.append({
       type: 'acknowledged',
       queue: queueKey(result.queue),
       queueOffset,
-      mayBeTwice: mayBeDuplicate,
+      mayBeDuplicate,
       ...common,
     })
   }

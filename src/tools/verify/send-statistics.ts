@@ -59,7 +59,7 @@ export async function sendStatistics(
       // Nothing is sent after `endMs`, so a silence that begins later is not an outage.
       const broker = event.queue.split('@')[1] ?? ''
       if ((lastAckMs.get(broker) ?? startMs) < endMs) endGap(broker, event.atMs)
-    } else if (event.type === 'failed' || event.type === 'undecided') {
+    } else if (event.type === 'failed' || event.type === 'indeterminate') {
       count(timeline.failed, event.atMs)
       errors.set(event.code, (errors.get(event.code) ?? 0) + 1)
     }

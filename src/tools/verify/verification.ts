@@ -91,11 +91,11 @@ export function violationsOf(result: Measured): readonly string[] {
   ]
 }
 
-export function sendsText({ sent, acknowledged, failed, undecided, seconds, errors }: Verification): string {
+export function sendsText({ sent, acknowledged, failed, indeterminate, seconds, errors }: Verification): string {
   const codes = Object.entries(errors).map(([code, count]) => `${code}: ${formatNumber(count)}`)
   return (
     `${formatNumber(sent)} messages sent in ${formatNumber(seconds)} s: ${formatNumber(acknowledged)} acknowledged, ` +
-    `${formatNumber(failed)} failed, ${formatNumber(undecided)} with an unknown outcome` +
+    `${formatNumber(failed)} failed, ${formatNumber(indeterminate)} with an unknown outcome` +
     (codes.length === 0 ? '.' : ` (${codes.join(', ')}).`)
   )
 }

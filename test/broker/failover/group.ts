@@ -92,7 +92,7 @@ export class Group {
   differences(): string[] {
     const replica = createHarness(this.#harnessOptions())
     for (const entry of this.shared) replica.log.apply(entry)
-    return ['delayOffsets', 'halves', 'popCheckpoints', 'consumerOffsets'].filter((name) => {
+    return ['delayOffsets', 'halfMessages', 'popCheckpoints', 'consumerOffsets'].filter((name) => {
       const [own, other] = [this.#leader.harness, replica].map(({ log }) => log.tables.get(name)?.rows() ?? [])
       return digestRows(own ?? []) !== digestRows(other ?? [])
     })

@@ -4,7 +4,7 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { leaderStatus } from '../../support/replica-status.ts'
 
-const follower = { match: 9, next: 10, state: 'replicate', filled: true, lagEntries: 0, lastContactMs: 10 } as const
+const follower = { match: 9, next: 10, state: 'replicate', isSynced: true, lagEntries: 0, lastContactMs: 10 } as const
 const status = leaderStatus({
   id: 'n0',
   members: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] },

@@ -32,7 +32,7 @@ test('forwards well-formed mode changes and loss reports from followers', () => 
   for (const command of [
     modeCommands.set({ flush: 'async' }),
     lossCommands.seen(1, report),
-    lossCommands.seen(1, { ...report, rottenBytes: 3 }),
+    lossCommands.seen(1, { ...report, corruptBytes: 3 }),
   ]) {
     expect(isForwardable(command)).toBe(true)
     expect(isForwardable({ ...command, args: command.args.with(0, 'other') })).toBe(false)

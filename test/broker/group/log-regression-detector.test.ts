@@ -3,9 +3,9 @@ import { LogRegressionDetector } from '../../../src/broker/group/log-regression-
 import type { FollowerStatus } from '../../../src/raft/core/status.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 
-const followerAt = (match: number, filled = true): FollowerStatus => {
+const followerAt = (match: number, isSynced = true): FollowerStatus => {
   const follower = { next: match + 1, state: 'replicate', lagEntries: 0, lastContactMs: 10 } as const
-  return { ...follower, match, filled, isDisconnected: false, isHealthy: true }
+  return { ...follower, match, isSynced, isDisconnected: false, isHealthy: true }
 }
 
 test('warns once when a member’s match index decreases, as after restoring an old backup', () => {

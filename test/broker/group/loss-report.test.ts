@@ -20,7 +20,7 @@ interface Fixture {
   logSettled: () => Promise<void>
 }
 
-function setup(earlyTerm: number, exposure: { maxBytes: number; inDoubt: boolean } | undefined): Fixture {
+function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boolean } | undefined): Fixture {
   const clock = new ManualClock()
   const proposed: Command[] = []
   const declared: number[] = []
@@ -75,16 +75,16 @@ async function flushPromises(): Promise<void> {
 
 test.each([
   ['nothing', 0, 0, undefined],
-  ['the early-acknowledgement limit of the previous leader', 70, 0, { maxBytes: 70, inDoubt: false }],
-  ['the unflushed window, if possibly incomplete logs decided it', 0, 500, { maxBytes: 500, inDoubt: true }],
-  ['the sum of both', 70, 500, { maxBytes: 570, inDoubt: true }],
-  ['any amount, after single-node recovery', 70, Infinity, { maxBytes: Infinity, inDoubt: true }],
+  ['the early-acknowledgement limit of the previous leader', 70, 0, { maxBytes: 70, isUnclean: false }],
+  ['the unflushed window, if possibly incomplete logs decided it', 0, 500, { maxBytes: 500, isUnclean: true }],
+  ['the sum of both', 70, 500, { maxBytes: 570, isUnclean: true }],
+  ['any amount, after single-node recovery', 70, Infinity, { maxBytes: Infinity, isUnclean: true }],
 ])('an election may have lost %s', (_name, earlyBytes, unflushedBytes, exposure) => {
   expect(exposureOf({ term: 4, maxBytes: earlyBytes }, unflushedBytes)).toEqual(exposure)
 })
 
 test('a new leader declares its election’s possible loss once', async () => {
-  const { report, proposed, declared, leadership } = setup(0, { maxBytes: 64, inDoubt: false })
+  const { report, proposed, declared, leadership } = setup(0, { maxBytes: 64, isUnclean: false })
   report.settle()
   Object.assign(leadership, { isReady: true, term: 5 })
   report.settle()
@@ -95,7 +95,7 @@ test('a new leader declares its election’s possible loss once', async () => {
 })
 
 test('retries the declaration for an election with possibly incomplete logs until it is committed', async () => {
-  const fixture = setup(0, { maxBytes: 64, inDoubt: true })
+  const fixture = setup(0, { maxBytes: 64, isUnclean: true })
   fixture.failures = 2
   Object.assign(fixture.leadership, { isReady: true, term: 5 })
   fixture.report.settle()
@@ -109,7 +109,7 @@ test('retries the declaration for an election with possibly incomplete logs unti
 })
 
 test('a leader re-elected in the next term declares no loss', async () => {
-  const { report, proposed, leadership } = setup(4, { maxBytes: 64, inDoubt: false })
+  const { report, proposed, leadership } = setup(4, { maxBytes: 64, isUnclean: false })
   Object.assign(leadership, { isReady: true, term: 5 })
   report.settle()
   await flushPromises()
@@ -147,7 +147,7 @@ test('a former leader counts its quarantined messages only once, however long th
 
 test('reports an upper bound for entries that were too corrupt to quarantine', async () => {
   const { report, proposed, early } = setup(4, undefined)
-  early.value = { ...early.value, rotten: [1000, 1700] }
+  early.value = { ...early.value, corrupt: [1000, 1700] }
   report.applied(6)
   await flushPromises()
   expect(proposed).toEqual([{ table: 'losses', op: 'seen', args: [4, 'n0', 0, 0, 700] }])

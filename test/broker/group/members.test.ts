@@ -11,7 +11,7 @@ const follower = {
   match: 9,
   next: 10,
   state: 'replicate',
-  filled: true,
+  isSynced: true,
   lagEntries: 1,
   lastContactMs: 10,
   isDisconnected: false,
@@ -42,7 +42,7 @@ function setup(first: Membership, isMasterSlave = false): Fixture {
   const progress: Fixture['progress'] = {
     n1: { ...follower, match: 8 },
     n2: follower,
-    n3: { ...follower, filled: false },
+    n3: { ...follower, isSynced: false },
   }
   const status = (): ReplicaStatus => ({
     id: 'n0',
@@ -54,7 +54,7 @@ function setup(first: Membership, isMasterSlave = false): Fixture {
     commitIndex: 10,
     stableIndex: 10,
     appliedIndex: 10,
-    filled: fixture.isSynced,
+    isSynced: fixture.isSynced,
     trusted: true,
     durableIndex: 10,
     isFlushing: false,
@@ -113,17 +113,17 @@ const three: Membership = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: 
 
 test('a change resolves once committed and records the addresses of all members', async () => {
   const { members, requested, setMembership } = setup(three)
-  const done = members.change({ kind: 'add', id: 'n3', place: 'd:1' })
+  const done = members.change({ kind: 'add', id: 'n3', peerAddress: 'd:1' })
   expect(requested).toEqual([
-    { voters: ['n0', 'n1', 'n2'], learners: ['n3'], places: { n0: 'a:1', n1: 'b:1', n2: 'c:1', n3: 'd:1' } },
+    { voters: ['n0', 'n1', 'n2'], learners: ['n3'], addresses: { n0: 'a:1', n1: 'b:1', n2: 'c:1', n3: 'd:1' } },
   ])
-  const after = { ...three, learners: ['n3'], places: requested[0]?.places ?? {} }
+  const after = { ...three, learners: ['n3'], addresses: requested[0]?.addresses ?? {} }
   setMembership(11, { ...after, outgoing: three.voters }, 1)
   setMembership(12, after, 11)
   setMembership(12, after)
   await done
   // Repeating the change is a no-op.
-  await members.change({ kind: 'add', id: 'n3', place: 'd:1' })
+  await members.change({ kind: 'add', id: 'n3', peerAddress: 'd:1' })
   expect(requested).toHaveLength(1)
 })
 
@@ -150,7 +150,7 @@ test('rejects with the reason if a change cannot start, and with RAFT_CHANGE_UND
   await expect(group.members.change({ kind: 'promote', id: 'n9' })).rejects.toMatchObject({
     code: 'RAFT_UNKNOWN_MEMBER',
   })
-  await expect(group.members.change({ kind: 'add', id: 'n3', place: 'b:1' })).rejects.toMatchObject({
+  await expect(group.members.change({ kind: 'add', id: 'n3', peerAddress: 'b:1' })).rejects.toMatchObject({
     message: 'b:1 is the address of another member',
   })
   group.rejection = undefined
@@ -179,7 +179,7 @@ test('maps a suggested brokerId to an existing follower, even after the original
 test('warns once if dLegerPeers differs from the log, showing both', () => {
   const { warnings, setMembership } = setup(three)
   expect(warnings).toEqual([])
-  const other = setup({ ...three, voters: ['n0', 'n1', 'n4'], places: { n4: 'e:1' } })
+  const other = setup({ ...three, voters: ['n0', 'n1', 'n4'], addresses: { n4: 'e:1' } })
   other.setMembership(20, three)
   expect(other.warnings).toEqual([
     'dLegerPeers is n0-a:1;n1-b:1;n2-c:1 in the configuration file; using the membership from the log: n0-a:1;n1-b:1;n4-e:1',
@@ -219,28 +219,28 @@ test('under disk pressure, waits only ten minutes for an unreachable voter', () 
 })
 
 test('a slave cannot be promoted, and keeps its id when its address changes', async () => {
-  const pair: Membership = { voters: ['n0'], outgoing: [], learners: ['n1'], places: { n0: 'a:1', n1: 'b:1' } }
+  const pair: Membership = { voters: ['n0'], outgoing: [], learners: ['n1'], addresses: { n0: 'a:1', n1: 'b:1' } }
   const { members, requested, warnings } = setup(pair, true)
   await expect(members.change({ kind: 'promote', id: 'n1' })).rejects.toThrow('slaves cannot vote')
-  await members.change({ kind: 'move', id: 'n1', place: 'b:1' })
+  await members.change({ kind: 'move', id: 'n1', peerAddress: 'b:1' })
   expect(requested).toEqual([])
-  void members.change({ kind: 'move', id: 'n1', place: 'elsewhere:1' }).catch(() => undefined)
-  expect(requested).toEqual([{ voters: ['n0'], learners: ['n1'], places: { n0: 'a:1', n1: 'elsewhere:1' } }])
+  void members.change({ kind: 'move', id: 'n1', peerAddress: 'elsewhere:1' }).catch(() => undefined)
+  expect(requested).toEqual([{ voters: ['n0'], learners: ['n1'], addresses: { n0: 'a:1', n1: 'elsewhere:1' } }])
   // Slaves are not listed in any configuration file, so there is nothing to compare.
   expect(warnings).toEqual([])
 })
 
 test('slaves can take over each other’s and their master’s addresses after a reassignment', async () => {
-  const places = { n0: 'a:1', n1: 'b:1', n2: 'c:1' }
-  const swapped: Membership = { voters: ['n0'], outgoing: [], learners: ['n1', 'n2'], places }
+  const addresses = { n0: 'a:1', n1: 'b:1', n2: 'c:1' }
+  const swapped: Membership = { voters: ['n0'], outgoing: [], learners: ['n1', 'n2'], addresses }
   const { members, requested, setMembership } = setup(swapped, true)
-  const first = members.change({ kind: 'move', id: 'n1', place: 'c:1' })
-  setMembership(11, { ...swapped, places: { ...places, n1: 'c:1' } })
+  const first = members.change({ kind: 'move', id: 'n1', peerAddress: 'c:1' })
+  setMembership(11, { ...swapped, addresses: { ...addresses, n1: 'c:1' } })
   await first
-  const second = members.change({ kind: 'move', id: 'n2', place: 'a:1' })
-  setMembership(12, { ...swapped, places: { ...places, n1: 'c:1', n2: 'a:1' } })
+  const second = members.change({ kind: 'move', id: 'n2', peerAddress: 'a:1' })
+  setMembership(12, { ...swapped, addresses: { ...addresses, n1: 'c:1', n2: 'a:1' } })
   await second
-  expect(requested.map((target) => target.places)).toEqual([
+  expect(requested.map((target) => target.addresses)).toEqual([
     { n0: 'a:1', n1: 'c:1', n2: 'c:1' },
     { n0: 'a:1', n1: 'c:1', n2: 'a:1' },
   ])

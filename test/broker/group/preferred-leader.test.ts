@@ -8,7 +8,7 @@ const follower = {
   match: 9,
   next: 10,
   state: 'replicate',
-  filled: true,
+  isSynced: true,
   lagEntries: 0,
   lastContactMs: 10,
   isDisconnected: false,
@@ -27,7 +27,7 @@ describe('a preferred leader', () => {
   })
 
   test('is skipped if it lags, is unreachable, is in initial sync, has a slow disk or is not a voter', () => {
-    for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { filled: false }, { isHealthy: false }]) {
+    for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { isSynced: false }, { isHealthy: false }]) {
       const progress = { n0: { ...follower, ...bad }, n1: follower }
       expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress })).toBe('n1')
     }

@@ -10,7 +10,7 @@ const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
 const unregistered: ServiceHandler = () => Promise.reject(new Error('no handler registered'))
 
 function progressOf(overrides: Partial<FollowerStatus>): FollowerStatus {
-  const follower = { match: 9, next: 10, state: 'replicate', filled: true, lagEntries: 0 } as const
+  const follower = { match: 9, next: 10, state: 'replicate', isSynced: true, lagEntries: 0 } as const
   return { ...follower, lastContactMs: 10, isDisconnected: false, isHealthy: true, ...overrides }
 }
 
@@ -48,7 +48,7 @@ test('a node is ready only once it has caught up with its group', async () => {
   expect(await reasonOf({})).toBeUndefined()
   expect(await reasonOf({ leader: null })).toBe('no leader')
   expect(await reasonOf({ leader: 'n1' })).toBe('this node was elected but is not serving yet')
-  expect(await reasonOf({ filled: false })).toBe('initial sync in progress')
+  expect(await reasonOf({ isSynced: false })).toBe('initial sync in progress')
   expect(await reasonOf({ trusted: false })).toBe('initial sync in progress')
   expect(await reasonOf({ commitIndex: 5_000, appliedIndex: 9 })).toBe('this node is still applying committed entries')
   expect(await reasonOf({}, { lagEntries: 999 })).toBeUndefined()

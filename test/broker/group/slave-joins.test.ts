@@ -5,12 +5,12 @@ import { raftErrors } from '../../../src/raft/protocol/errors.ts'
 import type { MemberChange } from '../../../src/raft/membership/member-change.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-const row = (id: string, place: string, role: MemberRow['role'] = 'learner'): MemberRow => ({
+const row = (id: string, peerAddress: string, role: MemberRow['role'] = 'learner'): MemberRow => ({
   id,
   role,
-  place,
+  peerAddress,
   isLeader: role === 'voter',
-  isFilled: true,
+  isSynced: true,
   matchIndex: 1,
   lagEntries: 0,
   lastContactMs: 0,
@@ -47,7 +47,7 @@ function fixture(slaves: readonly MemberRow[], removed: readonly string[] = [], 
           }
           const others = fixture.list.members.filter(({ id }) => id !== change.id)
           const removedNow = change.kind === 'remove' ? [change.id] : []
-          const added = 'place' in change ? [row(change.id, change.place)] : []
+          const added = 'peerAddress' in change ? [row(change.id, change.peerAddress)] : []
           const removed = [...fixture.list.removed, ...removedNow]
           fixture.list = { ...fixture.list, members: [...others, ...added], removed }
           return fixture.timesOut
@@ -64,22 +64,22 @@ const empty = { id: undefined, clusterId: undefined }
 
 test('adds an empty slave as a learner with a never-used id', async () => {
   const { joins, changes } = fixture([row('n1', 's:1')], ['n4'])
-  expect(await joins.join({ ...empty, place: 't:1' })).toBe('n5')
-  expect(changes).toEqual([{ kind: 'add', id: 'n5', place: 't:1' }])
+  expect(await joins.join({ ...empty, peerAddress: 't:1' })).toBe('n5')
+  expect(changes).toEqual([{ kind: 'add', id: 'n5', peerAddress: 't:1' }])
 })
 
 test('replaces the previous learner when a wiped slave rejoins, and assigns a new id', async () => {
   const { joins, list } = fixture([row('n1', 's:1'), row('n2', 't:1')])
   expect(list.members).toHaveLength(3)
-  expect(await joins.join({ ...empty, place: 's:1' })).toBe('n3')
-  expect(await joins.join({ ...empty, place: 's:1' })).toBe('n4')
+  expect(await joins.join({ ...empty, peerAddress: 's:1' })).toBe('n3')
+  expect(await joins.join({ ...empty, peerAddress: 's:1' })).toBe('n4')
 })
 
 test('backs off id assignment for a crash-looping slave, and resets the backoff after a quiet period', async () => {
   const { joins, clock, changes } = fixture([])
   const assignedAt: number[] = []
   for (let second = 0; second < 70; second++) {
-    await joins.join({ ...empty, place: 's:1' }).then(
+    await joins.join({ ...empty, peerAddress: 's:1' }).then(
       () => assignedAt.push(second),
       (error: unknown) => expect(error).toMatchObject({ code: 'BROKER_BUSY' }),
     )
@@ -88,18 +88,18 @@ test('backs off id assignment for a crash-looping slave, and resets the backoff 
   expect(assignedAt).toEqual([0, 1, 2, 4, 8, 16, 32, 64])
   expect(changes).toHaveLength(15)
   clock.advance(200_000)
-  for (const id of ['n9', 'n10']) expect(await joins.join({ ...empty, place: 's:1' })).toBe(id)
+  for (const id of ['n9', 'n10']) expect(await joins.join({ ...empty, peerAddress: 's:1' })).toBe(id)
 })
 
 test('assigns distinct ids to two empty slaves that join concurrently', async () => {
   const { joins } = fixture([])
-  const ids = await Promise.all(['s:1', 't:1'].map((place) => joins.join({ ...empty, place })))
+  const ids = await Promise.all(['s:1', 't:1'].map((peerAddress) => joins.join({ ...empty, peerAddress })))
   expect(ids).toEqual(['n1', 'n2'])
 })
 
 test('returns the same id to a slave that retries after a timeout, until it has replicated something', async () => {
   const at = fixture([])
-  const join = (): Promise<string> => at.joins.join({ ...empty, place: 's:1' })
+  const join = (): Promise<string> => at.joins.join({ ...empty, peerAddress: 's:1' })
   at.timesOut = true
   await expect(join()).rejects.toMatchObject({ code: 'RAFT_CHANGE_UNDERWAY' })
   at.timesOut = false
@@ -109,19 +109,21 @@ test('returns the same id to a slave that retries after a timeout, until it has 
 
 test('keeps the id of a known slave and updates its address', async () => {
   const { joins, changes } = fixture([row('n1', 's:1')])
-  expect(await joins.join({ id: 'n1', clusterId: 'c', place: 'new:1' })).toBe('n1')
-  expect(changes).toEqual([{ kind: 'move', id: 'n1', place: 'new:1' }])
+  expect(await joins.join({ id: 'n1', clusterId: 'c', peerAddress: 'new:1' })).toBe('n1')
+  expect(changes).toEqual([{ kind: 'move', id: 'n1', peerAddress: 'new:1' }])
 })
 
 test('rejects a removed slave, a slave of another cluster, and any slave of a Raft group', async () => {
   const { joins } = fixture([], ['n1'])
-  await expect(joins.join({ id: 'n1', clusterId: 'c', place: 's:1' })).rejects.toMatchObject({ code: 'BROKER_REMOVED' })
-  await expect(joins.join({ id: 'n2', clusterId: 'other', place: 's:1' })).rejects.toMatchObject({
+  await expect(joins.join({ id: 'n1', clusterId: 'c', peerAddress: 's:1' })).rejects.toMatchObject({
+    code: 'BROKER_REMOVED',
+  })
+  await expect(joins.join({ id: 'n2', clusterId: 'other', peerAddress: 's:1' })).rejects.toMatchObject({
     code: 'BROKER_REJECTED',
     message: "the slave's log belongs to cluster other, but the master's cluster is c",
   })
   const group = fixture([], [], false)
-  await expect(group.joins.join({ ...empty, place: 's:1' })).rejects.toThrow('raftmq member add')
+  await expect(group.joins.join({ ...empty, peerAddress: 's:1' })).rejects.toThrow('raftmq member add')
 })
 
 test('evicts the longest-unreachable slave from a full group, but none seen in the last ten minutes', async () => {
@@ -133,11 +135,11 @@ test('evicts the longest-unreachable slave from a full group, but none seen in t
   const { joins, changes } = fixture(
     slaves.map((slave) => ({ ...slave, lastContactMs: lastContact.get(slave.id) ?? 600_000 })),
   )
-  expect(await joins.join({ ...empty, place: 't:1' })).toBe('n15')
+  expect(await joins.join({ ...empty, peerAddress: 't:1' })).toBe('n15')
   expect(changes.slice(1)).toEqual([
     { kind: 'remove', id: 'n9' },
-    { kind: 'add', id: 'n15', place: 't:1' },
+    { kind: 'add', id: 'n15', peerAddress: 't:1' },
   ])
-  expect(await joins.join({ ...empty, place: 'u:1' })).toBe('n16')
-  await expect(joins.join({ ...empty, place: 'v:1' })).rejects.toMatchObject({ code: 'RAFT_TOO_MANY_MEMBERS' })
+  expect(await joins.join({ ...empty, peerAddress: 'u:1' })).toBe('n16')
+  await expect(joins.join({ ...empty, peerAddress: 'v:1' })).rejects.toMatchObject({ code: 'RAFT_TOO_MANY_MEMBERS' })
 })

@@ -13,7 +13,7 @@ function follower(overrides: Partial<FollowerStatus>): FollowerStatus {
     match: 9,
     next: 10,
     state: 'replicate',
-    filled: true,
+    isSynced: true,
     lagEntries: 0,
     lastContactMs: 10,
     isDisconnected: false,
@@ -31,7 +31,7 @@ function successorOf(progress: ReplicaStatus['progress']): string | undefined {
 test('picks the most up-to-date voter that is reachable and has completed its initial sync', () => {
   expect(successorOf({ n1: follower({ match: 8 }), n2: follower({}) })).toBe('n2')
   expect(successorOf({ n1: follower({ match: 8 }), n2: follower({ lastContactMs: 900 }) })).toBe('n1')
-  expect(successorOf({ n1: follower({ filled: false }), n2: follower({ match: 0 }) })).toBeUndefined()
+  expect(successorOf({ n1: follower({ isSynced: false }), n2: follower({ match: 0 }) })).toBeUndefined()
 })
 
 test('picks no successor if no other disk is known to be healthy', () => {

@@ -6,7 +6,7 @@ import { RecordedLog } from '../../support/recorded-log.ts'
 const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: ['n3'] }
 
 const lastSeen = (lastContactMs: number): FollowerStatus => {
-  const follower = { match: 9, next: 10, state: 'replicate', filled: true, lagEntries: 0 } as const
+  const follower = { match: 9, next: 10, state: 'replicate', isSynced: true, lagEntries: 0 } as const
   return { ...follower, lastContactMs, isDisconnected: false, isHealthy: true }
 }
 

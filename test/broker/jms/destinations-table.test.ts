@@ -1,14 +1,8 @@
 import { pack, unpack } from 'msgpackr'
 import { expect, test } from 'vitest'
 import type { Command } from '../../../src/broker/common/ports.ts'
-import {
-  DestinationServices,
-  type DestinationServicesDeps,
-} from '../../../src/broker/jms/destination-services.ts'
-import {
-  destinationCommand as command,
-  DestinationsTable,
-} from '../../../src/broker/jms/destinations-table.ts'
+import { DestinationServices, type DestinationServicesDeps } from '../../../src/broker/jms/destination-services.ts'
+import { destinationCommand as command, DestinationsTable } from '../../../src/broker/jms/destinations-table.ts'
 import { ConsumerOffsets } from '../../../src/broker/metadata/consumer-offsets.ts'
 import { createSubscriptionGroups } from '../../../src/broker/metadata/subscription-groups.ts'
 import { present } from '../../../src/lib/assert.ts'
@@ -73,7 +67,7 @@ test('commits the first unacknowledged offset, and returns messages when the lea
   const { apply, take, pending, committed, keys } = restartingTable()
   take(1, 0, -1, [0, 1])
   expect(committed()).toBe(0)
-  apply(command('commit', { lease: 'lease', lane: 0, sequence: 1, settlements: [accept(0, 1)] }))
+  apply(command('commit', { lease: 'lease', slot: 0, sequence: 1, settlements: [accept(0, 1)] }))
   expect(committed()).toBe(1)
   expect(apply(command('openLease', { id: 'other', username: '', clientId: 'id', durationMs: 1, commits: {} }))).toBe(
     false,

@@ -22,7 +22,7 @@ async function setUp() {
   await call('takeDeliveries', { consumer, topic: 'in', attempt: 1, received: 0, maxCount: 1 })
   const settlement = { consumer, topic: 'in', queueId: 0, queueOffset: 0, attempt: 1, outcome: 'accept' } as const
   const commit = (sequence: number) =>
-    call('commitTransaction', { lease, lane: 0, sequence, sends: [message('out')], settlements: [settlement] })
+    call('commitTransaction', { lease, slot: 0, sequence, sends: [message('out')], settlements: [settlement] })
   const effects = () => ({ sent: log.queues.get('out@0')?.length ?? 0, consumed: offsets.get('in', 'JMS_Q_in', 0) })
   return { call, commit, effects, log }
 }

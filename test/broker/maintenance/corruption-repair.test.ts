@@ -66,9 +66,9 @@ function corruptNode(
     },
     replica: {
       status: () => ({ id: 'n0', appliedIndex: applied.index, commitIndex: 49, members: { voters } }),
-      setHealth: ({ corruptFrom, stuckAt }) => {
+      setHealth: ({ corruptFrom, unrepairableIndex }) => {
         unfit.push(corruptFrom)
-        stuck.push(stuckAt)
+        stuck.push(unrepairableIndex)
       },
     },
     clock: new ManualClock(),

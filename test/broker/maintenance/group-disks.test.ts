@@ -15,7 +15,7 @@ const follower = {
   match: 1,
   next: 2,
   state: 'replicate',
-  filled: true,
+  isSynced: true,
   lagEntries: 0,
   lastContactMs: 0,
   isDisconnected: false,
@@ -26,7 +26,7 @@ const follower = {
 const group = (others: Readonly<Record<string, NodeDisks>>, isSynced = true) => ({
   status: {
     members: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] },
-    progress: { n1: follower, n2: { ...follower, filled: isSynced } },
+    progress: { n1: follower, n2: { ...follower, isSynced } },
   },
   own: disks(500 * MB),
   others: new Map(Object.entries(others)),

@@ -13,7 +13,7 @@ export const used = (percent: number): DiskSpace => ({ totalBytes: 100, freeByte
 const follower = {
   next: 41,
   state: 'replicate',
-  filled: true,
+  isSynced: true,
   lastContactMs: 10,
   isDisconnected: false,
   isHealthy: false,

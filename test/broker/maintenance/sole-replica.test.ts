@@ -8,7 +8,7 @@ function learnerAt(match: number, lastContactMs = 100): Readonly<Record<string, 
   const rest = {
     next: 0,
     state: 'probe',
-    filled: false,
+    isSynced: false,
     lagEntries: 0,
     isDisconnected: false,
     isHealthy: true,

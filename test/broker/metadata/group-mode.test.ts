@@ -15,14 +15,14 @@ describe('GroupMode', () => {
   test('is initialized once and ignores later initial values', () => {
     const table = new GroupMode()
     expect(table.current).toBeUndefined()
-    apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
-    apply(table, modeCommands.form({ flush: 'sync', replication: 'async' }))
+    apply(table, modeCommands.initialize({ flush: 'async', replication: 'sync' }))
+    apply(table, modeCommands.initialize({ flush: 'sync', replication: 'async' }))
     expect(table.current).toEqual({ flush: 'async', replication: 'sync' })
   })
 
   test('keeps the values that a change omits', () => {
     const table = new GroupMode()
-    apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
+    apply(table, modeCommands.initialize({ flush: 'async', replication: 'sync' }))
     apply(table, modeCommands.set({ replication: 'async' }))
     expect(table.current).toEqual({ flush: 'async', replication: 'async' })
     apply(table, modeCommands.set({ flush: 'sync' }))
@@ -31,7 +31,7 @@ describe('GroupMode', () => {
 
   test('is restored from its rows', () => {
     const table = new GroupMode()
-    apply(table, modeCommands.form({ flush: 'async', replication: 'async' }))
+    apply(table, modeCommands.initialize({ flush: 'async', replication: 'async' }))
     const other = new GroupMode()
     other.load(table.takeChanges())
     expect(other.current).toEqual(table.current)
@@ -47,7 +47,7 @@ describe('GroupMode', () => {
     ['a replication mode change', modeCommands.set({ replication: 'sync' }), false, true],
     ['a loss report', lossCommands.seen(3, { node: 'n1', messages: 0, bytes: 0 }), true, true],
     ['an early-acknowledgement announcement', lossCommands.early({ term: 3, maxBytes: 9 }), true, true],
-    ['a loss declaration', lossCommands.open({ term: 3, maxBytes: 9, inDoubt: false }), false, false],
+    ['a loss declaration', lossCommands.open({ term: 3, maxBytes: 9, isUnclean: false }), false, false],
     ['a topic command', { table: 'topics', op: 'set', args: ['sync'] }, false, false],
   ])('classifies the flush requirement of %s (case %#)', (_name, command, requiresSync, changes) => {
     expect([requiresSyncFlush(command), changesFlush(command)]).toEqual([requiresSync, changes])
@@ -101,7 +101,7 @@ describe('ModeSwitch', () => {
   ] as const)('a leader with %s flush (raftFlushWhenPeerDown: %s) requires %s', (flush, whenDown, policy) => {
     const { table, policies, modeSwitch, leadership } = setup({}, whenDown)
     expect(policies).toEqual([])
-    apply(table, modeCommands.form({ flush, replication: 'sync' }))
+    apply(table, modeCommands.initialize({ flush, replication: 'sync' }))
     leadership.isReady = false
     modeSwitch.settle()
     expect(policies).toEqual([])
@@ -112,7 +112,7 @@ describe('ModeSwitch', () => {
 
   test('warns once, with both values, if the configuration file differs', async () => {
     const { table, warnings, modeSwitch } = setup({ flush: 'sync', replication: 'sync' })
-    apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
+    apply(table, modeCommands.initialize({ flush: 'async', replication: 'sync' }))
     modeSwitch.settle()
     modeSwitch.settle()
     expect(warnings).toEqual([
@@ -125,7 +125,7 @@ describe('ModeSwitch', () => {
 
   test('does not warn again about a mismatch that persists after another is resolved', async () => {
     const { table, warnings, modeSwitch } = setup({ flush: 'sync', replication: 'async' })
-    apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
+    apply(table, modeCommands.initialize({ flush: 'async', replication: 'sync' }))
     modeSwitch.settle()
     await modeSwitch.change({ flush: 'sync' })
     modeSwitch.settle()
@@ -150,7 +150,7 @@ describe('ModeSwitch', () => {
 
   test('does not warn about keys that the configuration file omits', () => {
     const { table, warnings, modeSwitch } = setup()
-    apply(table, modeCommands.form({ flush: 'async', replication: 'async' }))
+    apply(table, modeCommands.initialize({ flush: 'async', replication: 'async' }))
     modeSwitch.settle()
     expect(warnings).toEqual([])
   })

@@ -78,7 +78,7 @@ const topic = fc
 const changes = fc.constantFrom<Record<string, string>>({}, { '+message.type': 'FIFO' }, { '-message.type': '' })
 
 const command: fc.Arbitrary<Command> = fc.oneof(
-  fc.array(topic, { maxLength: 3 }).map((rows) => topics.form(rows)),
+  fc.array(topic, { maxLength: 3 }).map((rows) => topics.initialize(rows)),
   topic.map((row) => topics.create(row)),
   fc.tuple(topic, changes).map(([row, change]) => topics.update([row], [change])),
   name.map((topic) => topics.delete(topic)),
@@ -222,7 +222,7 @@ describe('topics', () => {
 
 test('a deleted group keeps its offsets unless their removal is requested', () => {
   const replica = new Replica()
-  replica.apply(groups.form(systemGroups()), 1)
+  replica.apply(groups.initialize(systemGroups()), 1)
   replica.apply(groups.create(subscriptionGroup('g')), 1)
   const commit = offsetCommands.commit([{ topic: 'T', group: 'g', offsets: new Map([[0, 9]]) }])
   replica.apply(commit, 2)

@@ -23,7 +23,7 @@ const identityOf = (id: string): Identity => ({
   id,
   clusterId: 'c',
   incarnation: id,
-  place: undefined,
+  peerAddress: undefined,
   maxUnflushedBytes: 1,
   nowMs: 0,
 })
@@ -119,7 +119,7 @@ describe('an attacker connecting to a node', () => {
       { to: 'n2' },
       { clusterId: 'd' },
       { group: 'h' },
-      { lane: 'raft' as const },
+      { linkKind: 'raft' as const },
     ]) {
       expect(await attempt((acceptor) => proofs(acceptor, { ...hello, ...change }).ofDialler())).toBe(
         PeerFrameKind.rejection,

@@ -41,7 +41,7 @@ function node(
     id,
     clusterId: more.clusterId,
     incarnation: more.incarnation ?? `${id}-1`,
-    place: `${listen.host}:${listen.port}`,
+    peerAddress: `${listen.host}:${listen.port}`,
     maxUnflushedBytes: more.maxUnflushedBytes ?? 1,
   }
   const known = more.known ?? addresses
@@ -269,7 +269,14 @@ describe('Peers', () => {
     const connect = async (name: string, incarnation: string): Promise<PeerSocket> => {
       const socket = await network.dial('b', 2)
       socket.listen({ frame: () => undefined, closed: () => calls.push(`${name} is closed`) })
-      const fields = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
+      const fields = {
+        group: 'broker-a',
+        id: 'n0',
+        clusterId: undefined,
+        peerAddress: 'a:1',
+        maxUnflushedBytes: 1,
+        nowMs: 0,
+      }
       const identity = { ...fields, incarnation }
       socket.send(PeerFrameKind.hello, helloOf(identity, 'n1', 'service'), [])
       return socket
@@ -290,7 +297,14 @@ describe('Peers', () => {
     const record = (what: string) => (): unknown => calls.push(what)
     b.attachRaft({ receive: record('received'), peerStarted: () => undefined, peerLost: record('lost') })
     await b.start()
-    const fields = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
+    const fields = {
+      group: 'broker-a',
+      id: 'n0',
+      clusterId: undefined,
+      peerAddress: 'a:1',
+      maxUnflushedBytes: 1,
+      nowMs: 0,
+    }
     const [raft, service] = [await network.dial('b', 2), await network.dial('b', 2)]
     raft.send(PeerFrameKind.hello, helloOf({ ...fields, incarnation: 'n0-1' }, 'n1', 'raft'), [])
     service.send(PeerFrameKind.hello, helloOf({ ...fields, incarnation: 'n0-1' }, 'n1', 'service'), [])
@@ -441,9 +455,17 @@ test.each([
 })
 
 describe('the peer handshake', () => {
-  const own = { group: 'g', id: 'n0', clusterId: 'c1', incarnation: 'i', place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
+  const own = {
+    group: 'g',
+    id: 'n0',
+    clusterId: 'c1',
+    incarnation: 'i',
+    peerAddress: 'a:1',
+    maxUnflushedBytes: 1,
+    nowMs: 0,
+  }
   const members = { ids: new Set(['n0', 'n1']), removed: new Set(['n8']) }
-  const hello = helloOf({ ...own, id: 'n1', incarnation: 'j', place: 'b:2' }, 'n0', 'raft')
+  const hello = helloOf({ ...own, id: 'n1', incarnation: 'j', peerAddress: 'b:2' }, 'n0', 'raft')
 
   test.each([
     ['another group', { ...hello, group: 'h' }],
@@ -464,7 +486,15 @@ describe('the peer handshake', () => {
   })
 
   test('rejects malformed hellos', () => {
-    for (const value of [null, 1, 'x', {}, { ...hello, lane: 'other' }, { ...hello, from: 1 }, { ...hello, place: 1 }])
+    for (const value of [
+      null,
+      1,
+      'x',
+      {},
+      { ...hello, linkKind: 'other' },
+      { ...hello, from: 1 },
+      { ...hello, peerAddress: 1 },
+    ])
       expect(readHello(value)).toBeUndefined()
   })
 })

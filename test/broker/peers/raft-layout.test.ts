@@ -28,7 +28,7 @@ const reply: fc.Arbitrary<AppendReply> = fc.record({
   match: number,
   end: number,
   durable: number,
-  filling: number,
+  syncIncarnation: number,
 })
 
 describe('the fixed layout of Raft messages', () => {

@@ -30,7 +30,7 @@ test.each([
   ['a switch to async replication does not account for early acknowledgements', 4, { replication: 'async' }, 4],
 ] as const)('%s', (_name, term, mode, earlyTerm) => {
   const tables = nodeTables()
-  const first = modeCommands.form({ flush: 'async', replication: 'async' })
+  const first = modeCommands.initialize({ flush: 'async', replication: 'async' })
   const entries = [
     [4, first],
     [4, lossCommands.early({ term: 4, maxBytes: 100 })],

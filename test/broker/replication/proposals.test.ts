@@ -14,7 +14,7 @@ describe('LocalProposals', () => {
     const { proposals, send, outcomes, clock } = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 21 })
     send('a')
     clock.turn()
-    const command = proposals.command(lossCommands.open({ term: 1, maxBytes: 1, inDoubt: false }))
+    const command = proposals.command(lossCommands.open({ term: 1, maxBytes: 1, isUnclean: false }))
     clock.turn()
     proposals.committed(2)
     expect(outcomes).toEqual(['stored 0'])

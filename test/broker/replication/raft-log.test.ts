@@ -12,15 +12,15 @@ import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { until } from '../../support/until.ts'
 import { draftOf, openNode } from '../../store/commitlog/log-support.ts'
 
-const places = { n0: 'broker-0.brokers.production.svc.cluster.local:10912' }
-const membership = { voters: ['n0'], outgoing: [], learners: ['n1001'], places, clusterId: 'c'.repeat(32) }
+const addresses = { n0: 'broker-0.brokers.production.svc.cluster.local:10912' }
+const membership = { voters: ['n0'], outgoing: [], learners: ['n1001'], addresses, clusterId: 'c'.repeat(32) }
 
 test('a membership with 1,000 removed slaves fits in the log start file, even if an older leader lists them individually', async () => {
   const removed = Array.from({ length: 1_000 }, (_, at) => `n${at + 1}`)
   const bytes = encodeMembership({ ...membership, removed })
   expect(decodeMembership(bytes)).toEqual({ ...membership, removed: [[1, 1_000]] })
   const file = await LogStartFile.open(new FaultyFileSystem(), 'log-start')
-  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, resetting: false })
+  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, replacing: false })
   expect(file.value?.membership?.bytes).toEqual(bytes)
 })
 
@@ -30,24 +30,24 @@ test('a membership fits in the log start file after 1,000 slaves were replaced i
   for (let next = 15; next < 1_015; next++) {
     const replaced = random.integer(0, 13)
     const learners = current.learners.map((id, at) => (at === replaced ? `n${next}` : id))
-    const all = Object.fromEntries(['n0', ...learners].map((id) => [id, places.n0]))
-    current = leaveJoint(enterJoint(current, { voters: ['n0'], learners, places: all }))
+    const all = Object.fromEntries(['n0', ...learners].map((id) => [id, addresses.n0]))
+    current = leaveJoint(enterJoint(current, { voters: ['n0'], learners, addresses: all }))
   }
   expect(lastIds(current.removed ?? [], 2_000)).toHaveLength(1_000)
   const bytes = encodeMembership(current)
   expect(decodeMembership(bytes)).toEqual(current)
   const file = await LogStartFile.open(new FaultyFileSystem(), 'log-start')
-  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, resetting: false })
+  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, replacing: false })
   expect(file.value?.membership?.bytes).toEqual(bytes)
 })
 
 test('a membership fits in the log start file with the maximum number of non-consecutive removed ids', async () => {
   const removed = Array.from({ length: 200 }, (_, at) => `n${1_000 + 2 * at}`)
   const learners = Array.from({ length: 14 }, (_, at) => `n${at + 1}`)
-  const all = Object.fromEntries(['n0', ...learners].map((id) => [id, places.n0]))
-  const bytes = encodeMembership({ ...membership, learners, removed, places: all })
+  const all = Object.fromEntries(['n0', ...learners].map((id) => [id, addresses.n0]))
+  const bytes = encodeMembership({ ...membership, learners, removed, addresses: all })
   const file = await LogStartFile.open(new FaultyFileSystem(), 'log-start')
-  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, resetting: false })
+  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, replacing: false })
   expect(file.value?.membership?.bytes).toEqual(bytes)
 })
 

@@ -23,7 +23,7 @@ function frame(kind: FrameKind, command: Uint8Array, trailingBytes = 0): Buffer 
 test('accepts well-formed entries', () => {
   const frames = [
     frame(FrameKind.membership, encodeMembership(membership)),
-    frame(FrameKind.data, pack([1, 'topics', 'form', [[]]])),
+    frame(FrameKind.data, pack([1, 'topics', 'initialize', [[]]])),
   ]
   expect(() => checkReceived(frames, announced)).not.toThrow()
 })

@@ -7,7 +7,7 @@ const slave = (match: number, overrides: Partial<FollowerStatus> = {}): Follower
   match,
   next: match + 1,
   state: 'replicate',
-  filled: true,
+  isSynced: true,
   lagEntries: 0,
   lastContactMs: 10,
   isDisconnected: false,

@@ -10,7 +10,7 @@ function textOf(...commands: readonly Command[]): string {
   return lossText({ losses: parseLosses(JSON.stringify(table.all)) })
 }
 
-const opened = lossCommands.open({ term: 9, maxBytes: 67_000_000, inDoubt: false })
+const opened = lossCommands.open({ term: 9, maxBytes: 67_000_000, isUnclean: false })
 
 test('shows the upper bound of an unconfirmed loss and hides an election that lost nothing', () => {
   expect(textOf(opened)).toBe(
@@ -20,30 +20,30 @@ test('shows the upper bound of an unconfirmed loss and hides an election that lo
 })
 
 test('shows the upper bound of unrecoverable data', () => {
-  const unrecoverable = lossCommands.seen(8, { node: 'n0', messages: 0, bytes: 0, rottenBytes: 4096 })
+  const unrecoverable = lossCommands.seen(8, { node: 'n0', messages: 0, bytes: 0, corruptBytes: 4096 })
   expect(textOf(opened, unrecoverable)).toBe(
     '  the election in term 9 lost up to 4.1 kB to corruption or a power loss\n',
   )
-  expect(textOf(opened, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7, rottenBytes: 4096 }))).toBe(
+  expect(textOf(opened, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7, corruptBytes: 4096 }))).toBe(
     '  the election in term 9 lost 1 message (7 B): saved on n0 (see raftmq lost)\n' +
       '  the election in term 9 lost up to 4.1 kB to corruption or a power loss\n',
   )
 })
 
 test('keeps the bound for incomplete logs after a former leader reports its loss', () => {
-  const inDoubt = lossCommands.open({ term: 9, maxBytes: 67_000_000, inDoubt: true })
-  expect(textOf(inDoubt, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7 }))).toBe(
+  const isUnclean = lossCommands.open({ term: 9, maxBytes: 67_000_000, isUnclean: true })
+  expect(textOf(isUnclean, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7 }))).toBe(
     '  the election in term 9 may have lost up to 67 MB of acknowledged messages (the voters had possibly incomplete logs)\n' +
       '  the election in term 9 lost 1 message (7 B): saved on n0 (see raftmq lost)\n',
   )
 })
 
 test('shows an unbounded loss after forced single-node recovery, as null in JSON', () => {
-  const forcedRecovery = lossCommands.open({ term: 9, maxBytes: Infinity, inDoubt: true })
+  const forcedRecovery = lossCommands.open({ term: 9, maxBytes: Infinity, isUnclean: true })
   expect(textOf(forcedRecovery)).toBe(
     '  the election in term 9 may have lost an unknown number of acknowledged messages (forced single-node recovery)\n',
   )
-  expect(JSON.stringify(parseLosses('[{"term":9,"maxBytes":null,"inDoubt":true}]'))).toContain('"maxBytes":null')
+  expect(JSON.stringify(parseLosses('[{"term":9,"maxBytes":null,"isUnclean":true}]'))).toContain('"maxBytes":null')
 })
 
 test('names the node that saved the lost messages and breaks multiple reports down by term', () => {
@@ -58,7 +58,12 @@ test('names the node that saved the lost messages and breaks multiple reports do
 
 /** The status line for `count` truncated queues. */
 function truncationText(count: number): string {
-  const queues = Array.from({ length: count }, (_, queueId) => ({ topic: 'T', queueId, readTo: 9, end: 7 }))
+  const queues = Array.from({ length: count }, (_, queueId) => ({
+    topic: 'T',
+    queueId,
+    consumedQueueOffset: 9,
+    end: 7,
+  }))
   return truncatedQueuesText([{ truncatedQueues: parseTruncatedQueues(JSON.stringify(queues)) }])
 }
 

@@ -41,10 +41,10 @@ test('the local transaction of an unconfirmed half message does not run', async 
   expect(local).not.toHaveBeenCalled()
 })
 
-test('a load counts unconfirmed sends as undecided', async () => {
+test('a load counts unconfirmed sends as indeterminate', async () => {
   const producers = [await producerOf(await withoutSlave())]
   const load = new SendLoad({ clock: systemClock, producers, inFlight: 1, message: () => ({ topic: 'T', body: 'x' }) })
-  await until('a send has ended', () => load.report().undecided + load.report().acknowledged > 0)
+  await until('a send has ended', () => load.report().indeterminate + load.report().acknowledged > 0)
   await load.stop()
   expect(load.report()).toMatchObject({ acknowledged: 0, failed: 0 })
 })

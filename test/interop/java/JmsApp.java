@@ -470,7 +470,7 @@ public class JmsApp {
             session.commit();
             if (commits.incrementAndGet() == 20) System.out.println("kill");
             if (commits.get() >= 20) Thread.sleep(10);
-          } catch (JMSException inDoubt) {
+          } catch (JMSException isUnclean) {
             // Either outcome must be complete.
           }
         }

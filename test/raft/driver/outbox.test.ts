@@ -23,7 +23,7 @@ function busyOutbox(): Fixture {
   const stable: number[] = []
   const outbox = new Outbox({
     stableStore: {
-      load: () => ({ term: 0, vote: null, filled: false, trusted: true, clusterId: null }),
+      load: () => ({ term: 0, vote: null, isSynced: false, trusted: true, clusterId: null }),
       save: () => save.promise,
     },
     syncLog: () => sync.promise,
@@ -32,7 +32,7 @@ function busyOutbox(): Fixture {
     released: () => undefined,
     fatal: (error) => fatal.push(error),
   })
-  const hardState = { term: 1, vote: null, filled: true, trusted: true, clusterId: null }
+  const hardState = { term: 1, vote: null, isSynced: true, trusted: true, clusterId: null }
   outbox.put({ hardState, messages: [], afterStable: [], lastIndex: 1 }, true)
   return { outbox, save, sync, fatal, sent, stable }
 }
@@ -57,7 +57,7 @@ test('keeps only the latest acknowledgement while a sync is blocked', async () =
   const to = { from: 'a', to: 'b', term: 1, session: 1 }
   const commit = { type: 'commit', commit: 1, ...to } as const
   const ack = (match: number): AppendReply => {
-    return { type: 'appendReply', match, end: match, durable: match, filling: 0, ...to }
+    return { type: 'appendReply', match, end: match, durable: match, syncIncarnation: 0, ...to }
   }
   for (let round = 1; round <= 1_000; round++) {
     const afterStable = round % 10 === 0 ? [ack(round)] : []
@@ -76,7 +76,7 @@ test('bounds queued messages while a hard state save is blocked, keeping the lat
   sync.resolve()
   const to = { from: 'a', to: 'b', term: 1, session: 1 }
   for (let round = 1; round <= 10_000; round++) {
-    const afterStable = [{ type: 'appendReply', match: 1, end: 1, durable: 1, filling: 0, ...to } as const]
+    const afterStable = [{ type: 'appendReply', match: 1, end: 1, durable: 1, syncIncarnation: 0, ...to } as const]
     outbox.put(
       { hardState: undefined, messages: [{ type: 'commit', commit: round, ...to }], afterStable, lastIndex: 1 },
       false,

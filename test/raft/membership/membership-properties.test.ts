@@ -75,8 +75,8 @@ describe('membership changes', () => {
       for (const { roles, active, caughtUp } of steps) {
         const voters = ids.filter((_, at) => roles[at] === 'voter')
         const learners = ids.filter((_, at) => roles[at] === 'learner')
-        const places = Object.fromEntries([...voters, ...learners].map((id) => [id, `${id}:1`]))
-        const target: MembershipTarget = { voters, learners, places }
+        const addresses = Object.fromEntries([...voters, ...learners].map((id) => [id, `${id}:1`]))
+        const target: MembershipTarget = { voters, learners, addresses }
         const view = {
           membership,
           isSettled: true,
@@ -100,7 +100,7 @@ describe('membership changes', () => {
         expect(new Set(membership.voters)).toEqual(model.voters)
         expect(new Set(membership.learners)).toEqual(model.learners)
         expect(new Set(lastIds(membership.removed ?? [], ids.length))).toEqual(model.removed)
-        expect(new Set(Object.keys(membership.places ?? {}))).toEqual(new Set(membersOf(membership)))
+        expect(new Set(Object.keys(membership.addresses ?? {}))).toEqual(new Set(membersOf(membership)))
         expect(membership).toMatchObject({ outgoing: [], clusterId: 'x' })
         expect(membership.learnersNext).toBeUndefined()
       }

@@ -15,7 +15,7 @@ async function settle(): Promise<void> {
 }
 
 function chunk(position: number, change: Partial<SnapshotChunk> = {}): SnapshotChunk {
-  return { type: 'resetChunk', from: 'a', to: 'b', term: 2, session: 1, reset: 1, meta, position, ...change }
+  return { type: 'snapshotChunk', from: 'a', to: 'b', term: 2, session: 1, transferId: 1, meta, position, ...change }
 }
 
 const bytes = (from: number, to: number): Uint8Array => Uint8Array.from({ length: to - from }, (_, at) => from + at)
@@ -40,7 +40,7 @@ function receiver(failWith?: Error): {
         if (failWith !== undefined) throw failWith
         return restored
       },
-      acknowledge: (message, position) => log.push(`acked ${position} of transfer ${message.reset}`),
+      acknowledge: (message, position) => log.push(`acked ${position} of transfer ${message.transferId}`),
       done: (state, last) => log.push(`done ${state.start.index} with the chunk at ${last.position}`),
       failed: (_error, isNewError) => {
         log.push('failed')
@@ -88,10 +88,10 @@ describe('SnapshotReceiver', () => {
     const { receiver: subject, log, received } = receiver()
     subject.receive(chunk(0), [bytes(0, 4)])
     await settle()
-    subject.receive(chunk(0, { reset: 2 }), [bytes(0, 4)])
+    subject.receive(chunk(0, { transferId: 2 }), [bytes(0, 4)])
     await settle()
     expect(log).toEqual(['acked 4 of transfer 1', 'failed'])
-    subject.receive(chunk(0, { reset: 2 }), [bytes(0, 10)])
+    subject.receive(chunk(0, { transferId: 2 }), [bytes(0, 10)])
     await settle()
     expect(received).toHaveLength(10)
     expect(log.at(-1)).toBe('done 9 with the chunk at 0')
@@ -213,7 +213,16 @@ function source(onClose: () => void = () => {}): SnapshotSource {
 }
 
 function reply(position: number, change: Partial<SnapshotReply> = {}): SnapshotReply {
-  const same = { type: 'resetReply', from: 'b', to: 'a', term: 2, session: 1, reset: 1, match: 0, filling: 0 } as const
+  const same = {
+    type: 'snapshotReply',
+    from: 'b',
+    to: 'a',
+    term: 2,
+    session: 1,
+    transferId: 1,
+    match: 0,
+    syncIncarnation: 0,
+  } as const
   return { ...same, position, done: false, ...change }
 }
 
@@ -232,7 +241,7 @@ describe('SnapshotSender', () => {
     subject.tick(1100)
     await settle()
     expect(sent).toEqual([0, 4, 4])
-    subject.handleReply(reply(0, { reset: 7 }))
+    subject.handleReply(reply(0, { transferId: 7 }))
     subject.handleReply(reply(10, { done: true }))
     await settle()
     expect(sent).toEqual([0, 4, 4])

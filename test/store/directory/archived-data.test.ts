@@ -24,9 +24,9 @@ test('archives a marked directory but keeps lost messages in place', async () =>
   expect(readdirSync(dataDirectory)).toContain('identity')
   await markForArchiving(nodeFileSystem, paths)
   await archiveIfMarked(nodeFileSystem, paths)
-  expect(readdirSync(dataDirectory).sort()).toEqual(['early', 'former', 'lock', 'lost'])
-  expect(readdirSync(join(dataDirectory, 'former')).sort()).toEqual(['identity', 'tables'])
-  expect(readdirSync(join(log, 'former'))).toEqual(['0'.repeat(20)])
+  expect(readdirSync(dataDirectory).sort()).toEqual(['archive', 'early', 'lock', 'lost'])
+  expect(readdirSync(join(dataDirectory, 'archive')).sort()).toEqual(['identity', 'tables'])
+  expect(readdirSync(join(log, 'archive'))).toEqual(['0'.repeat(20)])
 })
 
 test('resumes archiving after a crash', async () => {
@@ -41,7 +41,7 @@ test('resumes archiving after a crash', async () => {
   }
   await expect(archiveIfMarked(crashing, paths)).rejects.toThrow('killed')
   await archiveIfMarked(nodeFileSystem, paths)
-  expect(readdirSync(join(dataDirectory, 'former')).sort()).toEqual(['identity', 'tables'])
+  expect(readdirSync(join(dataDirectory, 'archive')).sort()).toEqual(['identity', 'tables'])
 })
 
 test('archives a log on its own mount point inside that mount', async () => {
@@ -58,9 +58,9 @@ test('archives a log on its own mount point inside that mount', async () => {
   }
   await markForArchiving(mounted, [dataDirectory, log])
   await archiveIfMarked(mounted, [dataDirectory, log])
-  expect(readdirSync(dataDirectory).sort()).toEqual(['commitlog', 'early', 'former', 'lock', 'lost'])
-  expect(readdirSync(log).sort()).toEqual(['former', 'lost+found'])
-  expect(readdirSync(join(log, 'former'))).toEqual(['0'.repeat(20)])
+  expect(readdirSync(dataDirectory).sort()).toEqual(['archive', 'commitlog', 'early', 'lock', 'lost'])
+  expect(readdirSync(log).sort()).toEqual(['archive', 'lost+found'])
+  expect(readdirSync(join(log, 'archive'))).toEqual(['0'.repeat(20)])
 })
 
 function linked(): { readonly dataDirectory: string; readonly log: string; readonly disk: string } {
@@ -76,9 +76,9 @@ describe('a segment directory that is a symlink to another disk', () => {
     await markForArchiving(nodeFileSystem, [dataDirectory, log])
     await archiveIfMarked(nodeFileSystem, [dataDirectory, log])
     expect(lstatSync(log).isSymbolicLink()).toBe(true)
-    expect(readdirSync(join(dataDirectory, 'former')).sort()).toEqual(['identity', 'tables'])
-    expect(readdirSync(disk)).toEqual(['former'])
-    expect(readdirSync(join(disk, 'former'))).toEqual(['0'.repeat(20)])
+    expect(readdirSync(join(dataDirectory, 'archive')).sort()).toEqual(['identity', 'tables'])
+    expect(readdirSync(disk)).toEqual(['archive'])
+    expect(readdirSync(join(disk, 'archive'))).toEqual(['0'.repeat(20)])
   })
 
   test('blocks archiving while that disk is missing', async () => {
@@ -88,6 +88,6 @@ describe('a segment directory that is a symlink to another disk', () => {
     await expect(archiveIfMarked(nodeFileSystem, [dataDirectory, log])).rejects.toMatchObject({ code: 'ENOENT' })
     mkdirSync(disk)
     await archiveIfMarked(nodeFileSystem, [dataDirectory, log])
-    expect(readdirSync(dataDirectory).sort()).toEqual(['commitlog', 'early', 'former', 'lock', 'lost'])
+    expect(readdirSync(dataDirectory).sort()).toEqual(['archive', 'commitlog', 'early', 'lock', 'lost'])
   })
 })

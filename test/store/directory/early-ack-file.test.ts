@@ -14,7 +14,7 @@ test('persists the span covering all corrupt ranges until it is cleared', async 
   expect(disk.changeCount).toBe(changes)
   await early.close()
   const again = await EarlyAckFile.open(disk, 'd/early')
-  expect(again.value).toEqual({ term: 3, all: true, rotten: [500, 950] })
+  expect(again.value).toEqual({ term: 3, all: true, corrupt: [500, 950] })
   await again.save({ term: 0, all: false })
   expect(again.value).toEqual({ term: 0, all: false })
   await again.close()

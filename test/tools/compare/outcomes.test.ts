@@ -10,7 +10,7 @@ const acknowledged = (sequence: number, atMs: number): HistoryEvent => ({
   sequence,
   queue: 'T@broker-a@0',
   queueOffset: sequence,
-  mayBeTwice: false,
+  mayBeDuplicate: false,
 })
 const messageId = (sequence: number) => ({ producer: 0, sequence })
 const fault = (atMs: number, startMs: number, lengthMs: number): ObservedFault => ({

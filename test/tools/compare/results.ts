@@ -48,7 +48,7 @@ export function comparisonOf(
     }
     const losses = lossesOf(setupName(setup), kind)
     const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index] }))
-    return { kind, round, setup, outcomes, undecided: 0, violations: [] }
+    return { kind, round, setup, outcomes, indeterminate: 0, violations: [] }
   })
   return {
     format: 2,

@@ -8,7 +8,7 @@ import { findViolations, summaries } from '../../../src/tools/compare/summary.ts
 import { faultRows, lossRows, markdown, medianCell, speedRows } from '../../../src/tools/compare/tables.ts'
 import { comparisonOf, parameters } from './results.ts'
 
-const reportedLoss: ReportedLoss = { term: 3, maxBytes: 67_108_864, inDoubt: false, foundMessages: 7 }
+const reportedLoss: ReportedLoss = { term: 3, maxBytes: 67_108_864, isUnclean: false, foundMessages: 7 }
 const rowsOf = (comparison: ReturnType<typeof comparisonOf>) => speedRows(summaries(comparison), parameters)
 const violationsOf = (comparison: ReturnType<typeof comparisonOf>) => findViolations(summaries(comparison))
 

@@ -8,7 +8,7 @@ const group = 'G'
 const id = (sequence: number) => ({ atMs: 0, producer: 1, sequence })
 const sent = (sequence: number): HistoryEvent => ({ type: 'sent', ...id(sequence) })
 const ack = (sequence: number, queueOffset = sequence, other = {}): HistoryEvent => {
-  return { type: 'acknowledged', queue, queueOffset, mayBeTwice: false, ...id(sequence), ...other }
+  return { type: 'acknowledged', queue, queueOffset, mayBeDuplicate: false, ...id(sequence), ...other }
 }
 const read = (sequence: number, queueOffset = sequence, other = {}): HistoryEvent => {
   return { type: 'received', reader: 'r', queue, queueOffset, ...id(sequence), ...other }
@@ -16,7 +16,11 @@ const read = (sequence: number, queueOffset = sequence, other = {}): HistoryEven
 const deliver = (sequence: number, queueOffset = sequence, other = {}): HistoryEvent => {
   return { type: 'delivered', group, queue, queueOffset, ...id(sequence), ...other }
 }
-const ended = (type: 'failed' | 'undecided', sequence: number): HistoryEvent => ({ type, code: 'X', ...id(sequence) })
+const ended = (type: 'failed' | 'indeterminate', sequence: number): HistoryEvent => ({
+  type,
+  code: 'X',
+  ...id(sequence),
+})
 const subscribe = (order: DeliveryOrder = 'none', from: 'first' | 'last' = 'first', name = group): HistoryEvent => {
   return { type: 'subscribed', atMs: 0, group: name, from, order }
 }
@@ -46,7 +50,7 @@ const run = (cases: readonly Case[]): void => {
 }
 
 describe('the store', () => {
-  const twice = { mayBeTwice: true }
+  const twice = { mayBeDuplicate: true }
   const [other, replica] = [{ reader: 's' }, { reader: 's', isPartial: true }]
   run([
     ['a clean history', [], [sent(0), sent(1), ...stored(2)]],
@@ -62,7 +66,11 @@ describe('the store', () => {
       [ack(0, 1, twice), read(0, 0), read(0, 1)],
       { isIdempotent: true },
     ],
-    ['the presence and absence of unknown outcomes', [], [ended('undecided', 0), ended('undecided', 1), read(0)]],
+    [
+      'the presence and absence of unknown outcomes',
+      [],
+      [ended('indeterminate', 0), ended('indeterminate', 1), read(0)],
+    ],
     ['a stored message whose send failed', ['resurrected'], [ended('failed', 0), read(0)]],
     ['a message that was never sent', ['unsent'], [read(0)]],
     ['foreign messages', [], [...stored(1), read(0, 1, FOREIGN), read(0, 2, FOREIGN), ack(1, 3), read(1, 3)]],
@@ -146,7 +154,7 @@ describe('live consumers', () => {
     [
       'a skipped message with an unknown outcome',
       ['skipped'],
-      [subscribe(), ended('undecided', 0), ack(1), read(0), read(1), deliver(1)],
+      [subscribe(), ended('indeterminate', 0), ack(1), read(0), read(1), deliver(1)],
     ],
     ['a commit past a message that was not delivered', ['skipped'], [subscribe(), ...stored(2), deliver(0), commit(2)]],
     [
@@ -194,7 +202,7 @@ test('lists a lost message once even if several readers miss it', async () => {
 test('counts redeliveries and allowed duplicates', async () => {
   const report = await check([
     subscribe(),
-    ack(0, 1, { mayBeTwice: true }),
+    ack(0, 1, { mayBeDuplicate: true }),
     read(0, 0),
     read(0, 1),
     deliver(0, 0),

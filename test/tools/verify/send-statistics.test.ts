@@ -5,7 +5,7 @@ import { sendStatistics } from '../../../src/tools/verify/send-statistics.ts'
 const acks = (broker: string, times: readonly number[]): HistoryEvent[] =>
   times.map((atMs) => {
     const position = { queue: `T@${broker}@0`, queueOffset: atMs }
-    return { type: 'acknowledged', atMs, producer: 0, sequence: atMs, mayBeTwice: false, ...position }
+    return { type: 'acknowledged', atMs, producer: 0, sequence: atMs, mayBeDuplicate: false, ...position }
   })
 
 test('reports the gaps of each broker group, including one that never ends', async () => {

@@ -22,7 +22,7 @@ import { type RequestFrame, type Binding, bind, SUCCESS, withBody, withHeader } 
 
 const TransferLeadershipRequestHeader = defineHeader({ to: string.required() })
 /** `voters` are comma-separated node ids. */
-const AcceptDoubtRequestHeader = defineHeader({ voters: string.required() })
+const AcceptUntrustedVotesRequestHeader = defineHeader({ voters: string.required() })
 const ListPendingRequestHeader = defineHeader({
   kind: string.required(),
   topic: string.optional(),
@@ -189,9 +189,9 @@ export const nodeBindings: readonly Binding[] = [
     header: TransferLeadershipRequestHeader,
     decode: (header) => header,
   }),
-  bind('acceptDoubt', {
-    code: RaftmqCode.ACCEPT_DOUBT,
-    header: AcceptDoubtRequestHeader,
+  bind('acceptUntrustedVotes', {
+    code: RaftmqCode.ACCEPT_UNTRUSTED_VOTES,
+    header: AcceptUntrustedVotesRequestHeader,
     decode: ({ voters }) => ({ voters: voters.split(',') }),
   }),
   bind('listMembers', {

@@ -133,8 +133,8 @@ export function createHarness(
     msgTraceTopicName: 'RMQ_SYS_TRACE_TOPIC',
     reviveQueueNum: 8,
   })
-  topics.apply('form', [system], { timestampMs: clock.nowMs() })
-  groups.apply('form', [systemGroups()], { timestampMs: clock.nowMs() })
+  topics.apply('initialize', [system], { timestampMs: clock.nowMs() })
+  groups.apply('initialize', [systemGroups()], { timestampMs: clock.nowMs() })
   const random = seededRandom(1)
   const budgets = registryBudgets(tables.ledger, { maxHeldPulls: 0 })
   const stats = new BrokerStats({ clock, clusterName: identity.clusterName, budget: budgets.statistics })

@@ -28,7 +28,7 @@ test.each([
   await reportOffset(harness, 1)
   expect(harness.truncatedQueues.all).toEqual([])
   await reportOffset(harness, position)
-  expect(harness.truncatedQueues.all).toEqual([{ topic: 'T', queueId: 0, readTo: 7, end: 2 }])
+  expect(harness.truncatedQueues.all).toEqual([{ topic: 'T', queueId: 0, consumedQueueOffset: 7, end: 2 }])
 })
 
 test('reports a truncated queue once, with the highest offset seen', async () => {
@@ -36,5 +36,5 @@ test('reports a truncated queue once, with the highest offset seen', async () =>
   await commit(harness, 7)
   await pull(harness, 9)
   await acknowledge(harness, 3)
-  expect(harness.truncatedQueues.all).toEqual([{ topic: 'T', queueId: 0, readTo: 9, end: 2 }])
+  expect(harness.truncatedQueues.all).toEqual([{ topic: 'T', queueId: 0, consumedQueueOffset: 9, end: 2 }])
 })
