@@ -15,7 +15,7 @@ async function breakDisk(context: FaultContext, node: NodeProcess, faults: reado
   }
 }
 
-/** The default `slowDiskWindowMs` plus one second. */
+/** `SLOW_WINDOW_MS` plus one second. */
 const SLOW_LEADER_STEP_DOWN_MS = 3_000
 
 const follower = (context: FaultContext): NodeProcess => present(context.cluster.followers[0], 'a follower')

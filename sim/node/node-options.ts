@@ -1,4 +1,5 @@
 /** Configuration of a simulated node: a local cluster with short timeouts and small segments. */
+import type { FixedLimits } from '../../src/broker/config/fixed-limits.ts'
 import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import type { Mode } from '../seed-run.ts'
@@ -49,6 +50,7 @@ export function nodeConfiguration(
   self: Pick<Machine, 'id' | 'host' | 'group'>,
   { flush, replication, reservedHours, memory }: NodeSettings,
 ): BrokerConfiguration {
+  const { raftMaxInflightBytes, forwardMaxInFlightBytes, maxWaitingSends, ...limits } = memory
   const properties: Readonly<Record<string, string | number>> = {
     brokerClusterName: 'sim',
     brokerName: 'broker-a',
@@ -72,20 +74,26 @@ export function nodeConfiguration(
     fileReservedTime: reservedHours,
     maxMessageSize: Math.min(4_194_304, memory.maxInFlightBytes / 4),
     ...flushBounds,
-    ...memory,
+    ...limits,
     maxUnreplicatedMs: 300,
-    raftMaxAppendBytes: 8192,
     // Off by default; enabled here so that the simulator covers it.
     raftSpareDelayMs: 20,
     enableScriptFilter: 'true',
     transactionTimeOut: 1000,
     transactionCheckInterval: 500,
   }
-  return readBrokerOptions(propertiesOf(properties, 'the simulator'), {
+  const configuration = readBrokerOptions(propertiesOf(properties, 'the simulator'), {
     hostName: self.id,
     homeDirectory: '/home',
     localAddress: self.host,
     namesrvAddr: undefined,
     memoryBytes: 2 ** 30,
   })
+  const fixed: FixedLimits = {
+    raftMaxAppendBytes: 8192,
+    raftMaxInflightBytes,
+    forwardMaxInFlightBytes,
+    maxWaitingSends,
+  }
+  return { ...configuration, options: { ...configuration.options, ...fixed } }
 }

@@ -18,6 +18,9 @@ import { PendingWork } from './pending-work.ts'
 import { type Reader, ReadScheduler } from './read-scheduler.ts'
 import { type HostPort, type Listener, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
 
+/** The memory for a server's unauthenticated connections: twice the largest frame, which may be a first request. */
+export const UNAUTHENTICATED_BYTES_MAX = 32 * 1024 * 1024
+
 export interface ListenersDeps {
   readonly clock: Clock
   readonly log: Log

@@ -26,9 +26,7 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
     commitDelayMs: COMMIT_DELAY_MS,
     spareDelayMs: options.raftSpareDelayMs,
     maxAppendBytes: options.raftMaxAppendBytes,
-    maxInflightMessages: options.raftMaxInflightMessages,
     maxInflightBytes: options.raftMaxInflightBytes,
-    maxUncommittedBytes: options.raftMaxUncommittedBytes,
   })
 }
 

@@ -107,7 +107,7 @@ export class NodeCore {
       locator: network.locator,
       peers: network.peers,
       ownId,
-      timeoutMs: options.forwardTimeoutMs,
+      timeoutMs: options.proposalTimeoutMs,
     })
     leadership.onChange(() => {
       // A ready leader is also notified when it becomes read-only or writable, and may then have proposals in flight.

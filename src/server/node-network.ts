@@ -10,7 +10,7 @@ import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
-import { Listeners } from '../net/listeners.ts'
+import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
 import { ServingHealth } from '../broker/group/serving-health.ts'
 import { Router } from '../remoting/route.ts'
@@ -23,7 +23,7 @@ import type { Leadership, LeaderView } from '../broker/replication/leadership.ts
 import type { Identity } from '../broker/peers/peer-handshake.ts'
 import type { PeerAddress } from '../broker/peers/peer-link.ts'
 import { type PeerMembers, Peers } from '../broker/peers/peers.ts'
-import { peerRequestsMax, peerSocketLimits } from '../broker/peers/peer-limits.ts'
+import { FORWARDED_REQUESTS_MAX, PEER_REQUESTS_MAX, PEER_SOCKET_LIMITS } from '../broker/peers/peer-limits.ts'
 import { PeerAddresses } from '../broker/peers/peer-addresses.ts'
 import { streamPeerNetwork } from '../broker/peers/peer-socket.ts'
 import type { MembershipEntry } from '../raft/protocol/types.ts'
@@ -96,11 +96,11 @@ export class NodeNetwork {
       log,
       connectionLimitOf: deps.connectionLimitOf,
       unauthenticatedBufferBytesMax:
-        options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
+        options.authenticationEnabled || options.aclEnable ? UNAUTHENTICATED_BYTES_MAX : undefined,
     })
     this.listeners = listeners
     this.#addresses = new PeerAddresses(options)
-    this.locator = new LeaderLocator({ ownId, clock, maxWaiting: options.forwardMaxInFlight + OTHER_WAITERS_MAX })
+    this.locator = new LeaderLocator({ ownId, clock, maxWaiting: FORWARDED_REQUESTS_MAX + OTHER_WAITERS_MAX })
     this.peers = new Peers({
       identity: () => ({
         ...deps.identity(),
@@ -111,10 +111,10 @@ export class NodeNetwork {
       addresses: this.#addresses.configured,
       listen: options.peerListen,
       auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
-      network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: peerSocketLimits(options) }),
+      network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: PEER_SOCKET_LIMITS }),
       clock,
       log,
-      link: { ...LINK_OPTIONS, maxInFlight: peerRequestsMax(options) },
+      link: { ...LINK_OPTIONS, maxInFlight: PEER_REQUESTS_MAX },
     })
     this.clients = new Clients({
       clock,
@@ -135,8 +135,8 @@ export class NodeNetwork {
       onFailure: (error) => this.#forwardFailed(error),
       clock,
       options: {
-        withinMs: options.forwardTimeoutMs,
-        maxInFlight: options.forwardMaxInFlight,
+        withinMs: options.proposalTimeoutMs,
+        maxInFlight: FORWARDED_REQUESTS_MAX,
         maxInFlightBytes: options.forwardMaxInFlightBytes,
       },
     })

@@ -41,7 +41,7 @@ import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { saveDiverged } from './save-uncommitted.ts'
 import type { BackupSource } from '../broker/admin/backups.ts'
-import { SlowDisk } from '../broker/group/slow-disk.ts'
+import { SLOW_WINDOW_MS, SlowDisk } from '../broker/group/slow-disk.ts'
 import { FlushSwitch } from '../broker/replication/flush-switch.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
@@ -179,7 +179,7 @@ export async function openStoredState(
       const paths = { path: stagedPathOf(directory), directory: derivedPathOf(directory) }
       await installSnapshot({ fileSystem, tables: files.tableStore, ...paths })
     }
-    const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: options.slowDiskWindowMs })
+    const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: SLOW_WINDOW_MS })
     const onDiskFull = (full: boolean): void => retry.setLogFull(full)
     const log = await openNodeLog({ ...deps, onDiskFull, directory, files, slowDisk, installSnapshot: install })
     const stableStore = stableStoreOf(files.hardState)

@@ -72,10 +72,6 @@ export const proxyOptionTable = {
     ...messageOptions.maxConnectionBufferBytes,
     doc: 'Memory budget for partial frames and unsent responses across all remoting connections.',
   },
-  maxUnauthenticatedBufferBytes: {
-    ...messageOptions.maxUnauthenticatedBufferBytes,
-    doc: 'A separate budget for the connections of all ports from which no broker has accepted a request yet.',
-  },
   authenticationEnabled: boolean({
     default: false,
     doc: 'Relays only to groups that authenticate clients. The groups verify credentials in either case.',

@@ -7,7 +7,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
-import { Listeners } from '../net/listeners.ts'
+import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
 import { maxConnectionsFor } from '../remoting/server.ts'
@@ -64,7 +64,7 @@ export class ProxyServer {
       clock,
       log,
       connectionLimitOf: (username) => cluster.connectionLimitOf(username),
-      unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
+      unauthenticatedBufferBytesMax: UNAUTHENTICATED_BYTES_MAX,
     })
     this.#ports = new ProxyPorts({ cluster, budgets, host, listeners, connectionsMax, options, sockets, clock, log })
     if (options.metricsExporterType === 'PROM') {

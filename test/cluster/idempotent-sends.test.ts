@@ -153,7 +153,7 @@ describe('send ids', () => {
   })
 
   test("a follower retries a stock client's sends when the leader falls silent", async () => {
-    const { cluster, count } = await setUp({ properties: { forwardTimeoutMs: '30000' } })
+    const { cluster, count } = await setUp({ properties: { proposalTimeoutMs: '30000' } })
     const leader = leaderOf(cluster)
     const followers = cluster.nodes.filter((node) => node !== leader)
     cluster.pause(leader)

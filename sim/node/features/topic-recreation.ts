@@ -25,7 +25,7 @@ import { WorkloadFixture } from './workload-fixture.ts'
 
 const GROUP = 'gardeners'
 /**
- * Exceeds `forwardTimeoutMs` and `proposalTimeoutMs`, so that a timed-out creation cannot be applied after the final
+ * Twice `proposalTimeoutMs`, so that a timed-out creation cannot be applied after the final
  * one.
  */
 const REQUEST_DRAIN_MS = 5_000

@@ -51,11 +51,6 @@ export const durability = {
   slowDiskLimitMs: integer({
     default: 500,
     min: 1,
-    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for slowDiskWindowMs.',
-  }),
-  slowDiskWindowMs: integer({
-    default: 2000,
-    min: 100,
-    doc: 'How long fsync latency must exceed slowDiskLimitMs before the leader steps down.',
+    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for 2 seconds.',
   }),
 } as const

@@ -66,12 +66,6 @@ export const grpcOptions = {
     max: 43_200_000,
     doc: 'Invisible duration of the messages of gRPC push consumers, which is renewed while they are processed. If the gateway fails, messages that were on their way reappear after this time.',
   }),
-  grpcFifoInitialInvisibleMs: integer({
-    default: 10_000,
-    min: 4_000,
-    max: 43_200_000,
-    doc: 'Invisible duration of FIFO messages until they have been sent to a gRPC push consumer; 100 ms later it is extended to defaultInvisibleTimeMills. If the gateway fails before that, their queue is blocked for this time, and a consumer that did receive them has only this time to process them.',
-  }),
   renewMaxTimeMillis: integer({
     default: 10_800_000,
     doc: 'How long a message of a gRPC push consumer is renewed at most.',

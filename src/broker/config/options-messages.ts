@@ -24,16 +24,6 @@ export const messageOptions = {
     min: 20 * MiB,
     doc: 'Memory budget for partial frames and unsent responses across all client connections. Above half of it, large frames are delayed and pulls return less data. Above the limit, the connections using the most memory are closed.',
   }),
-  maxUnauthenticatedBufferBytes: integer({
-    default: 32 * MiB,
-    min: MiB,
-    doc: 'With authentication enabled: a separate budget for the connections of all ports that have not authenticated yet. It must exceed the largest first request of a client.',
-  }),
-  maxWaitingSends: integer({
-    default: 200_000,
-    min: 1,
-    doc: 'Maximum number of sends queued for the log. Further sends are rejected with SYSTEM_BUSY. One user gets 80%.',
-  }),
   packBatchMessageBytesMax: integer({
     default: 512,
     isLive: true,
@@ -61,23 +51,7 @@ export const messageOptions = {
     default: 2500,
     min: 100,
     max: 60_000,
-    doc: 'Time after which a send gets a response even if its outcome is unknown. Keep it below the 3 s timeout of stock clients.',
-  }),
-  forwardTimeoutMs: integer({
-    default: 2500,
-    min: 100,
-    max: 60_000,
-    doc: 'Timeout for a follower to find the leader and get its response to a forwarded request.',
-  }),
-  forwardMaxInFlight: integer({
-    default: 10_000,
-    min: 1,
-    doc: 'Maximum number of forwarded requests in flight. Further requests are rejected as busy. One user gets 80%.',
-  }),
-  forwardMaxInFlightBytes: integer({
-    default: 16 * MiB,
-    min: 64 * KiB,
-    doc: 'Maximum bytes of forwarded requests in flight. One user gets 80%. A single request is always allowed.',
+    doc: 'Time after which a send gets a response even if its outcome is unknown, and after which a follower stops waiting for the leader to answer a forwarded request. Keep it below the 3 s timeout of stock clients.',
   }),
   autoCreateTopicEnable: boolean({
     default: true,

@@ -86,7 +86,7 @@ export const inapplicable: readonly (readonly [reason: string, keys: string])[] 
     `,
   ],
   [
-    'replication uses Raft, also to slaves; see raftHeartbeatMs and raftMaxAppendBytes',
+    'replication uses Raft, also to slaves; see raftHeartbeatMs',
     `
       haSendHeartbeatInterval haTransferBatchSize haFlowControlEnable maxHaTransferByteInSecond
       haMaxTimeSlaveNotCatchup offsetCheckInSlave syncMasterFlushOffsetWhenStartup maxSlaveResendLength
@@ -191,7 +191,7 @@ export const inapplicable: readonly (readonly [reason: string, keys: string])[] 
       loadBalancePollNameServerInterval cleanOfflineBrokerInterval
     `,
   ],
-  ['use forwardTimeoutMs', 'forwardTimeout'],
+  ['use proposalTimeoutMs', 'forwardTimeout'],
   [
     'timers use an on-disk index with millisecond precision, not a timer wheel',
     `

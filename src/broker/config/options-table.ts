@@ -176,33 +176,11 @@ const group = {
     min: 20,
     doc: 'Upper bound of the randomized election timeout.',
   }),
-  raftMaxAppendBytes: integer({
-    default: raft.maxAppendBytes,
-    min: 4 * KiB,
-    max: 16 * MiB,
-    doc: 'Approximate maximum size of one AppendEntries message. A single entry is always sent, even if it is larger.',
-  }),
   raftSpareDelayMs: integer({
     default: raft.spareDelayMs,
     min: 0,
     max: 100,
     doc: 'With sync flush, how long a busy leader batches entries for voters outside the fastest majority. 0 sends to all voters immediately.',
-  }),
-  raftMaxInflightMessages: integer({
-    default: raft.maxInflightMessages,
-    min: 1,
-    max: 65_536,
-    doc: 'Maximum number of unacknowledged AppendEntries messages per follower.',
-  }),
-  raftMaxInflightBytes: integer({
-    default: raft.maxInflightBytes,
-    min: 4 * KiB,
-    doc: 'Maximum bytes of unacknowledged AppendEntries messages per follower. Must be at least raftMaxAppendBytes.',
-  }),
-  raftMaxUncommittedBytes: integer({
-    default: raft.maxUncommittedBytes,
-    min: MiB,
-    doc: 'Maximum bytes of uncommitted entries on the leader. Above it, sends are rejected as busy.',
   }),
 } as const
 

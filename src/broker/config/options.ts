@@ -15,6 +15,7 @@ import {
 } from '../../lib/options.ts'
 import { locationOf, type Properties, type PropertyEntry } from '../../lib/properties.ts'
 import { ServerKeys } from '../../lib/server-keys.ts'
+import { type FixedLimits, fixedLimits } from './fixed-limits.ts'
 import { brokerFileRules } from './options-policy.ts'
 import { unsupported, inapplicable } from './options-rocketmq.ts'
 import { tlsRules, usesCertificateFiles } from '../../net/tls/options.ts'
@@ -35,7 +36,8 @@ type DerivedKey =
 
 /** A node's options with all defaults resolved. Keys and units match the configuration file. */
 export interface BrokerOptions
-  extends Omit<TableValues, DerivedKey | 'namesrvAddr' | 'raftListen' | 'raftAdvertisedPort'> {
+  extends Omit<TableValues, DerivedKey | 'namesrvAddr' | 'raftListen' | 'raftAdvertisedPort'>,
+    FixedLimits {
   readonly bindAddress: string
   readonly brokerName: string
   readonly brokerIP1: string
@@ -174,6 +176,7 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
   const bindAddress = values.bindAddress ?? (`${brokerIP1}${self?.host}`.includes(':') ? '::' : '0.0.0.0')
   const overrides = new Map(values.raftPeerAddresses.map((parsed) => [parsed.id, parsed]))
   return {
+    ...fixedLimits,
     ...explicit,
     bindAddress,
     brokerName,
@@ -296,18 +299,6 @@ const rules: readonly Rule[] = [
       v.raftElectionTimeoutMaxMs > v.raftElectionTimeoutMinMs,
       'raftElectionTimeoutMaxMs',
       `above raftElectionTimeoutMinMs (${v.raftElectionTimeoutMinMs})`,
-    ),
-  (v) =>
-    must(
-      v.raftMaxInflightBytes >= v.raftMaxAppendBytes,
-      'raftMaxInflightBytes',
-      `at least raftMaxAppendBytes (${v.raftMaxAppendBytes})`,
-    ),
-  (v) =>
-    must(
-      v.raftMaxUncommittedBytes >= v.raftMaxAppendBytes,
-      'raftMaxUncommittedBytes',
-      `at least raftMaxAppendBytes (${v.raftMaxAppendBytes})`,
     ),
   (v) => must(v.maxInFlightBytes > v.maxMessageSize, 'maxInFlightBytes', `above maxMessageSize (${v.maxMessageSize})`),
   (v) =>

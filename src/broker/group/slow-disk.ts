@@ -11,6 +11,9 @@ export interface SlowDiskOptions {
   readonly windowMs: number
 }
 
+/** Long enough to ride out a burst of writes by another process. */
+export const SLOW_WINDOW_MS = 2_000
+
 interface Sample {
   readonly endMs: number
   readonly durationMs: number

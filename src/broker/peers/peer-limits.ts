@@ -1,23 +1,19 @@
-/** Limits for peer connections, derived from the options plus a margin for other traffic. */
-import type { BrokerOptions } from '../config/options.ts'
+/** Limits for peer connections. */
 import type { PeerSocketLimits } from './peer-socket.ts'
 
-type Bounds = Pick<BrokerOptions, 'raftMaxInflightBytes' | 'forwardMaxInFlight' | 'forwardMaxInFlightBytes'>
-
 const MIB = 1024 * 1024
-const FRAME_BYTES_MAX = 80 * MIB
-const WINDOW_BYTES_MIN = 16 * MIB
+/** Covers the larger of a leader's replication window and a follower's forwarded requests (`config/fixed-limits.ts`). */
+const WINDOW_BYTES = 16 * MIB
 /** Margin for the append that fills a leader's window, responses, peer RPCs and heartbeats. */
 const MARGIN_BYTES = 16 * MIB
-/** Margin for peer RPCs other than forwarded requests. */
-const MARGIN_REQUESTS = 6_384
 
-export function peerSocketLimits({ raftMaxInflightBytes, forwardMaxInFlightBytes }: Bounds): PeerSocketLimits {
-  return {
-    maxFrameBytes: FRAME_BYTES_MAX,
-    maxOutgoingBytes: Math.max(raftMaxInflightBytes, forwardMaxInFlightBytes, WINDOW_BYTES_MIN) + MARGIN_BYTES,
-  }
+export const PEER_SOCKET_LIMITS: PeerSocketLimits = {
+  maxFrameBytes: 80 * MIB,
+  maxOutgoingBytes: WINDOW_BYTES + MARGIN_BYTES,
 }
 
-/** Maximum number of requests in flight to one peer. */
-export const peerRequestsMax = ({ forwardMaxInFlight }: Bounds): number => forwardMaxInFlight + MARGIN_REQUESTS
+/** Forwarded requests in flight. Further requests are rejected as busy. */
+export const FORWARDED_REQUESTS_MAX = 10_000
+
+/** Requests in flight to one peer: the forwarded ones and a margin for other RPCs. */
+export const PEER_REQUESTS_MAX = FORWARDED_REQUESTS_MAX + 6_384

@@ -27,6 +27,12 @@ import { changeInvisibility, release, type Renewals } from './renewals.ts'
 import { readCount } from './routes.ts'
 import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
 
+/**
+ * The invisible duration of FIFO messages until they have been sent to a push consumer. If the gateway fails before
+ * that, their queue is blocked for this long.
+ */
+const PROVISIONAL_INVISIBLE_MS = 10_000
+
 interface ConsumeDeps extends HandlerDeps {
   readonly metadata: Metadata
   readonly clients: Clients
@@ -66,13 +72,13 @@ export function consumeHandlers(deps: ConsumeDeps) {
       if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `subscription group no permission, ${group}`)
       const ordered = settings.consumeMessageOrderly
       // If this gateway fails, nobody knows whether the messages reached the client, and their queue stays blocked.
-      const isProvisional = ordered && client !== undefined && options.grpcFifoInitialInvisibleMs < invisibleMs
+      const isProvisional = ordered && client !== undefined && PROVISIONAL_INVISIBLE_MS < invisibleMs
       const pop: PopRequest = {
         group,
         topic,
         queueId: -1,
         maxCount: Math.min(request.batchSize, BATCH_SIZE_MAX),
-        invisibleMs: isProvisional ? options.grpcFifoInitialInvisibleMs : invisibleMs,
+        invisibleMs: isProvisional ? PROVISIONAL_INVISIBLE_MS : invisibleMs,
         initMode: 'max',
         ordered,
         // Repeating an ordered pop with the same id returns the messages whose response was lost.

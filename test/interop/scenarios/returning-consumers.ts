@@ -12,7 +12,7 @@ const [topic, group] = ['orders', 'returning']
 const OUTAGE_MS = 10_000
 
 /** The offset query must fail before the client's own timeout of 5 s. */
-const FAILS_FAST = { proposalTimeoutMs: '2500', forwardTimeoutMs: '2500' }
+const FAILS_FAST = { proposalTimeoutMs: '2500' }
 
 const skip: Scenario['skip'] = ({ name }) => (name === 'raftmq' ? undefined : 'it starts a RaftMQ cluster')
 const bodiesOf = (messages: readonly Received[]): string[] => [...new Set(messages.map(({ body }) => `${body}`))].sort()

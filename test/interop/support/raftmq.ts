@@ -26,7 +26,6 @@ export const TOLERATE_STALLS = [
   'slowDiskLimitMs=60000',
   'brokerFastFailureEnable=false',
   'proposalTimeoutMs=15000',
-  'forwardTimeoutMs=15000',
 ]
 
 /** The leader as the name server knows it: broker ID 0 in the route. */
