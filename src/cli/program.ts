@@ -8,114 +8,64 @@ interface Entry {
   readonly load: () => Promise<{ readonly register: (program: Command) => void }>
 }
 
-const entries: Readonly<Record<string, Entry>> = {
-  up: {
-    summary: 'start a local cluster',
-    load: () => import('./commands/up.ts'),
+/** The commands by task, in the order of the help text. */
+const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
+  'Run servers': {
+    up: { summary: 'start a local cluster', load: () => import('./commands/up.ts') },
+    init: { summary: 'write a secured configuration for each host', load: () => import('./commands/init.ts') },
+    namesrv: { summary: 'start a name server', load: () => import('./commands/namesrv.ts') },
+    broker: { summary: 'start a broker node', load: () => import('./commands/broker.ts') },
+    proxy: { summary: 'start a proxy for gRPC and remoting clients', load: () => import('./commands/proxy.ts') },
+    console: { summary: 'serve the web console and the HTTP API', load: () => import('./commands/console.ts') },
   },
-  namesrv: { summary: 'start a name server', load: () => import('./commands/namesrv.ts') },
-  broker: {
-    summary: 'start a broker node',
-    load: () => import('./commands/broker.ts'),
+  'Work with messages': {
+    produce: { summary: 'send messages to a topic', load: () => import('./commands/produce.ts') },
+    consume: { summary: 'print messages from a topic', load: () => import('./commands/consume.ts') },
+    message: { summary: 'look up messages by ID, key, tag or offset', load: () => import('./commands/message.ts') },
+    dlq: { summary: 'list or resend dead-letter messages', load: () => import('./commands/dlq.ts') },
+    topic: { summary: 'manage topics, and show their rates and queues', load: () => import('./commands/topic.ts') },
+    group: { summary: 'manage consumer groups, their offsets and filters', load: () => import('./commands/group.ts') },
   },
-  proxy: { summary: 'start a proxy for gRPC and remoting clients', load: () => import('./commands/proxy.ts') },
-  init: { summary: 'write a secured configuration for each host', load: () => import('./commands/init.ts') },
-  doctor: { summary: 'check a cluster and suggest fixes', load: () => import('./commands/doctor.ts') },
-  console: { summary: 'serve the web console and the HTTP API', load: () => import('./commands/console.ts') },
-  produce: { summary: 'send messages to a topic', load: () => import('./commands/produce.ts') },
-  consume: { summary: 'print messages from a topic', load: () => import('./commands/consume.ts') },
-  status: { summary: 'show the health of broker groups and nodes', load: () => import('./commands/status.ts') },
-  topic: { summary: 'manage topics', load: () => import('./commands/topic.ts') },
-  group: {
-    summary: 'manage consumer groups and offsets',
-    load: () => import('./commands/group.ts'),
+  'Control access and resources': {
+    user: { summary: 'manage users', load: () => import('./commands/user.ts') },
+    acl: { summary: 'manage access control rules', load: () => import('./commands/acl.ts') },
+    quota: {
+      summary: 'manage the quotas of users, topics and consumer groups',
+      load: () => import('./commands/quota.ts'),
+    },
+    usage: {
+      summary: 'show memory budgets, and list or delete what clients have created',
+      load: () => import('./commands/usage.ts'),
+    },
   },
-  filter: { summary: 'manage the script filters of consumer groups', load: () => import('./commands/filter.ts') },
-  quota: {
-    summary: 'manage the quotas of users, topics and consumer groups',
-    load: () => import('./commands/quota.ts'),
+  'Operate a cluster': {
+    status: { summary: 'show the health of broker groups and nodes', load: () => import('./commands/status.ts') },
+    doctor: { summary: 'check a cluster and suggest fixes', load: () => import('./commands/doctor.ts') },
+    config: { summary: 'show or change broker and name server settings', load: () => import('./commands/config.ts') },
+    member: {
+      summary: 'manage the members and the leader of a broker group',
+      load: () => import('./commands/member.ts'),
+    },
+    mode: { summary: 'show or change the flush and replication modes', load: () => import('./commands/mode.ts') },
+    clean: { summary: 'delete expired data now', load: () => import('./commands/clean.ts') },
   },
-  message: {
-    summary: 'look up messages by ID, key, tag or offset',
-    load: () => import('./commands/message.ts'),
+  'Back up, migrate and recover': {
+    backup: { summary: 'create or restore a backup of a broker group', load: () => import('./commands/backup.ts') },
+    metadata: {
+      summary: 'export or import topics, groups and offsets as RocketMQ files',
+      load: () => import('./commands/metadata.ts'),
+    },
+    lost: { summary: 'list or resend messages lost in a failover', load: () => import('./commands/lost.ts') },
+    recover: { summary: 'recover a group after permanent node loss', load: () => import('./commands/recover.ts') },
   },
-  usage: {
-    summary: 'show memory budgets, and list or delete what clients have created',
-    load: () => import('./commands/usage.ts'),
-  },
-  queue: { summary: 'inspect consume queue entries', load: () => import('./commands/queue.ts') },
-  dlq: {
-    summary: 'list or resend dead-letter messages',
-    load: () => import('./commands/dlq.ts'),
-  },
-  stats: {
-    summary: 'show message rates and consumer lag',
-    load: () => import('./commands/stats.ts'),
-  },
-  probe: {
-    summary: 'send test messages and report their latency',
-    load: () => import('./commands/probe.ts'),
-  },
-  producers: { summary: 'list connected producers', load: () => import('./commands/producers.ts') },
-  config: {
-    summary: 'show or change broker and name server settings',
-    load: () => import('./commands/config.ts'),
-  },
-  user: {
-    summary: 'manage users',
-    load: () => import('./commands/user.ts'),
-  },
-  acl: {
-    summary: 'manage access control rules',
-    load: () => import('./commands/acl.ts'),
-  },
-  kv: {
-    summary: 'manage name server key-value configuration',
-    load: () => import('./commands/kv.ts'),
-  },
-  permission: {
-    summary: 'revoke or restore writes to a broker group',
-    load: () => import('./commands/permission.ts'),
-  },
-  export: {
-    summary: 'export topics, groups and offsets as RocketMQ files',
-    load: () => import('./commands/export.ts'),
-  },
-  import: {
-    summary: 'import topics, groups and offsets from RocketMQ',
-    load: () => import('./commands/import.ts'),
-  },
-  clean: { summary: 'delete expired data now', load: () => import('./commands/clean.ts') },
-  mode: {
-    summary: 'show or change the flush and replication modes',
-    load: () => import('./commands/mode.ts'),
-  },
-  lost: {
-    summary: 'list or resend messages lost in a failover',
-    load: () => import('./commands/lost.ts'),
-  },
-  backup: { summary: 'back up a running broker group to a file', load: () => import('./commands/backup.ts') },
-  restore: { summary: 'restore a backup into an empty node', load: () => import('./commands/restore.ts') },
-  recover: {
-    summary: 'recover a group after permanent node loss',
-    load: () => import('./commands/recover.ts'),
-  },
-  'transfer-leader': {
-    summary: 'transfer leadership to another node',
-    load: () => import('./commands/transfer-leader.ts'),
-  },
-  member: {
-    summary: 'manage the members of a broker group',
-    load: () => import('./commands/member.ts'),
-  },
-  bench: { summary: 'benchmark sending or consuming', load: () => import('./commands/bench.ts') },
-  compare: {
-    summary: 'compare the speed and durability of all modes',
-    load: () => import('./commands/compare.ts'),
-  },
-  verify: {
-    summary: 'check a cluster for message loss while you inject faults',
-    load: () => import('./commands/verify.ts'),
+  'Measure and test': {
+    probe: { summary: 'send test messages and report their latency', load: () => import('./commands/probe.ts') },
+    bench: { summary: 'benchmark sending or consuming', load: () => import('./commands/bench.ts') },
+    compare: { summary: 'compare the speed and durability of all modes', load: () => import('./commands/compare.ts') },
+    verify: {
+      summary: 'check a cluster for message loss while you inject faults',
+      load: () => import('./commands/verify.ts'),
+    },
   },
 }
 
@@ -130,6 +80,7 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .description('A RocketMQ-compatible message broker with Raft replication')
     .version(version, '-V, --version')
     .option('--verbose', 'enable debug logging and print stack traces')
+    .commandsGroup('Help:')
     .helpCommand('help [command]', 'display help for a command')
     .exitOverride((end) => process.exit(isUsageError(end) ? USAGE_EXIT_CODE : end.exitCode))
     .enablePositionalOptions()
@@ -146,13 +97,16 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
       optionDescription: (option) => `${new Help().optionDescription(option)}${option.mandatory ? ' (required)' : ''}`,
     })
   const requested = requestedCommand(argv)
-  for (const [name, { summary, load }] of Object.entries(entries)) {
-    if (name === requested) (await load()).register(program)
-    else program.command(name).description(summary)
-    program.commands.at(-1)?.summary(summary)
+  for (const [task, entries] of Object.entries(tasks)) {
+    for (const [name, { summary, load }] of Object.entries(entries)) {
+      if (name === requested) (await load()).register(program)
+      else program.command(name).description(summary)
+      program.commands.at(-1)?.summary(summary).helpGroup(`${task}:`)
+    }
   }
-  for (const command of program.commands) if (command.name() === requested) setUsageHint(command, `raftmq ${requested}`)
-  if (requested !== undefined && requested !== 'help' && !Object.hasOwn(entries, requested) && isHelp(argv)) {
+  const command = program.commands.find((candidate) => candidate.name() === requested)
+  if (command !== undefined) setUsageHint(command, `raftmq ${requested}`)
+  else if (requested !== undefined && requested !== 'help' && isHelp(argv)) {
     program.error(`error: unknown command '${requested}'`, { exitCode: USAGE_EXIT_CODE })
   }
   return program

@@ -3,16 +3,11 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { register as config } from '../../src/cli/commands/config.ts'
 import { register as dlq } from '../../src/cli/commands/dlq.ts'
-import { register as exportCommand } from '../../src/cli/commands/export.ts'
+import { register as metadataCommand } from '../../src/cli/commands/metadata.ts'
 import { register as group } from '../../src/cli/commands/group.ts'
-import { register as importTables } from '../../src/cli/commands/import.ts'
-import { register as kv } from '../../src/cli/commands/kv.ts'
 import { register as lost } from '../../src/cli/commands/lost.ts'
 import { register as message } from '../../src/cli/commands/message.ts'
-import { register as permission } from '../../src/cli/commands/permission.ts'
 import { register as probe } from '../../src/cli/commands/probe.ts'
-import { register as producers } from '../../src/cli/commands/producers.ts'
-import { register as stats } from '../../src/cli/commands/stats.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
@@ -36,21 +31,7 @@ beforeEach(() => {
   directory = temporaryDirectory()
 })
 
-const commands = runWith([
-  topic,
-  group,
-  message,
-  dlq,
-  importTables,
-  exportCommand,
-  lost,
-  config,
-  kv,
-  permission,
-  probe,
-  producers,
-  stats,
-])
+const commands = runWith([topic, group, message, dlq, metadataCommand, lost, config, probe])
 const run = (...args: string[]): Promise<Outcome> => commands([...args, '-n', cluster.namesrv])
 const json = async (...args: string[]): Promise<unknown> => JSON.parse((await run(...args, '--json')).out)
 const lines = async (...args: string[]): Promise<unknown[]> =>
@@ -217,7 +198,7 @@ describe('import', () => {
     // Store one message so that offset 1 is valid.
     await run('topic', 'create', 'Moved', '--queues', '1')
     await producer.send({ topic: 'Moved', body: 'x' })
-    const args = ['import', ...paths, '--broker', 'broker-a']
+    const args = ['metadata', 'import', ...paths, '--broker', 'broker-a']
     const rows = await json(...args)
     expect(rows).toEqual([
       { kind: 'topic', name: '%RETRY%old', result: 'skipped', detail: 'created on demand for its group' },
@@ -261,7 +242,7 @@ describe('import', () => {
       return join(directory, name)
     })
     const offsetOf = async (): Promise<unknown> => {
-      const rows = await json('import', ...paths, '--broker', 'broker-a')
+      const rows = await json('metadata', 'import', ...paths, '--broker', 'broker-a')
       return Array.isArray(rows) ? rows.at(-1) : rows
     }
     const row = { kind: 'offset', name: 'late Fresh/0' }
@@ -279,12 +260,14 @@ describe('import', () => {
     const files = { 'a.json': '{"delayLevel":1}', 'b.json': 'not json', 'topics.json': topicsJson }
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
     const args = ['--broker', 'broker-a']
-    expect((await run('import', join(directory, 'a.json'), ...args)).error).toMatch(
+    expect((await run('metadata', 'import', join(directory, 'a.json'), ...args)).error).toMatch(
       /a\.json is not a RocketMQ metadata file: expected one of topicConfigTable, subscriptionGroupTable, offsetTable$/,
     )
-    expect((await run('import', join(directory, 'b.json'), ...args)).error).toMatch(/b\.json is not valid JSON$/)
-    expect((await run('import', join(directory, 'none.json'), ...args)).error).toContain('no such file')
-    expect((await run('import', join(directory, 'topics.json'), '--broker', 'nope')).error).toBe(
+    expect((await run('metadata', 'import', join(directory, 'b.json'), ...args)).error).toMatch(
+      /b\.json is not valid JSON$/,
+    )
+    expect((await run('metadata', 'import', join(directory, 'none.json'), ...args)).error).toContain('no such file')
+    expect((await run('metadata', 'import', join(directory, 'topics.json'), '--broker', 'nope')).error).toBe(
       'no broker group nope is registered',
     )
   })
@@ -295,24 +278,26 @@ describe('export', () => {
     await run('topic', 'create', 'Exported', '--queues', '3')
     await run('group', 'create', 'exported')
     const dir = join(directory, 'config')
-    expect((await run('export', '--broker', 'broker-a', '--dir', dir)).notes).toBe(
+    expect((await run('metadata', 'export', '--broker', 'broker-a', '--dir', dir)).notes).toBe(
       `wrote topics.json, subscriptionGroup.json, consumerOffset.json to ${dir}\n`,
     )
     const files = ['topics.json', 'subscriptionGroup.json', 'consumerOffset.json'].map((name) => join(dir, name))
-    const { notes, out } = await run('import', ...files, '--broker', 'broker-a')
+    const { notes, out } = await run('metadata', 'import', ...files, '--broker', 'broker-a')
     expect(notes).toMatch(/^0 created, 0 changed, \d+ unchanged, \d+ skipped\n$/)
     expect(out).toMatch(/^topic +Exported +unchanged +3 queues/m)
     expect(out).toMatch(/^group +exported +unchanged/m)
-    expect((await run('export', '--broker', 'nope', '--dir', dir)).error).toBe('no broker group nope is registered')
+    expect((await run('metadata', 'export', '--broker', 'nope', '--dir', dir)).error).toBe(
+      'no broker group nope is registered',
+    )
   })
 
   test('fails if the output directory cannot be created', async () => {
     writeFileSync(join(directory, 'file'), '')
-    const { error } = await run('export', '--broker', 'broker-a', '--dir', join(directory, 'file', 'a'))
+    const { error } = await run('metadata', 'export', '--broker', 'broker-a', '--dir', join(directory, 'file', 'a'))
     expect(error).toMatch(/ENOTDIR|EEXIST/)
     // Node's recursive mkdir loops forever on this path.
     if (process.platform !== 'linux') return
-    expect((await run('export', '--broker', 'broker-a', '--dir', '/proc/a/b')).error).toContain('/proc/a')
+    expect((await run('metadata', 'export', '--broker', 'broker-a', '--dir', '/proc/a/b')).error).toContain('/proc/a')
   })
 })
 
@@ -354,20 +339,20 @@ describe('config', () => {
 
 describe('kv', () => {
   test('sets, gets, lists and deletes keys', async () => {
-    expect((await run('kv', 'list', 'N')).notes).toBe('namespace N is empty\n')
-    expect((await run('kv', 'set', 'N', 'a', '1')).notes).toBe('set key a in namespace N\n')
-    await run('kv', 'set', 'N', 'b', '2')
-    expect((await run('kv', 'get', 'N', 'a')).out).toBe('1\n')
-    expect(await json('kv', 'list', 'N')).toEqual({ a: '1', b: '2' })
-    expect((await run('kv', 'delete', 'N', 'a')).notes).toBe('deleted key a from namespace N\n')
-    expect((await run('kv', 'get', 'N', 'a')).error).toBe('key a does not exist in namespace N')
+    expect((await run('config', 'kv', 'list', 'N')).notes).toBe('namespace N is empty\n')
+    expect((await run('config', 'kv', 'set', 'N', 'a', '1')).notes).toBe('set key a in namespace N\n')
+    await run('config', 'kv', 'set', 'N', 'b', '2')
+    expect((await run('config', 'kv', 'get', 'N', 'a')).out).toBe('1\n')
+    expect(await json('config', 'kv', 'list', 'N')).toEqual({ a: '1', b: '2' })
+    expect((await run('config', 'kv', 'delete', 'N', 'a')).notes).toBe('deleted key a from namespace N\n')
+    expect((await run('config', 'kv', 'get', 'N', 'a')).error).toBe('key a does not exist in namespace N')
   })
 
   test('reads from the first reachable name server', async () => {
-    await run('kv', 'set', 'N', 'c', '3')
+    await run('config', 'kv', 'set', 'N', 'c', '3')
     const namesrv = `127.0.0.1:1;${cluster.namesrv}`
-    expect((await commands(['kv', 'get', 'N', 'c', '-n', namesrv])).out).toBe('3\n')
-    expect((await commands(['kv', 'get', 'N', 'nope', '-n', namesrv])).error).toBe(
+    expect((await commands(['config', 'kv', 'get', 'N', 'c', '-n', namesrv])).out).toBe('3\n')
+    expect((await commands(['config', 'kv', 'get', 'N', 'nope', '-n', namesrv])).error).toBe(
       'key nope does not exist in namespace N',
     )
   })
@@ -375,7 +360,7 @@ describe('kv', () => {
   test.each(['list N', 'get N a', 'set N a 1', 'delete N a'])(
     '%s fails if no name server is reachable',
     async (args) => {
-      expect((await commands(['kv', ...args.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
+      expect((await commands(['config', 'kv', ...args.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
         'cannot reach a name server at 127.0.0.1:1: connection refused',
       )
     },
@@ -385,13 +370,15 @@ describe('kv', () => {
 describe('permission', () => {
   test('revokes and restores the write permission of a broker group', async () => {
     await run('topic', 'create', 'W', '--queues', '1')
-    expect((await run('permission', 'wipe', '--broker', 'broker-a')).notes).toMatch(
+    expect((await run('config', 'permission', 'wipe', '--broker', 'broker-a')).notes).toMatch(
       /^broker-a: write permission revoked, \d+ topics\n$/,
     )
-    expect((await run('permission', 'restore', '--broker', 'broker-a')).notes).toMatch(
+    expect((await run('config', 'permission', 'restore', '--broker', 'broker-a')).notes).toMatch(
       /^broker-a: write permission restored, \d+ topics\n$/,
     )
-    expect((await run('permission', 'wipe', '--broker', 'nope')).error).toBe('no broker group nope is registered')
+    expect((await run('config', 'permission', 'wipe', '--broker', 'nope')).error).toBe(
+      'no broker group nope is registered',
+    )
   })
 })
 
@@ -405,19 +392,19 @@ describe('producers and stats', () => {
     await until('the message', () => count === 1)
     await consumer.commit()
     await until('the group to appear in stats', async () => {
-      const rows = await json('stats', '-t', 'S')
+      const rows = await json('topic', 'stats', '-t', 'S')
       return JSON.stringify(rows).includes('readers')
     })
-    expect(await json('stats', '-t', 'S')).toMatchObject([{ topic: 'S', group: 'readers', lag: 0 }])
-    expect((await run('stats')).out).toMatch(/ in 24 h +out 24 h\n(.*\n)*S +readers +0 /)
-    expect((await run('stats', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
+    expect(await json('topic', 'stats', '-t', 'S')).toMatchObject([{ topic: 'S', group: 'readers', lag: 0 }])
+    expect((await run('topic', 'stats')).out).toMatch(/ in 24 h +out 24 h\n(.*\n)*S +readers +0 /)
+    expect((await run('topic', 'stats', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
     await producer.register('S')
     const rows = await until('the producer', async () => {
-      const found = await json('producers', '-g', 'p')
+      const found = await json('group', 'producers', '-g', 'p')
       return Array.isArray(found) && found.length > 0 && found
     })
     expect(rows).toMatchObject([{ group: 'p', clientId: producer.clientId, brokerName: 'broker-a' }])
-    expect((await run('producers', '-g', 'unknown')).notes).toBe('no connected producers\n')
+    expect((await run('group', 'producers', '-g', 'unknown')).notes).toBe('no connected producers\n')
     await consumer.close()
   })
 })

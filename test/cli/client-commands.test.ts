@@ -9,7 +9,7 @@ import { register as message } from '../../src/cli/commands/message.ts'
 import { register as produce } from '../../src/cli/commands/produce.ts'
 import { register as status } from '../../src/cli/commands/status.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
-import { register as transferLeader } from '../../src/cli/commands/transfer-leader.ts'
+import { register as memberCommand } from '../../src/cli/commands/member.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { FakeCluster } from '../support/fake-broker.ts'
 import { runWith, terminal } from '../support/terminal.ts'
@@ -17,7 +17,7 @@ import { until } from '../support/until.ts'
 import { opened } from '../support/open.ts'
 import { clusterWithTopic, isSend, unconfirmedSend } from '../support/sending.ts'
 
-const run = runWith([message, produce, consume, status, topic, group, transferLeader, bench])
+const run = runWith([message, produce, consume, status, topic, group, memberCommand, bench])
 
 describe('produce', () => {
   test('sends one message per input line and reports the number acknowledged', async () => {
@@ -362,7 +362,7 @@ describe('group', () => {
 describe('transfer-leader', () => {
   test('sends the request to the leader and reports a rejection', async () => {
     const fake = await clusterWithTopic()
-    const at = ['transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to']
+    const at = ['member', 'transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to']
     expect((await run([...at, 'n1'])).notes).toMatch(/^broker-a: leadership transferred to n1 in \d+ ms\n$/)
     expect((await run([...at, 'n9'])).error).toBe('request rejected with SYSTEM_ERROR: no node n9')
     expect(fake.transfers).toEqual(['n1', 'n9'])

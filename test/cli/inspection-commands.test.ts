@@ -2,11 +2,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { register as clean } from '../../src/cli/commands/clean.ts'
-import { register as exporting } from '../../src/cli/commands/export.ts'
+import { register as metadataCommand } from '../../src/cli/commands/metadata.ts'
 import { register as group } from '../../src/cli/commands/group.ts'
 import { register as message } from '../../src/cli/commands/message.ts'
 import { register as probe } from '../../src/cli/commands/probe.ts'
-import { register as queue } from '../../src/cli/commands/queue.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
 import { PopConsumer, Producer, PushConsumer, TransactionProducer } from '../../src/client/index.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
@@ -26,7 +25,7 @@ afterAll(async () => {
   await cluster.close()
 })
 
-const commands = runWith([clean, exporting, group, message, probe, queue, topic])
+const commands = runWith([clean, metadataCommand, group, message, probe, topic])
 const run = (...args: string[]): Promise<Outcome> => commands([...args, '-n', cluster.namesrv])
 const json = async (...args: string[]): Promise<unknown> => JSON.parse((await run(...args, '--json')).out)
 const queueArgs = ['--broker', 'broker-a', '--queue', '0']
@@ -191,7 +190,7 @@ describe('topic create', () => {
     const { notes } = await run('topic', 'create', 'Shaped', ...config)
     expect(notes).toBe('Shaped: 8 read queues, 2 write queues on broker-a\n')
     const dir = temporaryDirectory()
-    await run('export', '--broker', 'broker-a', '--dir', dir)
+    await run('metadata', 'export', '--broker', 'broker-a', '--dir', dir)
     const { topicConfigTable } = JSON.parse(readFileSync(join(dir, 'topics.json'), 'utf8'))
     expect(topicConfigTable['Shaped']).toMatchObject({
       readQueueNums: 8,
@@ -253,33 +252,35 @@ describe('queue', () => {
   test('shows consume queue entries', async () => {
     await run('topic', 'create', 'Q', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'Q', body: `${n}`, tag: 'A' })
-    const found = await json('queue', '-t', 'Q', ...queueArgs, '--from', '1')
+    const found = await json('topic', 'queue', '-t', 'Q', ...queueArgs, '--from', '1')
     expect(found).toMatchObject({
       minQueueOffset: 0,
       maxQueueOffset: 3,
       units: [{ queueOffset: 1 }, { queueOffset: 2 }],
     })
-    const { out, notes } = await run('queue', '-t', 'Q', ...queueArgs, '--count', '1')
+    const { out, notes } = await run('topic', 'queue', '-t', 'Q', ...queueArgs, '--count', '1')
     expect(out).toMatch(/^queue offset +offset +bytes +tags code\n +0 +\d+ +\d+ +65\n$/)
     expect(notes).toBe('Q/0 on broker-a: min offset 0, max offset 3\n')
-    expect((await run('queue', '-t', 'Q', ...queueArgs, '--from', '9')).notes).toBe(
+    expect((await run('topic', 'queue', '-t', 'Q', ...queueArgs, '--from', '9')).notes).toBe(
       'Q/0 on broker-a: min offset 0, max offset 3\nno entries at offset 9\n',
     )
   })
 
   test('shows no entries for an empty topic', async () => {
     await run('topic', 'create', 'Unused', '--queues', '1')
-    expect((await run('queue', '-t', 'Unused', ...queueArgs)).notes).toBe(
+    expect((await run('topic', 'queue', '-t', 'Unused', ...queueArgs)).notes).toBe(
       'Unused/0 on broker-a: min offset 0, max offset 0\nno entries at offset 0\n',
     )
-    expect((await run('queue', '-t', 'Unused', '--broker', 'broker-a', '--queue', '1')).error).toMatch(/not exist/)
+    expect((await run('topic', 'queue', '-t', 'Unused', '--broker', 'broker-a', '--queue', '1')).error).toMatch(
+      /not exist/,
+    )
   })
 
   test('rejects an unknown topic or broker group', async () => {
-    expect((await run('queue', '-t', 'Nowhere', ...queueArgs)).error).toMatch(
+    expect((await run('topic', 'queue', '-t', 'Nowhere', ...queueArgs)).error).toMatch(
       /^request rejected with SYSTEM_ERROR: 0@Nowhere is not exist/,
     )
-    expect((await run('queue', '-t', 'Q', '--broker', 'nope', '--queue', '0')).error).toBe(
+    expect((await run('topic', 'queue', '-t', 'Q', '--broker', 'nope', '--queue', '0')).error).toBe(
       'no broker group nope is registered',
     )
   })

@@ -1,9 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { register as config } from '../../src/cli/commands/config.ts'
 import { register as group } from '../../src/cli/commands/group.ts'
-import { register as kv } from '../../src/cli/commands/kv.ts'
 import { register as mode } from '../../src/cli/commands/mode.ts'
-import { register as permission } from '../../src/cli/commands/permission.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { runWith } from '../support/terminal.ts'
@@ -14,7 +12,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => cluster.close())
 
-const commands = runWith([topic, group, kv, config, mode, permission])
+const commands = runWith([topic, group, config, mode])
 const brokers = ['broker-a']
 const broker = 'broker-a'
 
@@ -34,21 +32,21 @@ const writes: readonly (readonly [words: string, expected: object])[] = [
   ['group mode G -t T --mode pop', { group: 'G', topic: 'T', mode: 'pop', popShareQueueNum: 0, brokers }],
   ['group create H', { group: 'H' }],
   ['group clone G H', { from: 'G', to: 'H', topic: null }],
-  ['kv set N a 1', { namespace: 'N', key: 'a', value: '1' }],
-  ['kv delete N a', { namespace: 'N', key: 'a' }],
+  ['config kv set N a 1', { namespace: 'N', key: 'a', value: '1' }],
+  ['config kv delete N a', { namespace: 'N', key: 'a' }],
   ['config set --broker broker-a transactionCheckMax=7', { broker, changes: { transactionCheckMax: '7' } }],
   ['mode set --broker broker-a --flush async', { broker, flush: 'async', replication: 'sync' }],
-  ['permission wipe --broker broker-a', { broker, topics: expect.any(Number) }],
-  ['permission restore --broker broker-a', { broker, topics: expect.any(Number) }],
+  ['config permission wipe --broker broker-a', { broker, topics: expect.any(Number) }],
+  ['config permission restore --broker broker-a', { broker, topics: expect.any(Number) }],
   ['group delete G', { group: 'G' }],
   ['topic delete T', { topic: 'T' }],
 ]
 
 test('commands that change state print one JSON document with the command name', async () => {
   for (const [commandLine, expected] of writes) {
-    const [noun = '', verb = ''] = commandLine.split(' ')
+    const [name] = /^(?:config (?:kv|permission)|\w+) \w+/.exec(commandLine) ?? []
     const { out, notes, error } = await commands([...commandLine.split(' '), '-n', cluster.namesrv, '--json'])
     expect([error, notes], commandLine).toEqual([undefined, ''])
-    expect(JSON.parse(out), commandLine).toEqual({ command: `${noun} ${verb}`, ...expected })
+    expect(JSON.parse(out), commandLine).toEqual({ command: name, ...expected })
   }
 })

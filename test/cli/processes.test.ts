@@ -293,7 +293,7 @@ test.skipIf(!existsSync(FULL))(
     const { server, address } = await namesrvOn(log)
     closeSync(log)
     const exit = new Promise((done) => server.once('exit', done))
-    const set = (): Run => raftmq('kv', 'set', 'space', 'key', 'value', '-n', address)
+    const set = (): Run => raftmq('config', 'kv', 'set', 'space', 'key', 'value', '-n', address)
     await expect.poll(() => set().exit, { timeout: 20_000 }).toBe(0)
     // The shutdown log line cannot be written either.
     server.kill('SIGTERM')

@@ -1,3 +1,4 @@
+import type { Command } from 'commander'
 import { expect, test } from 'vitest'
 import { describeOptions } from '../../src/cli/support/option-report.ts'
 import { buildProgram, verboseFirst } from '../../src/cli/program.ts'
@@ -5,53 +6,36 @@ import { integer } from '../../src/lib/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { ServerKeys } from '../../src/lib/server-keys.ts'
 
-const names = [
-  'up',
-  'namesrv',
-  'broker',
-  'proxy',
-  'init',
-  'doctor',
-  'console',
-  'produce',
-  'consume',
-  'status',
-  'topic',
-  'group',
-  'filter',
-  'quota',
-  'message',
-  'usage',
-  'queue',
-  'dlq',
-  'stats',
-  'probe',
-  'producers',
-  'config',
-  'user',
-  'acl',
-  'kv',
-  'permission',
-  'export',
-  'import',
-  'clean',
-  'mode',
-  'lost',
-  'backup',
-  'restore',
-  'recover',
-  'transfer-leader',
-  'member',
-  'bench',
-  'compare',
-  'verify',
-]
+const tasks = {
+  'Run servers': ['up', 'init', 'namesrv', 'broker', 'proxy', 'console'],
+  'Work with messages': ['produce', 'consume', 'message', 'dlq', 'topic', 'group'],
+  'Control access and resources': ['user', 'acl', 'quota', 'usage'],
+  'Operate a cluster': ['status', 'doctor', 'config', 'member', 'mode', 'clean'],
+  'Back up, migrate and recover': ['backup', 'metadata', 'lost', 'recover'],
+  'Measure and test': ['probe', 'bench', 'compare', 'verify'],
+}
+const names = Object.values(tasks).flat()
+
+/** The commands under `command` that have no subcommands, with their full names. */
+function leavesOf(command: Command | undefined, name: string): (readonly [string, Command])[] {
+  if (command === undefined) return []
+  if (command.commands.length === 0) return [[name, command]]
+  return command.commands.flatMap((child) => leavesOf(child, `${name} ${child.name()}`))
+}
 
 test('the top-level help lists every command without loading any', async () => {
   const program = await buildProgram(['--help'], '1.2.3')
   expect(program.commands.map((command) => command.name())).toEqual(names)
   expect(program.commands.every((command) => command.options.length === 0)).toBe(true)
   expect(program.version()).toBe('1.2.3')
+})
+
+test('the top-level help groups the commands by task', async () => {
+  const sections = (await buildProgram(['--help'], '1')).helpInformation().split('\n\n')
+  for (const [task, commands] of Object.entries(tasks)) {
+    const section = sections.find((text) => text.startsWith(`${task}:\n`)) ?? ''
+    expect(section.match(/(?<=^ {2})[a-z]+/gm)).toEqual(commands)
+  }
 })
 
 test.each(names)('%s is loaded on demand and has a help text', async (name) => {
@@ -88,20 +72,18 @@ test('directory options reject an empty string', async () => {
       }
     }
   }
-  expect(rejecting).toEqual(['up', 'init', 'export', 'lost', 'lost', 'compare', 'verify'])
+  expect(rejecting).toEqual(['up', 'init', 'metadata', 'lost', 'lost', 'compare', 'verify'])
 })
 
 /** Commands that run servers, or that read or write raw data. */
-const withoutJson = ['namesrv', 'broker', 'proxy', 'produce', 'kv get', 'export']
+const withoutJson = ['namesrv', 'broker', 'proxy', 'produce', 'config kv get', 'metadata export']
 
 test('all other commands support --json', async () => {
   const missing: string[] = []
   for (const name of names) {
     const program = await buildProgram([name], '1')
     const command = program.commands.find((candidate) => candidate.name() === name)
-    const leaves = command?.commands.length === 0 ? [command] : (command?.commands ?? [])
-    for (const leaf of leaves) {
-      const commandName = leaf === command ? name : `${name} ${leaf.name()}`
+    for (const [commandName, leaf] of leavesOf(command, name)) {
       if (!leaf.options.some(({ long }) => long === '--json')) missing.push(commandName)
     }
   }

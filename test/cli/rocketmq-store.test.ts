@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { register as compare } from '../../src/cli/commands/compare.ts'
 import { register as lost } from '../../src/cli/commands/lost.ts'
 import { register as recover } from '../../src/cli/commands/recover.ts'
-import { register as restore } from '../../src/cli/commands/restore.ts'
+import { register as backupCommand } from '../../src/cli/commands/backup.ts'
 import { register as verify } from '../../src/cli/commands/verify.ts'
 import { localNamesrvOptions } from '../../src/local-cluster/cluster-directory.ts'
 import { startLocalCluster } from '../../src/local-cluster/local-cluster.ts'
@@ -61,7 +61,7 @@ function stateOf(top: string): unknown[] {
   })
 }
 
-const run = runWith([compare, lost, recover, restore, verify])
+const run = runWith([compare, lost, recover, backupCommand, verify])
 const failureOf = (work: Promise<unknown>): Promise<string> => work.then(() => 'succeeded', errorMessage)
 const cli = async (...args: string[]): Promise<string> => (await run(args)).error ?? 'succeeded'
 
@@ -88,7 +88,7 @@ const commands: Readonly<Record<string, (dir: string) => Promise<string>>> = {
   },
   startCluster: (dir) => failureOf(startCluster({ dir, nodes: 1 }).then(opened)),
   recover: (dir) => cli('recover', '--force-single-node', '--confirm', '-c', configFile(`storePathRootDir=${dir}`)),
-  restore: (dir) => cli('restore', 'backup', '-c', configFile(`storePathRootDir=${dir}`)),
+  restore: (dir) => cli('backup', 'restore', 'backup', '-c', configFile(`storePathRootDir=${dir}`)),
   'lost list': (dir) => cli('lost', 'list', '--dir', dir),
   'lost resend': (dir) => cli('lost', 'resend', '--dir', dir),
   verify: (dir) => cli('verify', '-n', '127.0.0.1:1', '--out', dir),
@@ -125,7 +125,7 @@ describe.each([
     const lines = [`storePathRootDir=${path}`, `storePathCommitLog=${join(top, name)}`]
     expect(await broker(...lines)).toMatch(REFUSAL)
     expect(await broker(...lines, ...SLAVE)).toMatch(REFUSAL)
-    expect(await cli('restore', 'backup', '-c', configFile(...lines))).toMatch(REFUSAL)
+    expect(await cli('backup', 'restore', 'backup', '-c', configFile(...lines))).toMatch(REFUSAL)
     expect([top, path].map(stateOf)).toEqual(before)
   })
 })

@@ -1,10 +1,9 @@
-/** `raftmq backup` and `raftmq restore`. */
+/** `raftmq backup create` and `raftmq backup restore`. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import { register as backupCommand } from '../../src/cli/commands/backup.ts'
-import { register as restoreCommand } from '../../src/cli/commands/restore.ts'
 import { pendingMessages } from '../../src/client/admin/pending-messages.ts'
 import { ScriptFilters } from '../../src/client/admin/script-filters.ts'
 import { Access, Admin, AdminConnection, Producer, PushConsumer, TransactionProducer } from '../../src/client/index.ts'
@@ -31,7 +30,7 @@ import { runWith } from '../support/terminal.ts'
 type Properties = Readonly<Record<string, string>>
 
 const PATIENT = { timeout: 60_000, interval: 50 }
-const raftmq = runWith([backupCommand, restoreCommand])
+const raftmq = runWith([backupCommand])
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 const clusterSecret = new ClusterSecret('0123456789abcdef'.repeat(4), 'a test')
 const app = { accessKey: 'app', secretKey: 'app-secret' }
@@ -44,7 +43,7 @@ function restore(file: string, properties: Properties, ...args: string[]) {
       .map(([key, value]) => `${key}=${value}\n`)
       .join(''),
   )
-  return raftmq(['restore', file, '-c', configFile, ...args])
+  return raftmq(['backup', 'restore', file, '-c', configFile, ...args])
 }
 
 /** A name server and the configurations of a new group, with other ids and ports than any `startCluster` group. */
@@ -211,7 +210,7 @@ test('restores a log that retention has shortened, with its queue offsets', { ti
   }, PATIENT)
   await producer.send({ topic: 'T', body: '5' })
   const path = join(temporaryDirectory(), 'backup')
-  const outcome = await raftmq(['backup', path, '-n', cluster.namesrv])
+  const outcome = await raftmq(['backup', 'create', path, '-n', cluster.namesrv])
   expect(outcome.notes).toMatch(
     /^copying: .* \(100%\)\nverifying: .* \(100%\)\nbacked up broker-a at commit index \d+/m,
   )
@@ -247,7 +246,7 @@ test('restores JMS queues and durable subscriptions, and redelivers what was una
   await worker.sender('jobs')
   await worker.close()
   const path = join(temporaryDirectory(), 'backup')
-  expect(await raftmq(['backup', path, '-n', cluster.namesrv])).toMatchObject({ error: undefined })
+  expect(await raftmq(['backup', 'create', path, '-n', cluster.namesrv])).toMatchObject({ error: undefined })
 
   const { nodes } = await newGroup({})
   for (const node of nodes) await restore(path, node)
@@ -265,11 +264,11 @@ test('refuses a damaged backup and overwrites nothing', async () => {
   const cluster = opened(await startCluster({ nodes: 1 }))
   const dir = temporaryDirectory()
   const path = join(dir, 'backup')
-  await raftmq(['backup', path, '-n', cluster.namesrv])
+  await raftmq(['backup', 'create', path, '-n', cluster.namesrv])
   const bytes = readFileSync(path)
-  expect((await raftmq(['backup', path, '-n', cluster.namesrv])).error).toMatch('already exists')
+  expect((await raftmq(['backup', 'create', path, '-n', cluster.namesrv])).error).toMatch('already exists')
   expect([readdirSync(dir), readFileSync(path).equals(bytes)]).toEqual([['backup'], true])
-  expect((await raftmq(['restore', path, '--check'])).notes).toMatch('is a valid backup of broker-a')
+  expect((await raftmq(['backup', 'restore', path, '--check'])).notes).toMatch('is a valid backup of broker-a')
 
   const node = { brokerName: 'broker-a', storePathRootDir: join(dir, 'store') }
   const damaged = join(dir, 'damaged')
@@ -303,14 +302,14 @@ test('restores an encrypted backup only with its passphrase, and only if it is u
   await producer.start()
   await producer.send({ topic: 'T', body: 'confidential'.padEnd(2_500_000) })
   const dir = temporaryDirectory()
-  const [path = '', plain = '', damaged = '', secret = ''] = ['backup', 'plain', 'damaged', 'secret'].map((name) =>
-    join(dir, name),
+  const [path = '', plain = '', damaged = '', secret = ''] = ['backup', 'create', 'plain', 'damaged', 'secret'].map(
+    (name) => join(dir, name),
   )
   const passphrase = 'correct horse'
   writeFileSync(secret, `${passphrase}\n`)
   const withSecret = ['--passphrase-file', secret]
-  expect((await raftmq(['backup', path, '-n', cluster.namesrv, ...withSecret])).notes).toMatch('encrypted')
-  expect((await raftmq(['backup', plain, '-n', cluster.namesrv])).notes).not.toMatch('warning')
+  expect((await raftmq(['backup', 'create', path, '-n', cluster.namesrv, ...withSecret])).notes).toMatch('encrypted')
+  expect((await raftmq(['backup', 'create', plain, '-n', cluster.namesrv])).notes).not.toMatch('warning')
   const bytes = readFileSync(path)
   expect([bytes, readFileSync(plain)].map((file) => file.includes('confidential'))).toEqual([false, true])
 
@@ -332,7 +331,7 @@ test('restores an encrypted backup only with its passphrase, and only if it is u
   }
 
   vi.stubEnv('RAFTMQ_BACKUP_PASSPHRASE', passphrase)
-  const checked = await raftmq(['restore', path, '--check']).finally(() => vi.unstubAllEnvs())
+  const checked = await raftmq(['backup', 'restore', path, '--check']).finally(() => vi.unstubAllEnvs())
   expect(checked.notes).toMatch('is a valid backup')
   const { namesrv, nodes } = await newGroup({})
   for (const each of nodes.slice(0, 2)) await restore(path, each, ...withSecret)

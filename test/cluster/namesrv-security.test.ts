@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { register as acl } from '../../src/cli/commands/acl.ts'
 import { register as config } from '../../src/cli/commands/config.ts'
-import { register as kv } from '../../src/cli/commands/kv.ts'
 import { register as status } from '../../src/cli/commands/status.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
 import { register as user } from '../../src/cli/commands/user.ts'
@@ -22,7 +21,7 @@ import { runWith, terminal } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 
 const SECRET = '0123456789abcdef'
-const commands = runWith([acl, config, kv, status, topic, user])
+const commands = runWith([acl, config, status, topic, user])
 
 async function start(properties: Record<string, string> = {}) {
   const clusterSecretFile = join(temporaryDirectory(), 'secret')
@@ -54,7 +53,7 @@ function impostor(cluster: Cluster, header: HeaderRecord, stateVersion: number) 
 
 test('without access control, name server administration needs no credentials', { timeout: 60_000 }, async () => {
   const { run } = await start()
-  for (const line of ['kv set n k v', 'config set orderMessageEnable=true'])
+  for (const line of ['config kv set n k v', 'config set orderMessageEnable=true'])
     expect((await run(line)).error).toBeUndefined()
 })
 
@@ -65,7 +64,7 @@ test('with access control, the name server has the brokers verify administrators
     initAuthenticationUser: '{"username":"root","password":"secret"}',
   })
   await run('user create app --password secret', 'root')
-  for (const line of ['kv set n k v', 'config set orderMessageEnable=true', 'config show']) {
+  for (const line of ['config kv set n k v', 'config set orderMessageEnable=true', 'config show']) {
     expect((await run(line)).error).toContain('needs admin credentials')
     expect((await run(line, 'root', 'guess')).error).toContain('check signature failed')
     expect((await run(line, 'app')).error).toContain('no permission')

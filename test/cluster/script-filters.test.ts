@@ -1,6 +1,6 @@
 /** Script filters in a cluster: every consuming path, registration, failover, isolation and permissions. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { register as filterCommand } from '../../src/cli/commands/filter.ts'
+import { register as groupCommand } from '../../src/cli/commands/group.ts'
 import {
   Access,
   Admin,
@@ -165,7 +165,7 @@ describe('with three nodes', () => {
   })
 
   test('is managed with the CLI, and rejects invalid filters', async () => {
-    const raftmq = (...args: string[]) => runWith([filterCommand])(['filter', ...args, '-n', cluster.namesrv])
+    const raftmq = (...args: string[]) => runWith([groupCommand])(['group', 'filter', ...args, '-n', cluster.namesrv])
     await raftmq('set', 'cli', LARGE)
     expect(JSON.stringify(await raftmq('show', 'cli'))).toContain('amount >= 100')
     expect(JSON.stringify(await raftmq('list'))).toMatch(/cli +broker-a/)
@@ -193,7 +193,7 @@ describe('with three nodes', () => {
       for (const request of requests) {
         const { code, remark } = await client.invoke(leaderOf(cluster).address, request, 30_000)
         expect(code).not.toBe(ResponseCode.SUCCESS)
-        expect(remark).toContain('raftmq filter set')
+        expect(remark).toContain('raftmq group filter set')
       }
     })
   })

@@ -10,6 +10,7 @@ import {
   withConnection,
 } from '../support/client-io.ts'
 import { byteProgress } from '../support/progress.ts'
+import { addRestoreCommand } from './backup-restore.ts'
 
 interface BackupFlags extends PassphraseFlags {
   readonly namesrv: string
@@ -18,8 +19,10 @@ interface BackupFlags extends PassphraseFlags {
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  program
-    .command('backup <file>')
+  const parent = program.command('backup').description('Back up a broker group, and build a new group from a backup.')
+  parent
+    .command('create <file>')
+    .summary('back up a running broker group to a new file')
     .description('Back up a running broker group to a new file. It contains all messages and passwords.')
     .addOption(namesrvOption())
     .option('--broker <name>', 'broker group (default: the only one)')
@@ -43,7 +46,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
           progress: byteProgress(io),
         })
         const line = `backed up ${backup.broker} at commit index ${backup.index} to ${path}${passphrase === undefined ? '' : ', encrypted'}`
-        await reportChange(io, flags, line, { command: 'backup', file: path, ...backup })
+        await reportChange(io, flags, line, { command: 'backup create', file: path, ...backup })
       }),
     )
+  addRestoreCommand(parent, io)
 }

@@ -6,6 +6,8 @@ import { NameServers } from '../../client/admin/name-servers.ts'
 import { unregisteredVoters } from '../../client/admin/node-settings.ts'
 import { jsonOption, namesrvOption, print, processIo, reportChange, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
+import { addKvCommands } from './config-kv.ts'
+import { addPermissionCommands } from './config-permission.ts'
 
 interface ConfigFlags {
   readonly namesrv: string
@@ -37,6 +39,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--broker <name>', 'broker group (default: the name servers)')
     .addOption(jsonOption())
     .action((changes: readonly Pair[], flags: ConfigFlags) => set(changes, flags, io))
+  addKvCommands(config, io)
+  addPermissionCommands(config, io)
 }
 
 function pairs(text: string, previous: readonly Pair[] | undefined): readonly Pair[] {

@@ -25,6 +25,8 @@ import {
   printStatus,
 } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
+import { addProducersCommand } from './group-producers.ts'
+import { addFilterCommands } from './group-filter.ts'
 
 interface GroupFlags {
   readonly namesrv: string
@@ -46,7 +48,9 @@ const systemNames =
   /^(?:TOOLS_CONSUMER|raftmq_dlq|raftmq_consume|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  const group = program.command('group').description('Manage consumer groups and their offsets.')
+  const group = program
+    .command('group')
+    .description('Manage consumer groups, their offsets and filters, and list producer groups.')
   group
     .command('list')
     .description('list consumer groups')
@@ -114,6 +118,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
   addGroupInspection(group, io)
   addGroupSettings(group, io)
+  addFilterCommands(group, io)
+  addProducersCommand(group, io)
 }
 
 function resetTargetArgument(text: string): ResetTo {

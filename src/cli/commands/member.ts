@@ -3,6 +3,7 @@ import type { GroupChange, GroupMembers } from '../../client/admin/member-admin.
 import { integerArgument } from '../support/arguments.ts'
 import { namesrvOption, printStatus, print, processIo, formatTable, withAdmin } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
+import { addTransferLeaderCommand } from './member-transfer-leader.ts'
 
 interface MemberFlags {
   readonly namesrv: string
@@ -56,6 +57,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((flags: ChangeFlags & { readonly with: string }) =>
       applyChange(flags, { change: 'replace', id: flags.id, by: flags.with }, io),
     )
+  addTransferLeaderCommand(member, io)
 }
 
 function withTimeout(command: Command): Command {

@@ -48,7 +48,7 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
 
 const LOST_TABLES =
   'DATA LOSS if you continue: topics, groups, offsets, users, ACLs, sessions and pending transactions from before the start of the ' +
-  'log. Its messages are kept: create the topics again, or run raftmq import, to read them.'
+  'log. Its messages are kept: create the topics again, or run raftmq metadata import, to read them.'
 const LOST_QUEUE_STARTS =
   'If you continue, queues that have no message left restart at queue offset 0. Reset the offsets of their groups before ' +
   'producers resume, or those groups will skip messages.'

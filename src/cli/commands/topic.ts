@@ -22,6 +22,8 @@ import {
   withConnection,
 } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
+import { addQueueCommand } from './topic-queue.ts'
+import { addStatsCommand } from './topic-stats.ts'
 
 interface TopicFlags {
   readonly namesrv: string
@@ -46,7 +48,7 @@ const queueCountArgument = integerArgument(1, 1_024)
 const DEFAULTS = { queues: 4, permission: 'rw' } as const
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  const topic = program.command('topic').summary('create, list, show or delete topics').description('Manage topics.')
+  const topic = program.command('topic').description('Manage topics.')
   topic
     .command('create <topic>')
     .description('create a topic, or update the specified settings of an existing topic')
@@ -108,7 +110,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)))
-  addQueueCommands(topic, io)
+  addPlacementCommands(topic, io)
+  addStatsCommand(topic, io)
+  addQueueCommand(topic, io)
 }
 
 function queuesText(read: number, write: number): string {
@@ -235,7 +239,7 @@ interface OrderFlags {
   readonly json?: boolean
 }
 
-function addQueueCommands(topic: Command, io: ClientIo): void {
+function addPlacementCommands(topic: Command, io: ClientIo): void {
   topic
     .command('allocate <topic>')
     .description('preview how the queues would be allocated to a set of consumers')

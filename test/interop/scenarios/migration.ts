@@ -48,7 +48,7 @@ function copyFiles(stock: StockTarget, directory: string, topicAtGroup: string):
 
 export const migration: readonly Scenario[] = [
   {
-    name: 'raftmq import reads topics, groups and offsets from the files of a stock broker',
+    name: 'raftmq metadata import reads topics, groups and offsets from the files of a stock broker',
     skip: (target) => (target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'),
     timeoutMs: 120_000,
     async run(context) {
@@ -96,7 +96,14 @@ export const migration: readonly Scenario[] = [
           ['updateTopic', '-c', target.cluster, '-t', names.copied, '-r', '4', '-w', '4'],
         ])
         await here.send('p', { topic: names.copied, body: 'old', count: 12, shards: 4 })
-        const args = [raftmqProgram(), 'import', ...files.map((file) => join(directory, file)), '-n', target.namesrv]
+        const args = [
+          raftmqProgram(),
+          'metadata',
+          'import',
+          ...files.map((file) => join(directory, file)),
+          '-n',
+          target.namesrv,
+        ]
         const { stdout } = await run(process.execPath, [...args, '--broker', target.brokers[0] ?? '', '--json'])
         const rows = parseJson<Imported[]>(stdout).map(({ kind, name, result, detail }) =>
           [kind, name, result, detail].join(' | '),

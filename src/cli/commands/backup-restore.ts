@@ -8,7 +8,7 @@ import { loadBrokerConfiguration } from '../../process/broker-configuration.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { acceptsConnections } from '../support/accepts-connections.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../support/backup-passphrase.ts'
-import { type ClientIo, jsonOption, processIo, reportChange, stderrLog } from '../support/client-io.ts'
+import { type ClientIo, jsonOption, reportChange, stderrLog } from '../support/client-io.ts'
 import { byteProgress } from '../support/progress.ts'
 
 interface RestoreFlags extends PassphraseFlags {
@@ -17,9 +17,10 @@ interface RestoreFlags extends PassphraseFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addRestoreCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('restore <file>')
+    .summary('restore a backup into an empty node, or verify it')
     .description(
       'Restore a backup into the empty data directory of a stopped node. Run it with the same file on every node of the new group, and then start them.',
     )
@@ -36,7 +37,7 @@ const describe = ({ broker, index, createdMs }: VerifiedBackup): string =>
 async function check(path: string, flags: RestoreFlags, io: ClientIo): Promise<void> {
   const backup = await verifyBackup({ path, passphrase: await passphraseOf(flags, io) }, byteProgress(io)('verifying'))
   const line = `${path} is a valid backup of ${describe(backup)}`
-  await reportChange(io, flags, line, { command: 'restore --check', file: path, ...backup })
+  await reportChange(io, flags, line, { command: 'backup restore --check', file: path, ...backup })
 }
 
 async function restore(path: string, flags: RestoreFlags, io: ClientIo): Promise<void> {
@@ -56,7 +57,7 @@ async function restore(path: string, flags: RestoreFlags, io: ClientIo): Promise
   const next =
     peers.length > 1 ? 'restore the other nodes from the same file, then start them all' : 'you can now start it'
   const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}`
-  await reportChange(io, flags, line, { command: 'restore', file: path, node, dir, ...backup })
+  await reportChange(io, flags, line, { command: 'backup restore', file: path, node, dir, ...backup })
 }
 
 /** A node restored into a running group would vote without entries that it has acknowledged. */

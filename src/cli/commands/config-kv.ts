@@ -5,7 +5,6 @@ import {
   namesrvOption,
   printStatus,
   print,
-  processIo,
   formatTable,
   reportChange,
   withConnection,
@@ -17,9 +16,10 @@ interface KvFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  const kv = program
+export function addKvCommands(parent: Command, io: ClientIo): void {
+  const kv = parent
     .command('kv')
+    .summary('manage the key-value configuration of the name servers')
     .description(
       'Manage the key-value configuration of the name servers, for example the ORDER_TOPIC_CONFIG namespace.',
     )
@@ -49,7 +49,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withConnection(flags, io, async (connection) => {
         await new NameServers(connection).put(namespace, key, value)
         await reportChange(io, flags, `set key ${key} in namespace ${namespace}`, {
-          command: 'kv set',
+          command: 'config kv set',
           namespace,
           key,
           value,
@@ -62,7 +62,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withConnection(flags, io, async (connection) => {
         await new NameServers(connection).delete(namespace, key)
         await reportChange(io, flags, `deleted key ${key} from namespace ${namespace}`, {
-          command: 'kv delete',
+          command: 'config kv delete',
           namespace,
           key,
         })

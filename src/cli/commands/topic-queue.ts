@@ -1,15 +1,7 @@
 import type { Command } from 'commander'
 import { queueUnits } from '../../client/admin/queue-units.ts'
 import { integerArgument } from '../support/arguments.ts'
-import {
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
-  formatTable,
-  withConnection,
-} from '../support/client-io.ts'
+import { jsonOption, namesrvOption, printStatus, print, formatTable, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface QueueFlags {
@@ -22,9 +14,10 @@ interface QueueFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addQueueCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('queue')
+    .summary('show the entries of a consume queue')
     .description(
       'Show the consume queue entries on the leader: the CommitLog offset, size and tag hash of each message.',
     )

@@ -5,7 +5,7 @@ import type { Command } from 'commander'
 import { directoryArgument } from '../support/arguments.ts'
 import { exportTables } from '../../client/admin/table-export.ts'
 import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
-import { namesrvOption, printStatus, processIo, withConnection } from '../support/client-io.ts'
+import { namesrvOption, printStatus, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface ExportFlags {
@@ -14,9 +14,10 @@ interface ExportFlags {
   readonly dir: string
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addExportCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('export')
+    .summary('write the files of a broker group')
     .description(
       "Export topics.json, subscriptionGroup.json and consumerOffset.json in the format of RocketMQ's store/config directory.",
     )

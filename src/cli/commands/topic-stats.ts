@@ -4,7 +4,7 @@ import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import type { AdminConnection } from '../../client/admin/connection.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
 import { isUserTopic } from '../support/user-topics.ts'
-import { jsonOption, namesrvOption, print, processIo, formatTable, withConnection } from '../support/client-io.ts'
+import { jsonOption, namesrvOption, print, formatTable, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface StatsFlags {
@@ -25,9 +25,10 @@ interface Row {
   readonly outLast24h: number
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addStatsCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('stats')
+    .summary('show message rates and consumer lag')
     .description(
       'Show message rates over the last minute, totals over the last 24 hours, and consumer lag for each topic and group.',
     )

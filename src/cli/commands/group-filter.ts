@@ -8,7 +8,6 @@ import {
   namesrvOption,
   print,
   printStatus,
-  processIo,
   reportChange,
   withConnection,
 } from '../support/client-io.ts'
@@ -21,9 +20,10 @@ interface FilterFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  const filter = program
+export function addFilterCommands(parent: Command, io: ClientIo): void {
+  const filter = parent
     .command('filter')
+    .summary('manage the script filters of consumer groups')
     .description(
       'Manage script filters: JavaScript predicates that brokers apply to every consumer of a group. ' +
         'Brokers need enableScriptFilter=true (raftmq up --script-filters).',
@@ -43,7 +43,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addHelpText(
       'after',
       '\nThe function receives { topic, tag, keys, properties, body, bytes } and returns true or false:' +
-        "\n  raftmq filter set billing '(message) => JSON.parse(message.body).amount > 100'",
+        "\n  raftmq group filter set billing '(message) => JSON.parse(message.body).amount > 100'",
     )
     .action((group: string, text: string | undefined, flags: FilterFlags, self: Command) => {
       if ((text === undefined) === (flags.file === undefined)) usageError(self, 'give either the source or --file')
@@ -51,7 +51,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       return withFilters(flags, async (filters) => {
         const brokers = await filters.set(group, source, { broker: flags.broker })
         const line = `set the filter of group ${group} on ${brokers.join(', ')}`
-        await reportChange(io, flags, line, { command: 'filter set', group, brokers })
+        await reportChange(io, flags, line, { command: 'group filter set', group, brokers })
       })
     })
   command('show <group>', 'print the filter of a group and its statistics').action(
@@ -76,7 +76,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       const brokers = await filters.delete(group, { broker: flags.broker })
       if (brokers.length === 0) throw new Error(`group ${group} has no filter`)
       const line = `deleted the filter of group ${group} on ${brokers.join(', ')}`
-      await reportChange(io, flags, line, { command: 'filter delete', group, brokers })
+      await reportChange(io, flags, line, { command: 'group filter delete', group, brokers })
     }),
   )
 }

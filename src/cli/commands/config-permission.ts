@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { NameServers } from '../../client/admin/name-servers.ts'
-import { pluralize, jsonOption, namesrvOption, processIo, reportChange, withConnection } from '../support/client-io.ts'
+import { pluralize, jsonOption, namesrvOption, reportChange, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface PermissionFlags {
@@ -9,9 +9,10 @@ interface PermissionFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  const permission = program
+export function addPermissionCommands(parent: Command, io: ClientIo): void {
+  const permission = parent
     .command('permission')
+    .summary('revoke or restore writes to a broker group')
     .description(
       'Control whether name servers route producers to a broker group. Consumers are not affected. The change lasts until the next ' +
         'leader change or name server restart. To make it permanent, run: raftmq config set --broker NAME brokerPermission=4',
@@ -27,7 +28,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         withConnection(flags, io, async (connection) => {
           const topics = await new NameServers(connection).allowWrites(broker, isAllowed)
           const line = `${broker}: ${isAllowed ? 'write permission restored' : 'write permission revoked'}, ${pluralize(topics, 'topic')}`
-          await reportChange(io, flags, line, { command: `permission ${name}`, broker, topics })
+          await reportChange(io, flags, line, { command: `config permission ${name}`, broker, topics })
         }),
       )
   command('wipe', 'revoke write permission, so that producers use other broker groups', false)

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { jsonOption, namesrvOption, processIo, reportChange, withAdmin } from '../support/client-io.ts'
+import { jsonOption, namesrvOption, reportChange, withAdmin } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface TransferFlags {
@@ -9,9 +9,10 @@ interface TransferFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addTransferLeaderCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('transfer-leader')
+    .summary('transfer leadership to another node')
     .description('Transfer the leadership of a broker group to another node without failing client requests.')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
@@ -26,7 +27,7 @@ function transfer({ broker, to, ...flags }: TransferFlags, io: ClientIo): Promis
     await admin.transferLeader({ broker, to })
     const tookMs = Math.round(io.clock.monotonicMs() - startMs)
     await reportChange(io, flags, `${broker}: leadership transferred to ${to} in ${tookMs} ms`, {
-      command: 'transfer-leader',
+      command: 'member transfer-leader',
       broker,
       to,
       tookMs,

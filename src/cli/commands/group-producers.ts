@@ -1,14 +1,6 @@
 import type { Command } from 'commander'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
-import {
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
-  formatTable,
-  withConnection,
-} from '../support/client-io.ts'
+import { jsonOption, namesrvOption, printStatus, print, formatTable, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface ProducersFlags {
@@ -17,9 +9,10 @@ interface ProducersFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addProducersCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('producers')
+    .summary('list the connected producers')
     .description('List the connected producers and their producer groups.')
     .addOption(namesrvOption())
     .option('-g, --group <group>', 'limit to this producer group')

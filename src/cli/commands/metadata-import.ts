@@ -2,15 +2,7 @@ import { readFile } from 'node:fs/promises'
 import type { Command } from 'commander'
 import { TableImport } from '../../client/admin/table-import.ts'
 import type { ImportResult } from '../../client/admin/table-import.ts'
-import {
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
-  formatTable,
-  withConnection,
-} from '../support/client-io.ts'
+import { jsonOption, namesrvOption, printStatus, print, formatTable, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface ImportFlags {
@@ -19,9 +11,10 @@ interface ImportFlags {
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function addImportCommand(parent: Command, io: ClientIo): void {
+  parent
     .command('import')
+    .summary('read the files into a broker group')
     .description(
       'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x. ' +
         'The import is idempotent and reports the result of every entry.',
