@@ -1,6 +1,6 @@
 /** The machine and commit on which a result was measured. */
 import { execFileSync } from 'node:child_process'
-import { machineFacts } from '../src/tools/launcher/machine-facts.ts'
+import { machineFacts } from '../src/tools/compare/machine-facts.ts'
 import type { MachineFacts } from '../src/tools/report/machine.ts'
 
 export interface Environment extends MachineFacts {

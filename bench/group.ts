@@ -1,8 +1,8 @@
 /** Runs workloads against a fresh three-node broker group. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { ProcessCluster, type ProcessClusterOptions } from '../src/tools/launcher/process-cluster.ts'
-import type { NodeProcess } from '../src/tools/launcher/node-process.ts'
+import { ProcessCluster, type ProcessClusterOptions } from '../src/local-cluster/process-cluster.ts'
+import type { NodeProcess } from '../src/local-cluster/node-process.ts'
 import { systemClock } from '../src/lib/clock.ts'
 import { distDir } from '../testkit/paths.ts'
 import { type LoadRun, ownLoad, runLoad } from './load/load-process.ts'

@@ -1,7 +1,7 @@
 /** MQTT load for any server: QoS 1 publishers, each with a persistent QoS 1 subscriber on another node. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import mqttPacket from 'mqtt-packet'
-import type { ProcessCluster, ProcessClusterOptions } from '../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster, ProcessClusterOptions } from '../src/local-cluster/process-cluster.ts'
 import { RawMqttClient } from '../testkit/mqtt-client.ts'
 import { freePorts } from '../testkit/ports.ts'
 import { eventually } from './children.ts'

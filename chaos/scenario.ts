@@ -1,7 +1,7 @@
 /** A scenario is a hypothesis, a fault and its healing. The scenarios are defined in `scenarios/`. */
 import type { Random } from '../src/lib/prng.ts'
 import type { NodePlan } from '../src/local-cluster/cluster-plan.ts'
-import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../src/local-cluster/process-cluster.ts'
 import type { Clients } from './consumers/clients.ts'
 import type { FeatureName } from './features/index.ts'
 import type { Proxies } from './proxies.ts'

@@ -38,7 +38,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** Modules that run as, or start, real processes. Everything else receives its I/O through injected interfaces. */
-const processModules = ['src/cli/', 'src/local-cluster/', 'src/process/', 'src/tools/backup/', 'src/tools/launcher/']
+const processModules = ['src/cli/', 'src/local-cluster/', 'src/process/', 'src/tools/backup/']
 
 /** Path prefixes outside `processModules` that may import an I/O module. */
 const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
@@ -55,6 +55,8 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/net/tls/',
       'src/store/fs/',
       'src/store/metadata/level-database.ts',
+      'src/tools/compare/compared-groups.ts',
+      'src/tools/compare/machine-facts.ts',
       'src/tools/load/history.ts',
     ],
   ],

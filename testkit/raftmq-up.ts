@@ -27,6 +27,27 @@ export async function runRaftmq(args: readonly string[]): Promise<string> {
   return (await promisify(execFile)(process.execPath, [raftmqProgram(), ...args], { timeout: TIMEOUT_MS })).stdout
 }
 
+export interface RaftmqProcess {
+  readonly child: ChildProcess
+  /** The end of its standard error. */
+  readonly stderr: () => string
+}
+
+/** Runs `raftmq ARGS` in the background as an operator would, for tests of configuration files and variables. */
+export function spawnRaftmq(args: readonly string[], env: Readonly<Record<string, string>> = {}): RaftmqProcess {
+  const child = spawn(process.execPath, [raftmqProgram(), ...args], {
+    env: { ...process.env, ...env },
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
+  return { child, stderr: followStderr(child) }
+}
+
+function followStderr(child: ChildProcess): () => string {
+  let text = ''
+  child.stderr?.on('data', (chunk: Buffer) => (text = (text + chunk.toString()).slice(-STDERR_CHARS)))
+  return () => text
+}
+
 export interface UpOptions {
   readonly dir: string
   /** Broker groups and nodes per group. Default: one group of three. */
@@ -111,13 +132,12 @@ export async function raftmqUp({
     ...extra,
   ]
   const child = start(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
-  let stderr = ''
-  child.stderr?.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-STDERR_CHARS)))
+  const stderr = followStderr(child)
   const timer = setTimeout(() => void stop(child), TIMEOUT_MS)
   const line = await new Promise<string>((resolve, reject) => {
     if (child.stdout !== null) createInterface({ input: child.stdout }).once('line', resolve)
     child.once('exit', (code) =>
-      reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr}`)),
+      reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr()}`)),
     )
   }).finally(() => clearTimeout(timer))
   const { namesrv, groups, nodes, console, grpc, mqtt, amqp } =
@@ -131,7 +151,7 @@ export async function raftmqUp({
     mqtt,
     amqp,
     status: () => status(namesrv),
-    stderr: () => stderr,
+    stderr,
     stop: () => stop(child),
   }
 }

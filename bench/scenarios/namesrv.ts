@@ -1,16 +1,14 @@
 /** A real name server process with 200 simulated broker groups of three nodes, each on its own connection. */
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { topicConfig } from '../../src/broker/metadata/topics.ts'
 import { parseTopicRoute } from '../../src/client/core/topic-route.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { silentLog as log } from '../../src/lib/log.ts'
+import { startNamesrvProcess } from '../../src/local-cluster/namesrv-process.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import type { Request } from '../../src/remoting/connection.ts'
 import { registerRequest } from '../../src/server/register-request.ts'
-import { freePorts } from '../../testkit/ports.ts'
-import { raftmqProgram } from '../../testkit/raftmq-up.ts'
+import { distDir } from '../../testkit/paths.ts'
 import { eventually } from '../children.ts'
 import { acceptsConnections } from '../peers/java-server.ts'
 import { cpuMicrosOf, rssMegabytesOf } from '../process-usage.ts'
@@ -51,15 +49,9 @@ function registration(group: number, node: number, term: number): Request {
 export const namesrv: Scenario = {
   name: 'namesrv',
   title: `a name server with ${GROUPS} simulated groups and ${SHARED_TOPICS + GROUPS * OWN_TOPICS} topics`,
-  async run({ dir, children }) {
-    const port = await freePorts(1)
-    const config = join(dir, 'namesrv.properties')
-    writeFileSync(
-      config,
-      `listenPort=${port}\nbindAddress=127.0.0.1\nkvConfigPath=${join(dir, 'kv.json').replaceAll('\\', '/')}\n`,
-    )
-    const child = children.start(process.execPath, [raftmqProgram(), 'namesrv', '-c', config], { stdio: 'ignore' })
-    const { pid = 0 } = child
+  async run({ dir }) {
+    const server = await startNamesrvProcess(dir, [], distDir)
+    const [port, pid] = [server.port, server.pid() ?? 0]
     const reader = newClient()
     const nodes = range(GROUPS).flatMap((group) => range(NODES).map((node) => ({ group, node, client: newClient() })))
     const samples = new Samples()
@@ -113,7 +105,7 @@ export const namesrv: Scenario = {
       return { metrics: samples.metrics, notes: [] }
     } finally {
       for (const { client } of [...nodes, { client: reader }]) client.close()
-      await children.stop(child)
+      await server.close()
     }
   },
 }

@@ -3,7 +3,7 @@
  * stock requests. Measures goodput, time to a busy response, memory and recovery time.
  */
 import { join } from 'node:path'
-import { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'

@@ -1,7 +1,7 @@
 /** Leak detection: produces and consumes at half of peak throughput and reports resource trends. */
 import { PushConsumer } from '../../src/client/index.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
-import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { type Chart, type Series } from '../../src/tools/report/chart.ts'
 import { slope, downsample } from '../../src/tools/report/statistics.ts'
 import { processesOf, runWorkload, runWorkloads, TOPIC, withGroup } from '../group.ts'

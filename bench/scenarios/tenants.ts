@@ -5,7 +5,7 @@
 import { Access, Admin, AdminConnection } from '../../src/client/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { deferred } from '../../src/lib/deferred.ts'
-import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { retryUntilSuccess } from '../../src/tools/load/retry-until.ts'
 import { withGroup } from '../group.ts'
 import { ownLoad, runLoad } from '../load/load-process.ts'

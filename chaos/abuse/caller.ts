@@ -13,7 +13,7 @@ import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { type Credentials, SigningKey } from '../../src/net/signing-key.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
-import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { retrying } from '../fuzz/honest-clients.ts'
 import { secretFileIn } from '../fuzz/target.ts'
 

@@ -7,7 +7,7 @@ import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { Request } from '../../src/remoting/connection.ts'
 import { requestSigner } from '../../src/remoting/signature.ts'
-import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { nobody, shop } from './users.ts'
 
 export interface Series {

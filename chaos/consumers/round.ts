@@ -10,6 +10,7 @@ import { queryOffset } from '../../src/client/core/broker-client.ts'
 import { queueKey } from '../../src/client/core/message-queue.ts'
 import { leaderOf } from '../../src/client/core/topic-route.ts'
 import { Admin, type MessageQueue, Producer } from '../../src/client/index.ts'
+import { writeNodeProperties } from '../../src/local-cluster/cluster-directory.ts'
 import { HOST, planCluster } from '../../src/local-cluster/cluster-plan.ts'
 import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -18,7 +19,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { HistoryChecker } from '../../src/tools/history/checker.ts'
 import type { HistoryEvent, Position } from '../../src/tools/history/events.ts'
-import { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { Audit } from '../../src/tools/load/audit.ts'
 import { type HistoryWriter, historyWriter } from '../../src/tools/load/history.ts'
 import { waitUntilDrained } from '../../src/tools/load/live-group.ts'
@@ -130,7 +131,8 @@ export class ConsumerRound {
     const layout = { nodes: 1, brokers: 2, dir: this.#dir, clusterName: 'DefaultCluster' }
     const [, second] = planCluster({ ...layout, ...this.#context.mode, ports: () => ({ client, peer }) })
     const plan = present(second, 'a second group is planned')
-    this.#secondGroup = new NodeProcess(plan, { namesrv: this.#context.cluster.namesrv, disk: 'plain', distDir })
+    const writeConfig = (): string => writeNodeProperties(plan, this.#context.cluster.namesrv)
+    this.#secondGroup = new NodeProcess(plan, { writeConfig, disk: 'plain', distDir })
     this.#secondGroup.start()
     this.#context.note(`the topic grows to ${plan.broker}`)
     await this.#createQueues(plan.broker, 0, QUEUES)

@@ -11,7 +11,7 @@ import { requestSigner } from '../../src/remoting/signature.ts'
 import { costlyJson } from './mutations.ts'
 import { peerConversation } from './peer-frames.ts'
 import { frameOf, frameWithHeader, harmlessCodes, type RequestFuzzer } from './requests.ts'
-import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { admin } from './target.ts'
 
 export interface AttackContext {

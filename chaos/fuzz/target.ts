@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { distDir } from '../../testkit/paths.ts'
 
 export const admin = { accessKey: 'admin', secretKey: 'the password of the fuzzed cluster' } as const

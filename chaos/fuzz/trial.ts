@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
-import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import type { HonestClients } from './honest-clients.ts'
 import { exitedProcesses, peakRssMb, termOf } from './target.ts'
 

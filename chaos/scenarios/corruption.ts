@@ -15,7 +15,7 @@ import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { frameError, frameLength } from '../../src/message/entry-frame.ts'
-import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'
 
 /** Kills the nodes and modifies their data directories. Healing restarts them. */

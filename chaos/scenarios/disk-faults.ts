@@ -1,6 +1,6 @@
 /** Scenarios with failing, full and slow disks. */
 import { present } from '../../src/lib/assert.ts'
-import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { DiskFault } from '../../src/local-cluster/faults/faulty-disk.ts'
 import { limitElections } from '../elections.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'

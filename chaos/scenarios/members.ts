@@ -2,7 +2,7 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { GroupChange } from '../../src/client/index.ts'
-import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { Scenario, FaultContext } from '../scenario.ts'
 
 const BROKER = 'broker-a'

@@ -2,7 +2,7 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
-import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { limitElections } from '../elections.ts'
 import type { Proxies, Toxic } from '../proxies.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'

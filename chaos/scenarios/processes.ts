@@ -1,7 +1,7 @@
 /** Scenarios that kill, pause and restart processes, or simulate power failures. */
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
-import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { limitElections } from '../elections.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'
 import { setWallClock, wallClockEnvironment, clockSkewSkipReason } from '../wall-clocks.ts'

@@ -1,20 +1,15 @@
-/** Runs each node of a local cluster in a child process and restarts it if it exits. */
-import { fork, type ChildProcess } from 'node:child_process'
-import { closeSync, openSync } from 'node:fs'
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+/** Keeps the node processes of `raftmq up` running: restarts those that exit, and reports their progress. */
 import type { BrokerStatus } from '../server/running-broker.ts'
-import { present } from '../lib/assert.ts'
+import { assert, present } from '../lib/assert.ts'
 import type { Clock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
-import { readFromChild, type ToChild } from '../process/child-channel.ts'
 import { describeError } from '../process/user-errors.ts'
 import type { Backend } from './balancer.ts'
 import { type NodePlan, planErrors } from './cluster-plan.ts'
-import { type FaultsMessage, type NodeFaults, withFaultAgent } from './faults/node-faults.ts'
+import type { NodeFaults } from './faults/node-faults.ts'
 import { Partitions } from './faults/partitions.ts'
-import { nodeProcessOptions } from '../process/node-environment.ts'
+import { NodeProcess, type NodeProcessOptions } from './node-process.ts'
 import { isServing, describeUnreadyNodes } from './readiness.ts'
 
 export const supervisorErrors = defineErrors({
@@ -49,10 +44,8 @@ export interface SupervisorFaults {
   restore(node: NodePlan): void
 }
 
-export interface SupervisorDeps {
+export interface SupervisorDeps extends Pick<NodeProcessOptions, 'writeConfig'> {
   readonly nodes: readonly NodePlan[]
-  /** Writes the node's `.properties` file, recreating its directory if needed, and returns the path. May throw. */
-  readonly writeConfig: (node: NodePlan) => string
   readonly restart: boolean
   readonly verbose: boolean
   readonly clock: Clock
@@ -81,16 +74,10 @@ const SLOW_START_MS = 10_000
 const SHUTDOWN_TIMEOUT_MS = 15_000
 
 interface Child {
-  readonly plan: NodePlan
-  process: ChildProcess | undefined
-  status: BrokerStatus | undefined
+  readonly node: NodeProcess
   startedMs: number
   /** Consecutive crashes shortly after startup. */
   consecutiveCrashes: number
-  failure: string | undefined
-  isRemoved: boolean
-  /** Receives the answer to the latest health check. */
-  onHealthy?: () => void
   fault: ProcessFault | undefined
   /** Whether the current process was ended by `inject`, so that its exit is not a crash. */
   wasKilled: boolean
@@ -103,24 +90,34 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   ready.promise.catch(() => undefined)
   let isReady = false
   let isStopping = false
-  const children: readonly Child[] = deps.nodes.map((plan) => ({
-    plan,
-    process: undefined,
-    status: undefined,
-    startedMs: 0,
-    consecutiveCrashes: 0,
-    failure: undefined,
-    isRemoved: false,
-    fault: undefined,
-    wasKilled: false,
-  }))
+  const children = deps.nodes.map((plan) => {
+    const node = new NodeProcess(plan, {
+      writeConfig: deps.writeConfig,
+      verbose: deps.verbose,
+      execArgv: process.execArgv,
+      disk: 'plain',
+      faults: {},
+      onStatus(status, previous) {
+        for (const event of statusEvents(previous, status, isReady)) printLine(`${nodeName(plan)} ${event}`)
+        checkReady()
+      },
+      onRemoved() {
+        node.isRemoved = true
+        deps.onRemoved(plan)
+      },
+      onExit: (cause, failure) => onExit(child, cause, failure),
+    })
+    const child: Child = { node, startedMs: 0, consecutiveCrashes: 0, fault: undefined, wasKilled: false }
+    return child
+  })
+  const nodes = children.map(({ node }) => node)
   const partitions = new Partitions()
-  const faultsOf = ({ plan }: Child): NodeFaults => ({
+  const faultsOf = ({ plan }: NodeProcess): NodeFaults => ({
     network: { blockedPorts: partitions.blockedPorts(plan, deps.nodes) },
   })
   const slowStartTimer = clock.after(SLOW_START_MS, () => {
     printLine(
-      `not ready after ${SLOW_START_MS / 1000} s: ${describeUnreadyNodes(children)}; see the node.log files for details`,
+      `not ready after ${SLOW_START_MS / 1000} s: ${describeUnreadyNodes(nodes)}; see the node.log files for details`,
     )
   })
   for (const child of children) start(child)
@@ -128,95 +125,56 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   /** A failure here counts as a crash of this node and does not affect the others. */
   function start(child: Child): void {
     child.startedMs = clock.monotonicMs()
-    child.failure = undefined
     child.wasKilled = false
-    let forked: ChildProcess
     try {
-      forked = forkNode(deps, child.plan, faultsOf(child))
+      child.node.start({ faults: faultsOf(child.node) })
     } catch (error) {
-      child.failure = describeError(error)
-      return onExit(child, 'spawn failed')
+      onExit(child, 'spawn failed', describeError(error))
     }
-    child.process = forked
-    forked.on('message', (message) => {
-      if (child.process === forked) onMessage(child, message)
-    })
-    forked.on('error', (error) => {
-      child.failure = error.message
-      // A process that failed to spawn emits no exit event.
-      if (forked.pid === undefined && child.process === forked) onExit(child, 'spawn failed')
-    })
-    forked.on('exit', (code, signal) => {
-      if (child.process === forked) onExit(child, signal === null ? `exit code ${code}` : signal)
-    })
-  }
-
-  function onMessage(child: Child, raw: unknown): void {
-    const message = readFromChild(raw)
-    if (message === undefined) return
-    if (message.type === 'healthy') return child.onHealthy?.()
-    if (message.type === 'failed') {
-      child.failure = message.message
-      return
-    }
-    if (message.type === 'removed') {
-      child.isRemoved = true
-      deps.onRemoved(child.plan)
-      return
-    }
-    const previous = child.status
-    child.status = message.status
-    for (const events of statusEvents(previous, message.status, isReady)) printLine(`${nodeName(child.plan)} ${events}`)
-    checkReady()
   }
 
   function checkReady(): void {
-    if (isReady || !isServing(children)) return
+    if (isReady || !isServing(nodes)) return
     isReady = true
     slowStartTimer.cancel()
     ready.resolve()
   }
 
-  function onExit(child: Child, cause: string): void {
-    child.process = undefined
-    child.status = undefined
+  function onExit(child: Child, cause: string, failure: string | undefined): void {
+    const name = nodeName(child.node.plan)
     if (isStopping) return
     if (child.wasKilled) return child.fault === 'kill' ? undefined : start(child)
-    if (child.isRemoved) {
-      printLine(`${nodeName(child.plan)} was removed from its group and will not be restarted`)
+    if (child.node.isRemoved) {
+      printLine(`${name} was removed from its group and will not be restarted`)
       return checkReady()
     }
-    const reason = child.failure === undefined ? cause : `${cause}: ${child.failure}`
-    if (!isReady && child.failure !== undefined) {
-      const message = `${nodeName(child.plan)} failed to start: ${child.failure}`
+    const reason = failure === undefined ? cause : `${cause}: ${failure}`
+    if (!isReady && failure !== undefined) {
+      const message = `${name} failed to start: ${failure}`
       return ready.reject(supervisorErrors.create('CLUSTER_NODE_FAILED', message))
     }
-    if (!deps.restart)
-      return printLine(`${nodeName(child.plan)} exited (${reason}); not restarting because of --no-restart`)
+    if (!deps.restart) return printLine(`${name} exited (${reason}); not restarting because of --no-restart`)
     child.consecutiveCrashes =
       clock.monotonicMs() - child.startedMs < STABLE_UPTIME_MS ? child.consecutiveCrashes + 1 : 0
     const delayMs = restartDelayMs(child.consecutiveCrashes)
-    printLine(`${nodeName(child.plan)} exited (${reason}); restarting ${delayMs === 0 ? 'now' : `in ${delayMs} ms`}`)
+    printLine(`${name} exited (${reason}); restarting ${delayMs === 0 ? 'now' : `in ${delayMs} ms`}`)
     if (delayMs === 0) return start(child)
     clock.after(delayMs, () => {
       if (!isStopping) start(child)
     })
   }
 
-  function signalAll(signal: NodeJS.Signals): void {
-    for (const { process: running } of children) running?.kill(signal)
+  function killAll(): void {
+    for (const node of nodes) node.signal('SIGKILL')
   }
 
   function sendFaults(): void {
-    for (const child of children) {
-      const message: FaultsMessage = { type: 'faults', faults: faultsOf(child) }
-      if (child.process?.connected === true) child.process.send(message, () => {})
-    }
+    for (const node of nodes) if (node.pid !== undefined) void node.setFaults(faultsOf(node))
   }
 
   const childOf = (node: NodePlan): Child =>
     present(
-      children.find(({ plan }) => plan === node),
+      children.find((child) => child.node.plan === node),
       'a supervised node',
     )
 
@@ -225,48 +183,44 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       if (fault === 'pause' && process.platform === 'win32')
         throw planErrors.create('CLUSTER_INVALID', 'Windows cannot pause a process; isolate the node instead')
       const child = childOf(node)
-      const running = present(child.process, 'a running node')
+      assert(child.node.pid !== undefined, 'a running node')
       if (fault === 'isolate') {
         partitions.separate([node])
         sendFaults()
-      } else running.kill(fault === 'kill' ? 'SIGKILL' : 'SIGSTOP')
+      } else child.node.signal(fault === 'kill' ? 'SIGKILL' : 'SIGSTOP')
       child.fault = fault
       child.wasKilled ||= fault === 'kill'
       printLine(`${nodeName(node)} has an injected fault: ${fault}`)
     },
     restore(node) {
       const child = childOf(node)
-      const { fault, process: running } = child
+      const { fault } = child
       if (fault === undefined) return
       child.fault = undefined
       partitions.rejoin([node])
       sendFaults()
-      if (fault === 'pause') running?.kill('SIGCONT')
+      if (fault === 'pause') child.node.signal('SIGCONT')
       if (isStopping) return
       printLine(`${nodeName(node)} is restored`)
-      if (fault === 'kill' && running === undefined) start(child)
+      if (fault === 'kill' && child.node.pid === undefined) start(child)
     },
   }
 
   return {
     get nodes() {
-      return children.map(({ plan, process: running, status }) => ({ plan, pid: running?.pid, status }))
+      return nodes.map(({ plan, pid, status }) => ({ plan, pid, status }))
     },
     faults,
-    backendsOf: (broker) => children.filter(({ plan }) => plan.broker === broker).map(backendOf),
+    backendsOf: (broker) => nodes.filter(({ plan }) => plan.broker === broker),
     ready: ready.promise,
     async stop() {
       isStopping = true
       slowStartTimer.cancel()
-      for (const { plan } of children) faults.restore(plan)
-      const exits = children.flatMap(({ process: running }) => (running === undefined ? [] : [waitForExit(running)]))
-      const stop: ToChild = { type: 'stop' }
-      for (const { process: running } of children) {
-        if (running?.connected === true) running.send(stop, () => {})
-      }
+      for (const { plan } of nodes) faults.restore(plan)
+      const exits = nodes.map((node) => node.stop())
       const timeout = clock.after(SHUTDOWN_TIMEOUT_MS, () => {
         printLine(`killing the nodes that did not stop within ${SHUTDOWN_TIMEOUT_MS / 1000} s`)
-        signalAll('SIGKILL')
+        killAll()
       })
       await Promise.all(exits)
       timeout.cancel()
@@ -274,51 +228,13 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     kill() {
       isStopping = true
       slowStartTimer.cancel()
-      signalAll('SIGKILL')
+      killAll()
     },
-  }
-}
-
-function backendOf(child: Child): Backend {
-  const check: ToChild = { type: 'check' }
-  let isUnsent = false
-  return {
-    ports: child.plan.ports,
-    get status() {
-      return child.status
-    },
-    check(passed) {
-      child.onHealthy = passed
-      // Checks must not pile up once the channel of a paused node is full.
-      if (isUnsent || child.process?.connected !== true) return
-      isUnsent = true
-      child.process.send(check, () => (isUnsent = false))
-    },
-  }
-}
-
-function forkNode(deps: SupervisorDeps, plan: NodePlan, faults: NodeFaults): ChildProcess {
-  const config = deps.writeConfig(plan)
-  const log = openSync(join(plan.dir, 'node.log'), 'a')
-  try {
-    const flags = deps.verbose ? ['--verbose'] : []
-    const dist = new URL('../', import.meta.url)
-    const main = fileURLToPath(new URL('cli/main.js', dist))
-    const { env, execArgv } = withFaultAgent(nodeProcessOptions(process), dist, { disk: 'plain', faults })
-    return fork(main, [...flags, 'broker', '-c', config], { stdio: ['ignore', log, log, 'ipc'], env, execArgv })
-  } finally {
-    closeSync(log)
   }
 }
 
 /** A node that ran for longer than this is restarted without backoff. */
 const STABLE_UPTIME_MS = 10_000
-
-function waitForExit(child: ChildProcess): Promise<void> {
-  return new Promise((resolve) => {
-    child.once('exit', () => resolve())
-  })
-}
 
 const nodeName = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string => `${broker} ${id}`
 

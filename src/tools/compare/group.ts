@@ -1,4 +1,4 @@
-/** The broker group interface that the comparison drives. `src/tools/launcher` implements it with processes. */
+/** The broker group interface that the comparison drives. `compared-groups.ts` implements it with processes. */
 import type { StepKind } from './plan.ts'
 import type { ReportedLoss } from './results.ts'
 import type { Fault, Setup } from './setups.ts'

@@ -1,13 +1,11 @@
 /** The stock remoting client through `raftmq proxy`. It has its own cluster, because routing needs two broker groups. */
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
-import { raftmqProgram, raftmqUp, runRaftmq, type UpCluster } from '../../../testkit/raftmq-up.ts'
+import { raftmqUp, runRaftmq, spawnRaftmq, type UpCluster } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { Driver } from '../support/driver.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
@@ -41,17 +39,10 @@ export const remotingProxy: readonly Scenario[] = [
           config,
           JSON.stringify({ ...options, bindAddress: '127.0.0.1', remotingListenPort: 0, grpcServerPort: 0 }),
         )
-        const args = [raftmqProgram(), 'proxy', '-n', cluster.namesrv, '-pc', config]
-        const proxy = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', 'pipe'] })
-        cleanups.push(() => stop(proxy))
-        const lines: string[] = []
-        createInterface({ input: proxy.stderr }).on('line', (line) => lines.push(line))
-        const readyLine = (): string | undefined => lines.find((line) => line.includes('proxy is ready'))
-        await until(
-          'the proxy',
-          () => readyLine() !== undefined,
-          () => lines,
-        )
+        const proxy = spawnRaftmq(['proxy', '-n', cluster.namesrv, '-pc', config])
+        cleanups.push(() => stop(proxy.child))
+        const readyLine = (): string | undefined => /^.*proxy is ready.*\n/m.exec(proxy.stderr())?.[0]
+        await until('the proxy', () => readyLine() !== undefined, proxy.stderr)
         const { remotingPort } = parseJson<{ remotingPort: number }>(readyLine() ?? '')
         const driver = await Driver.start({ release: 'client-5.5', namesrv: `127.0.0.1:${remotingPort}` })
         cleanups.push(() => driver.close())

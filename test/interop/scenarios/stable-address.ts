@@ -1,13 +1,13 @@
 /** Stock clients and tools behind a load balancer: the shipped HAProxy file, and the one of `raftmq up`. */
 import assert from 'node:assert/strict'
-import { type ChildProcess, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { hasHaproxy, shippedPorts, startHaproxy } from '../../../testkit/haproxy.ts'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
-import { raftmqProgram, raftmqUp } from '../../../testkit/raftmq-up.ts'
+import { raftmqUp, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { mqadminAll } from '../support/admin.ts'
 import { Driver } from '../support/driver.ts'
@@ -59,8 +59,7 @@ async function behindHaproxy(use: (namesrv: string) => Promise<void>): Promise<v
   const namesrv = `127.0.0.1:${namesrvPort}`
   const run = (server: string, settings: readonly string[]): ChildProcess => {
     const variables = settings.map((setting) => `RAFTMQ_${server.toUpperCase()}_${setting}`.split('='))
-    const env = { ...process.env, HOME: dir, ...Object.fromEntries(variables) }
-    return spawn(process.execPath, [raftmqProgram(), server], { env, stdio: 'ignore' })
+    return spawnRaftmq([server], { HOME: dir, ...Object.fromEntries(variables) }).child
   }
   const remotingPorts = shippedPorts().filter((shipped) => Math.abs(shipped - REMOTING_PORT) <= 2)
   const bind = remotingPorts.map((shipped) => `127.0.0.1:${port + shipped - REMOTING_PORT}`).join()

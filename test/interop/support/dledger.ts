@@ -1,11 +1,11 @@
-import { type ChildProcess, spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
-import { leaderAddress, raftmqProgram } from './raftmq.ts'
+import { leaderAddress } from './raftmq.ts'
 import { startStockNamesrv } from './stock.ts'
 import type { Target } from './target.ts'
 
@@ -33,27 +33,23 @@ brokerIP1=127.0.0.1
 
 /** Starts three RaftMQ nodes from RocketMQ's example files, with a stock name server. */
 export async function startDledger(): Promise<Target> {
-  const program = raftmqProgram()
   const directory = temporaryDirectory('dledger')
   const namesrv = await startStockNamesrv()
   const ports = { client: (await freePorts(16)) + 2, peer: await freePorts(3) }
-  const nodes: ChildProcess[] = []
-  let output = ''
+  const nodes: RaftmqProcess[] = []
+  const output = (): string => nodes.map((node) => node.stderr()).join('\n')
   let closing = false
   const start = (self: number): void => {
     const file = join(directory, `broker-n${self}.conf`)
-    const child = spawn(process.execPath, [program, 'broker', '-c', file], {
-      stdio: ['ignore', 'ignore', 'pipe'],
-    })
-    child.stderr.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-16_384)))
-    child.once('exit', () => {
+    const node = spawnRaftmq(['broker', '-c', file])
+    node.child.once('exit', () => {
       if (!closing) start(self)
     })
-    nodes[self] = child
+    nodes[self] = node
   }
   const close = async (): Promise<void> => {
     closing = true
-    await Promise.all(nodes.map(stop))
+    await Promise.all(nodes.map(({ child }) => stop(child)))
     await namesrv.close()
     rmSync(directory, { recursive: true, force: true })
   }
@@ -64,7 +60,7 @@ export async function startDledger(): Promise<Target> {
   for (let i = 0; (await sendRaw(namesrv.address, 105, { topic: 'TBW102' })).code !== 0; i++) {
     if (i > 300) {
       await close()
-      throw new Error(`the group did not register:\n${output}`)
+      throw new Error(`the group did not register:\n${output()}`)
     }
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
@@ -74,10 +70,10 @@ export async function startDledger(): Promise<Target> {
     cluster: 'RaftCluster',
     brokers: [group],
     nodes: 3,
-    output: () => output,
+    output,
     async killLeader() {
       const port = Number((await leaderAddress(namesrv.address)).split(':')[1])
-      nodes[(port - ports.client) / 4]?.kill('SIGKILL')
+      nodes[(port - ports.client) / 4]?.child.kill('SIGKILL')
     },
     close,
   }

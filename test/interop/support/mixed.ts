@@ -1,16 +1,14 @@
-import { spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
-import { raftmqProgram } from './raftmq.ts'
+import { spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { startStock } from './stock.ts'
 import type { Target } from './target.ts'
 
 /** Starts RaftMQ's name server with a stock broker. */
 export async function startMixed(): Promise<Target> {
-  const program = raftmqProgram()
   const directory = temporaryDirectory('namesrv')
   const port = await freePorts(1)
   const file = join(directory, 'namesrv.properties')
@@ -19,11 +17,7 @@ export async function startMixed(): Promise<Target> {
     `configStorePath=${join(directory, 'namesrv.properties')}`,
   ]
   writeFileSync(file, [`listenPort=${port}`, 'bindAddress=127.0.0.1', ...paths, ''].join('\n'))
-  const child = spawn(process.execPath, [program, 'namesrv', '-c', file], {
-    stdio: ['ignore', 'ignore', 'pipe'],
-  })
-  let output = ''
-  child.stderr.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-16_384)))
+  const { child, stderr } = spawnRaftmq(['namesrv', '-c', file])
   const close = async (): Promise<void> => {
     await stop(child)
     rmSync(directory, { recursive: true, force: true })
@@ -32,7 +26,7 @@ export async function startMixed(): Promise<Target> {
     const stock = await startStock({ namesrv: `127.0.0.1:${port}` })
     return {
       ...stock,
-      output: () => `${output}\n${stock.output()}`,
+      output: () => `${stderr()}\n${stock.output()}`,
       async close() {
         await stock.close()
         await close()
@@ -40,6 +34,6 @@ export async function startMixed(): Promise<Target> {
     }
   } catch (error) {
     await close()
-    throw new Error(`${String(error)}\n${output}`, { cause: error })
+    throw new Error(`${String(error)}\n${stderr()}`, { cause: error })
   }
 }

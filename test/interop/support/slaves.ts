@@ -1,10 +1,9 @@
-import { type ChildProcess, spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
-import { raftmqProgram } from './raftmq.ts'
+import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 
 export const PAIR = 'broker-b'
 
@@ -58,33 +57,29 @@ export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }
   const directory = temporaryDirectory('slaves')
   // Each node also uses listenPort + 1 for replication.
   const first = await freePorts(4)
-  let output = ''
-  const children: ChildProcess[] = []
+  const runs: RaftmqProcess[] = []
   const node = (role: MasterRole | 'SLAVE', port: number): PairNode => {
     const file = join(directory, `${role}.properties`)
     writeFileSync(file, sample(broker, role, port, join(directory, role)) + `brokerFastFailureEnable=false\n${more}`)
-    let child: ChildProcess | undefined
+    let run: RaftmqProcess | undefined
     return {
       address: `127.0.0.1:${port}`,
       start() {
-        child = spawn(process.execPath, [raftmqProgram(), 'broker', '-c', file, '-n', namesrv], {
-          stdio: ['ignore', 'ignore', 'pipe'],
-        })
-        child.stderr?.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-16_384)))
-        children.push(child)
+        run = spawnRaftmq(['broker', '-c', file, '-n', namesrv])
+        runs.push(run)
       },
       signal(signal) {
-        child?.kill(signal)
+        run?.child.kill(signal)
       },
     }
   }
   return {
     master: node(masterRole, first),
     slave: node('SLAVE', first + 2),
-    output: () => output,
+    output: () => runs.map((run) => run.stderr()).join('\n'),
     async close() {
-      for (const child of children) child.kill('SIGCONT')
-      await Promise.all(children.map(stop))
+      for (const { child } of runs) child.kill('SIGCONT')
+      await Promise.all(runs.map(({ child }) => stop(child)))
       rmSync(directory, { recursive: true, force: true })
     },
   }

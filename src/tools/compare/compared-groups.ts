@@ -2,14 +2,14 @@
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../client/index.ts'
-import type { Group, Groups } from '../compare/group.ts'
-import type { StepKind } from '../compare/plan.ts'
-import type { Conditions } from '../compare/profiles.ts'
-import type { ReportedLoss } from '../compare/results.ts'
-import { type Fault, LAG_MS, type Setup } from '../compare/setups.ts'
+import type { Group, Groups } from './group.ts'
+import type { StepKind } from './plan.ts'
+import type { Conditions } from './profiles.ts'
+import type { ReportedLoss } from './results.ts'
+import { type Fault, LAG_MS, type Setup } from './setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { parseLosses } from '../../client/admin/loss-status.ts'
-import { ProcessCluster, type ProcessClusterOptions } from './process-cluster.ts'
+import { ProcessCluster, type ProcessClusterOptions } from '../../local-cluster/process-cluster.ts'
 
 export interface ComparedGroupsDeps {
   /** A directory that this class owns and removes. */

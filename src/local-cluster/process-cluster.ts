@@ -2,24 +2,17 @@
  * Launches a name server and one broker group as real processes on free ports. The caller stops, kills and restarts
  * nodes and injects faults. Used by `raftmq compare`, the chaos suite, the fuzzer, benchmarks and tests.
  */
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { closeSync, openSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { localNamesrvOptions } from '../../local-cluster/cluster-directory.ts'
-import { HOST, type NodePlan, planCluster, planNewNode } from '../../local-cluster/cluster-plan.ts'
-import type { NodeDisk, NodeFaults } from '../../local-cluster/faults/node-faults.ts'
-import { unusedPorts } from '../../local-cluster/free-ports.ts'
-import { isServing } from '../../local-cluster/readiness.ts'
-import { startNamesrv } from '../../process/start-namesrv.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { silentLog } from '../../lib/log.ts'
-import { systemRandom } from '../../lib/prng.ts'
-import { formatProperties } from '../../lib/properties.ts'
+import { localNamesrvOptions, writeNodeProperties } from './cluster-directory.ts'
+import { HOST, type NodePlan, planCluster, planNewNode } from './cluster-plan.ts'
+import type { NodeDisk, NodeFaults } from './faults/node-faults.ts'
+import { unusedPorts } from './free-ports.ts'
+import { type NamesrvProcess, type Properties, startNamesrvProcess } from './namesrv-process.ts'
+import { isServing } from './readiness.ts'
+import { startNamesrv } from '../process/start-namesrv.ts'
+import { sleep, systemClock } from '../lib/clock.ts'
+import { silentLog } from '../lib/log.ts'
+import { systemRandom } from '../lib/prng.ts'
 import { NodeProcess } from './node-process.ts'
-
-type Properties = readonly (readonly [key: string, value: string])[]
 
 export interface ProcessClusterOptions {
   readonly nodes: number
@@ -46,23 +39,15 @@ export interface ProcessClusterOptions {
   readonly startTimeoutMs?: number
 }
 
-interface NameServer {
-  readonly port: number
-  /** Undefined once it has exited. */
-  readonly pid: () => number | undefined
-  readonly close: () => Promise<unknown>
-}
-
 const TIMEOUT_MS = 60_000
 const POLL_MS = 10
-const OWN_DIST_DIR = fileURLToPath(new URL('../../', import.meta.url))
 
 export class ProcessCluster {
   readonly #options: ProcessClusterOptions
-  readonly #namesrv: NameServer
+  readonly #namesrv: NamesrvProcess
   #nodes: readonly NodeProcess[] = []
 
-  private constructor(options: ProcessClusterOptions, namesrv: NameServer) {
+  private constructor(options: ProcessClusterOptions, namesrv: NamesrvProcess) {
     this.#options = options
     this.#namesrv = namesrv
   }
@@ -154,11 +139,11 @@ export class ProcessCluster {
   }
 
   #launch(plan: NodePlan): NodeProcess {
-    const { disk = 'faulty', baseFaults, distDir = OWN_DIST_DIR, environment } = this.#options
+    const { disk = 'faulty', baseFaults, distDir, environment } = this.#options
     const node = new NodeProcess(plan, {
-      namesrv: this.namesrv,
+      writeConfig: () => writeNodeProperties(plan, this.namesrv),
       disk,
-      baseFaults,
+      faults: baseFaults,
       distDir,
       environment: environment?.(plan),
     })
@@ -178,28 +163,8 @@ export class ProcessCluster {
   }
 }
 
-async function startNameServer(options: ProcessClusterOptions): Promise<NameServer> {
-  const { dir, namesrvProperties, distDir = OWN_DIST_DIR } = options
-  if (namesrvProperties === undefined) {
-    const server = await startNamesrv(localNamesrvOptions(dir, 0), silentLog)
-    return { port: server.port, pid: () => process.pid, close: () => server.close() }
-  }
-  const [port = 0] = await unusedPorts(1, systemRandom)
-  const config = join(dir, 'namesrv.properties')
-  const address = { listenPort: String(port), bindAddress: HOST, kvConfigPath: join(dir, 'kv.json') }
-  writeFileSync(config, formatProperties([...namesrvProperties, ...Object.entries(address)]))
-  const log = openSync(join(dir, 'namesrv.log'), 'a')
-  const child = spawn(process.execPath, [join(distDir, 'cli/main.js'), 'namesrv', '-c', config], {
-    stdio: ['ignore', log, log],
-  })
-  closeSync(log)
-  // Unlike the nodes, it has no IPC channel that would tell it when this process exits.
-  const kill = (): boolean => child.kill('SIGKILL')
-  process.once('exit', kill)
-  child.once('exit', () => process.off('exit', kill))
-  return {
-    port,
-    pid: () => (child.exitCode === null && child.signalCode === null ? child.pid : undefined),
-    close: async () => kill() && once(child, 'exit'),
-  }
+async function startNameServer({ dir, namesrvProperties, distDir }: ProcessClusterOptions): Promise<NamesrvProcess> {
+  if (namesrvProperties !== undefined) return startNamesrvProcess(dir, namesrvProperties, distDir)
+  const server = await startNamesrv(localNamesrvOptions(dir, 0), silentLog)
+  return { port: server.port, pid: () => process.pid, close: () => server.close() }
 }
