@@ -1,6 +1,7 @@
 /** The shared secret by which brokers and name servers of one cluster authenticate each other (docs/operations/security.md). */
 import { createHmac, timingSafeEqual } from 'node:crypto'
-import { invalidOptions, string } from './options.ts'
+import { invalidOptions, option } from './options.ts'
+import { string } from './value-types.ts'
 
 export const CLUSTER_SECRET_VARIABLE = 'RAFTMQ_CLUSTER_SECRET'
 
@@ -9,7 +10,7 @@ const SECRET_MIN_LENGTH = 16
 
 /** Shared by the option tables of brokers and name servers. The option holds a path, never the secret. */
 export const clusterSecretOptions = {
-  clusterSecretFile: string({
+  clusterSecretFile: option(string, {
     default: '',
     defaultDoc: `none; the environment variable \`${CLUSTER_SECRET_VARIABLE}\` is used if set`,
     doc: 'File with the secret by which brokers and name servers authenticate each other. One secret per line: the first signs, all verify (docs/operations/security.md).',

@@ -124,13 +124,13 @@ function ineffectiveSettingError(
   }
   if (policy.keys.of(key).class !== 'unknown') {
     const row = optionOf(policy, key)
-    const isLost = value === '' && policy.safety.test(key) && row !== undefined && row.format(row.default) !== ''
-    return isLost && row.parse('?') === undefined ? `${key} is empty, it must be ${row.allowed}` : undefined
+    const isLost = value === '' && policy.safety.test(key) && row !== undefined && row.toText(row.default) !== ''
+    return isLost && row.fromText('?') === undefined ? `${key} is empty, it must be ${row.allowed}` : undefined
   }
   const intended = safetyKeyNear(policy, key)
   if (intended === undefined) return undefined
   const row = optionOf(policy, intended)
-  const used = setting(intended) || (row?.format(row.default) ?? policy.keys.of(intended).default)
+  const used = setting(intended) || (row?.toText(row.default) ?? policy.keys.of(intended).default)
   if (withoutComment(value).toLowerCase() === used?.toLowerCase()) return undefined
   return `${key} is not a known key, but resembles the safety setting ${intended}: correct or remove it`
 }
@@ -171,8 +171,8 @@ function repair(policy: FilePolicy, row: Option<unknown>, entry: PropertyEntry):
     return { value: 'false', faults: [...faults, 'is empty, which RocketMQ reads as false'] }
   }
   if (value === '') return { faults }
-  if (row.parse(value) !== undefined) {
-    const isIgnoredByJava = typeof row.default === 'number' || (isBoolean && row.parse(value) === true)
+  if (row.fromText(value) !== undefined) {
+    const isIgnoredByJava = typeof row.default === 'number' || (isBoolean && row.fromText(value) === true)
     if (hasTrailingSpace === true && isIgnoredByJava) faults.push('ends in white space, so RocketMQ would ignore it')
     if (/\$\{.*\}/.test(value)) faults.push('contains a placeholder, which is not expanded')
     if (/\s#/.test(value)) faults.push('contains "#", which does not start a comment inside a value')
@@ -183,7 +183,7 @@ function repair(policy: FilePolicy, row: Option<unknown>, entry: PropertyEntry):
     return { value: isBoolean ? 'false' : fallback(policy, row, entry), faults: [...faults, fault] }
   }
   const intended = withoutComment(value)
-  if (intended === '' || row.parse(intended) === undefined) return { faults }
+  if (intended === '' || row.fromText(intended) === undefined) return { faults }
   return {
     value: intended,
     faults: [...faults, 'has a trailing comment, which RocketMQ would read as part of the value'],
@@ -193,9 +193,9 @@ function repair(policy: FilePolicy, row: Option<unknown>, entry: PropertyEntry):
 /** The nearest bound for a number out of range, otherwise the default. Undefined: RocketMQ would not start either. */
 function fallback(policy: FilePolicy, row: Option<unknown>, { key, value }: PropertyEntry): string | undefined {
   const { range } = row
-  if (range === undefined || !/^[+-]?\d+$/.test(value)) return row.format(row.default)
+  if (range === undefined || !/^[+-]?\d+$/.test(value)) return row.toText(row.default)
   const number = Number(value)
-  if (key.endsWith('Port')) return number < 0 && key === 'haListenPort' ? row.format(row.default) : undefined
+  if (key.endsWith('Port')) return number < 0 && key === 'haListenPort' ? row.toText(row.default) : undefined
   if (number > range.max) return String(range.max)
-  return number > 0 || policy.clamped?.has(key) === true ? String(range.min) : row.format(row.default)
+  return number > 0 || policy.clamped?.has(key) === true ? String(range.min) : row.toText(row.default)
 }

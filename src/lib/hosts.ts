@@ -1,4 +1,5 @@
 /** Validation and classification of host names and IP addresses. No DNS lookups. */
+import type { TextType } from './value-types.ts'
 
 const NAME = /^[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?\.?$/
 const OCTET = /^(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/
@@ -26,4 +27,13 @@ export function isLoopback(host: string): boolean {
 /** Whether another machine could connect to it: not a wildcard, multicast or broadcast address. */
 export function isDialable(host: string): boolean {
   return isHost(host) && !/^(?:0\.|::$|2(?:2[4-9]|3\d)\.|255\.255\.255\.255|ff..:)/.test(canonicalIp(host) ?? '')
+}
+
+export const withoutBrackets = (text: string): string => text.replace(/^\[(.*)\]$/, '$1')
+
+/** Accepts IPv6 addresses in brackets, which RocketMQ files use because RocketMQ appends the port to the text. */
+export const host: TextType<string> = {
+  allowed: 'a host name or IP address, without a port',
+  fromText: (text) => [withoutBrackets(text)].find(isHost),
+  toText: String,
 }

@@ -1,10 +1,10 @@
 /**
- * Declarative server options. A table defines each option's type, default and description; parsing, error messages, the
+ * Declarative server options. A table defines each option's type (`value-types.ts`), default and description; parsing, error messages, the
  * effective configuration and the reference documentation are derived from it.
  */
-import * as z from 'zod/mini'
 import { defineErrors } from './errors.ts'
 import { locationOf, type Properties, type PropertyEntry } from './properties.ts'
+import type { TextType } from './value-types.ts'
 
 export const optionErrors = defineErrors({
   OPTIONS_INVALID: {
@@ -16,23 +16,22 @@ export const optionErrors = defineErrors({
 /** `group`: must be equal on all nodes of a group. `process`: set per node, and may change on restart. */
 type OptionScope = 'group' | 'process'
 
-export interface Option<T> {
-  /** Describes the valid values; completes the sentence "it must be …". */
-  readonly allowed: string
-  /** Returns undefined for invalid input. Never throws. */
-  parse(text: string): T | undefined
-  format(value: T): string
+/** What a table declares about an option, apart from the type of its value. */
+export interface OptionSpec<T> {
   readonly default: T
   /** Replaces the default value in the documentation, for computed defaults. */
   readonly defaultDoc?: string
-  readonly scope: OptionScope
+  /** Default: `process`. */
+  readonly scope?: OptionScope
   /** Can be changed at runtime and takes effect immediately. */
-  readonly isLive?: boolean
+  readonly isLive?: true
   readonly doc: string
   /** Contains a password and is masked wherever the configuration is displayed. */
-  readonly isSecret?: boolean | undefined
-  /** The inclusive bounds of a numeric option. */
-  readonly range?: { readonly min: number; readonly max: number }
+  readonly isSecret?: boolean
+}
+
+export interface Option<T> extends TextType<T>, OptionSpec<T> {
+  readonly scope: OptionScope
 }
 
 export type OptionTable = Readonly<Record<string, Option<unknown>>>
@@ -41,104 +40,16 @@ export type OptionValues<Table> = {
   readonly [Key in keyof Table]: Table[Key] extends Option<infer T> ? T : never
 }
 
-/** Fields common to all option definitions. */
-export interface OptionSpec<T> {
-  readonly default: T
-  readonly defaultDoc?: string
-  readonly scope?: OptionScope
-  readonly isLive?: true
-  readonly doc: string
-  readonly isSecret?: boolean
+export function option<T>(type: TextType<T>, spec: OptionSpec<NoInfer<T>>): Option<T> {
+  const { allowed, fromText, toText, range } = type
+  return { scope: 'process', allowed, fromText, toText, ...(range && { range }), ...spec }
 }
 
-/** Adapts a schema to `Option.parse`. The schema is built on first use, because most options are never set. */
-function parser<T>(build: () => z.ZodMiniType<T>): Option<T>['parse'] {
-  let schema: z.ZodMiniType<T> | undefined
-  return (text) => (schema ??= build()).safeParse(text).data
-}
-
-/** An integer from `min` to `max`, inclusive. */
-export function integer(row: OptionSpec<number> & { readonly min?: number; readonly max?: number }): Option<number> {
-  const { min = 0, max = Number.MAX_SAFE_INTEGER } = row
-  return number({ ...row, min, max, pattern: /^[+-]?\d+$/, typeName: 'an integer' })
-}
-
-/** A decimal number from `min` to `max`, inclusive. */
-export function decimal(row: OptionSpec<number> & { readonly min: number; readonly max: number }): Option<number> {
-  return number({ ...row, pattern: /^[+-]?(\d+\.?\d*|\.\d+)$/, typeName: 'a number' })
-}
-
-type NumberSpec = OptionSpec<number> & {
-  readonly min: number
-  readonly max: number
-  readonly pattern: RegExp
-  readonly typeName: string
-}
-
-function number({ min, max, pattern, typeName, ...row }: NumberSpec): Option<number> {
-  return option({
-    ...row,
-    range: { min, max },
-    allowed: max === Number.MAX_SAFE_INTEGER ? `${typeName} from ${min} up` : `${typeName} from ${min} to ${max}`,
-    // The pattern excludes forms that only JavaScript accepts, such as `0x5`.
-    parse: parser(() =>
-      z.pipe(z.string().check(z.regex(pattern)), z.coerce.number<string>().check(z.gte(min), z.lte(max))),
-    ),
-    format: String,
-  })
-}
-
-export function boolean(row: OptionSpec<boolean>): Option<boolean> {
-  return option({
-    ...row,
-    allowed: 'true or false',
-    parse: parser(() => z.stringbool({ truthy: ['true'], falsy: ['false'] })),
-    format: String,
-  })
-}
-
-export function oneOf<const Choice extends string>(
-  choices: readonly Choice[],
-  row: OptionSpec<NoInfer<Choice>>,
-): Option<Choice> {
-  return option<Choice>({
-    ...row,
-    allowed: choices.length === 1 ? choices.join('') : `${choices.slice(0, -1).join(', ')} or ${choices.at(-1)}`,
-    parse: parser(() => z.literal(choices)),
-    format: String,
-  })
-}
-
-/** A string that must match `pattern`, if one is given. */
-export function string(
-  row: OptionSpec<string> & { readonly pattern?: RegExp; readonly allowed?: string },
-): Option<string> {
-  const { pattern, allowed = 'a string', ...rest } = row
-  return option({
-    ...rest,
-    allowed,
-    parse: parser(() => (pattern === undefined ? z.string() : z.string().check(z.regex(pattern)))),
-    format: String,
-  })
-}
-
-/** An option with custom `parse` and `format` functions. */
-export function option<T>(row: OptionSpec<T> & Pick<Option<T>, 'allowed' | 'parse' | 'format' | 'range'>): Option<T> {
-  return { scope: 'process', ...row }
-}
-
-/** Wraps an option so that it is undefined when absent or empty. */
-export function optional<T>(inner: Option<T>, unset = 'not set'): Option<T | undefined> {
-  return {
-    allowed: inner.allowed,
-    parse: (text) => inner.parse(text),
-    format: (value) => (value === undefined ? '' : inner.format(value)),
-    default: undefined,
-    defaultDoc: inner.defaultDoc ?? unset,
-    scope: inner.scope,
-    doc: inner.doc,
-    isSecret: inner.isSecret,
-  }
+/** An option that is undefined when absent or empty. */
+export function optional<T>(type: TextType<T>, spec: Omit<OptionSpec<T>, 'default'>): Option<T | undefined> {
+  const toText = (value: T | undefined): string => (value === undefined ? '' : type.toText(value))
+  const { allowed, fromText } = type
+  return option({ allowed, fromText, toText }, { default: undefined, defaultDoc: 'not set', ...spec })
 }
 
 /**
@@ -154,7 +65,7 @@ export function readOptions<Table extends OptionTable>(table: Table, properties:
     const { key, value } = entry
     const row = Object.hasOwn(table, key) ? table[key] : undefined
     if (row === undefined || value === '') continue
-    const parsed: unknown = row.parse(value)
+    const parsed: unknown = row.fromText(value)
     if (parsed === undefined) problems.push(invalidValueMessage(entry, row, row.allowed))
     else values[key] = parsed
   }
@@ -210,7 +121,7 @@ export function formatOptions<Table extends OptionTable>(
   values: OptionValues<Table>,
 ): readonly (readonly [key: string, value: string])[] {
   const effective: Readonly<Record<string, unknown>> = values
-  return Object.entries(table).map(([key, row]) => [key, row.format(effective[key])])
+  return Object.entries(table).map(([key, row]) => [key, row.toText(effective[key])])
 }
 
 /** Like `formatOptions`, with secrets masked. */
@@ -237,7 +148,7 @@ export function maskedIfSecret(key: string, value: string): string {
 /** Renders the options as a Markdown table. */
 export function documentOptions(table: OptionTable): string {
   const rows = Object.entries(table).map(([key, row]) => {
-    const fallback = row.defaultDoc ?? code(row.format(row.default))
+    const fallback = row.defaultDoc ?? code(row.toText(row.default))
     const scope = row.isLive === true ? `${row.scope}, live` : row.scope
     return `| \`${key}\` | ${fallback} | ${escapeCell(row.allowed)} | ${scope} | ${escapeCell(row.doc)} |`
   })

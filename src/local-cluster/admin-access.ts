@@ -37,10 +37,10 @@ export function localClusterTls(servers: readonly ReadonlyMap<string, string>[])
 
 /** The credentials of a super user defined in a node's configuration, for admin requests to the local cluster. */
 export function nodeCredentials(file: ReadonlyMap<string, string>): EnvironmentCredentials {
-  const inner = accessOptions.innerClientAuthenticationCredentials.parse(
+  const inner = accessOptions.innerClientAuthenticationCredentials.fromText(
     file.get('innerClientAuthenticationCredentials') ?? '',
   )
   if (inner !== undefined) return inner
-  const first = accessOptions.initAuthenticationUser.parse(file.get('initAuthenticationUser') ?? '')
+  const first = accessOptions.initAuthenticationUser.fromText(file.get('initAuthenticationUser') ?? '')
   return first === undefined ? {} : { accessKey: first.username, secretKey: first.password }
 }

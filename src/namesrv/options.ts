@@ -2,16 +2,15 @@
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
 import {
-  boolean,
   formatOptions,
-  integer,
   invalidOptions,
+  maskedOptions,
+  option,
   type OptionValues,
   readOptions,
   throwIfProblems,
-  maskedOptions,
-  string,
 } from '../lib/options.ts'
+import { boolean, integer, string } from '../lib/value-types.ts'
 import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { addressRangesOption } from '../net/address-ranges.ts'
@@ -21,80 +20,78 @@ import type { NodeNames } from '../net/tls/checks.ts'
 import { configuredNodeNames, tlsConfigFileRule, clientPortOptions, tlsRules } from '../net/tls/options.ts'
 
 export const namesrvOptionTable = {
-  listenPort: integer({ default: 9876, max: 65_535, doc: 'The port for brokers and clients; 0 selects a free port.' }),
-  bindAddress: string({
+  listenPort: option(integer(0, 65_535), {
+    default: 9876,
+    doc: 'The port for brokers and clients; 0 selects a free port.',
+  }),
+  bindAddress: option(string, {
     default: '',
     defaultDoc: '`0.0.0.0`; `::` on a machine that has no IPv4 address',
     doc: 'The address to listen on.',
   }),
-  kvConfigPath: string({
+  kvConfigPath: option(string, {
     default: '',
     defaultDoc: '`namesrv/kvConfig.json` in the home directory',
     doc: 'The file that stores the KV configuration.',
   }),
-  configStorePath: string({
+  configStorePath: option(string, {
     default: '',
     defaultDoc: 'the file given with -c, else `namesrv/namesrv.properties` in the home directory',
     doc: 'The file to which UPDATE_NAMESRV_CONFIG persists changes.',
   }),
-  orderMessageEnable: boolean({
+  orderMessageEnable: option(boolean, {
     default: false,
     isLive: true,
     doc: 'Whether routes carry the order configuration of their topic (KV namespace ORDER_TOPIC_CONFIG).',
   }),
-  returnOrderTopicConfigToBroker: boolean({
+  returnOrderTopicConfigToBroker: option(boolean, {
     default: true,
     isLive: true,
     doc: 'Whether the REGISTER_BROKER response includes the order configuration of all topics.',
   }),
-  scanNotActiveBrokerInterval: integer({
+  scanNotActiveBrokerInterval: option(integer(10, 3_600_000), {
     default: 5000,
-    min: 10,
-    max: 3_600_000,
     doc: 'Interval in milliseconds between scans for brokers whose heartbeat has timed out.',
   }),
-  enableAllTopicList: boolean({
+  enableAllTopicList: option(boolean, {
     default: true,
     isLive: true,
     doc: 'Whether GET_ALL_TOPIC_LIST_FROM_NAMESERVER is served.',
   }),
-  enableTopicList: boolean({
+  enableTopicList: option(boolean, {
     default: true,
     isLive: true,
     doc: 'Whether GET_TOPICS_BY_CLUSTER and the unit topic list requests are served.',
   }),
-  needWaitForService: boolean({
+  needWaitForService: option(boolean, {
     default: false,
     isLive: true,
     doc: 'Whether route lookups are rejected for waitSecondsForService after start-up.',
   }),
-  waitSecondsForService: integer({ default: 45, max: 86_400, isLive: true, doc: 'See needWaitForService.' }),
-  deleteTopicWithBrokerRegistration: boolean({
+  waitSecondsForService: option(integer(0, 86_400), { default: 45, isLive: true, doc: 'See needWaitForService.' }),
+  deleteTopicWithBrokerRegistration: option(boolean, {
     default: false,
     isLive: true,
     doc: "Whether a registration deletes that broker's topics that it does not list. Do not use with brokers that register one topic at a time.",
   }),
-  supportActingMaster: boolean({
+  supportActingMaster: option(boolean, {
     default: false,
     isLive: true,
     doc: 'Whether routes present the lowest-id follower of a leaderless group as a read-only master (brokers with enableActingMaster).',
   }),
-  configBlackList: string({
+  configBlackList: option(string, {
     default: 'configBlackList;configStorePath;kvConfigPath',
     doc: 'Additional keys that UPDATE_NAMESRV_CONFIG must not change, separated by ";". Addresses, paths and security settings are always protected.',
   }),
-  serverChannelMaxIdleTimeSeconds: integer({
+  serverChannelMaxIdleTimeSeconds: option(integer(1, 86_400), {
     default: 120,
-    min: 1,
-    max: 86_400,
     doc: 'Connections that are idle for this long are closed.',
   }),
-  maxRouteEntries: integer({
+  maxRouteEntries: option(integer(1), {
     default: 500_000,
-    min: 1,
     doc: 'Maximum number of (topic, broker group) pairs in the route table, or for each group if its brokers prove their node identity. Registrations beyond it are rejected.',
   }),
-  authenticationEnabled: boolean({
+  authenticationEnabled: option(boolean, {
     default: false,
     doc: 'Administrative requests need admin credentials even if no broker controls access (docs/operations/name-servers.md).',
   }),
@@ -105,9 +102,8 @@ export const namesrvOptionTable = {
     'Source addresses from which brokers may register without a node identity: stock brokers during a migration.',
   ),
   ...clusterSecretOptions,
-  maxConnectionBufferBytes: integer({
+  maxConnectionBufferBytes: option(integer(20_971_520), {
     default: 33_554_432,
-    min: 20_971_520,
     doc: 'Memory limit for incomplete frames and unsent responses across all connections. Above it, the connections that use the most are closed.',
   }),
   ...clientPortOptions,

@@ -1,6 +1,7 @@
 import { ClientProxy, type ReadPacket, type WritePacket } from '@nestjs/microservices'
 import { lastValueFrom, type Observable } from 'rxjs'
-import { checkArgument, integer } from '../client/core/validation.ts'
+import { integer } from '../lib/value-types.ts'
+import { checkArgument } from '../client/core/validation.ts'
 import { clientErrors, confirmed } from '../client/index.ts'
 import type { Codec, OutgoingMessage, Producer, ProducerOptions, ReplyMessage, SendResult } from '../client/index.ts'
 import { resolveProducerOptions } from '../client/producer/producer-options.ts'

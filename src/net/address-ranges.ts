@@ -1,6 +1,7 @@
 /** Address allowlists of single IP addresses and CIDR ranges such as 10.0.0.0/8 (RocketMQ IPAddressUtils). */
 import { BlockList, isIP } from 'node:net'
-import { option, type Option } from '../lib/options.ts'
+import { type Option, option } from '../lib/options.ts'
+import { stringList } from '../lib/value-types.ts'
 
 const BITS: Readonly<Record<number, number>> = { 4: 32, 6: 128 }
 
@@ -8,18 +9,14 @@ export function isAddressRange(text: string): boolean {
   return rangeOf(text) !== undefined
 }
 
+const addressRanges = stringList(
+  'IP addresses or ranges such as 10.0.0.0/24, separated by "," or ";"',
+  isAddressRange,
+  /[,;\s]/,
+)
+
 export const addressRangesOption = (doc: string): Option<readonly string[]> =>
-  option<readonly string[]>({
-    default: [],
-    defaultDoc: 'none',
-    allowed: 'IP addresses or ranges such as 10.0.0.0/24, separated by "," or ";"',
-    parse(text) {
-      const ranges = text.split(/[,;\s]+/).filter((range) => range !== '')
-      return ranges.every(isAddressRange) ? ranges : undefined
-    },
-    format: (ranges) => ranges.join(','),
-    doc,
-  })
+  option(addressRanges, { default: [], defaultDoc: 'none', doc })
 
 export class AddressRanges {
   readonly #list = new BlockList()

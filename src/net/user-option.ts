@@ -1,5 +1,5 @@
 /** The option `initAuthenticationUser`, shared by brokers and name servers. */
-import { type Option, option, optional, type OptionSpec } from '../lib/options.ts'
+import { type Option, optional, type OptionSpec } from '../lib/options.ts'
 import { defineBody, required, optional as optionalField, text as textField } from './shape.ts'
 
 type User = {
@@ -10,18 +10,16 @@ type User = {
 const UserJson = defineBody({ username: optionalField(textField), password: optionalField(textField) })
 
 export function userOption(row: Pick<OptionSpec<User>, 'scope' | 'doc'>): Option<User | undefined> {
-  return optional(
-    option<User>({
-      ...row,
-      default: { username: '', password: '' },
+  return optional<User>(
+    {
       allowed: '{"username":"…","password":"…"}',
-      parse(text) {
+      fromText(text) {
         const { username = '', password = '' } = decoded(UserJson, text) ?? {}
         return username.trim() === '' || password.trim() === '' ? undefined : { username, password }
       },
-      format: (user) => JSON.stringify(user),
-      isSecret: true,
-    }),
+      toText: (user) => JSON.stringify(user),
+    },
+    { ...row, isSecret: true },
   )
 }
 

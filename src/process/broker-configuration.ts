@@ -56,6 +56,6 @@ export async function loadBrokerConfiguration(
 async function withSelfId(properties: Properties, hostName: string): Promise<Properties> {
   const setting = (name: string): string => properties.entries.find(({ key }) => key === name)?.value ?? ''
   if (setting('dLegerSelfId') !== '' || setting('enableDLegerCommitLog').toLowerCase() !== 'true') return properties
-  const id = await findSelfId(brokerOptionTable.dLegerPeers.parse(setting('dLegerPeers')) ?? [], hostName)
+  const id = await findSelfId(brokerOptionTable.dLegerPeers.fromText(setting('dLegerPeers')) ?? [], hostName)
   return id === undefined ? properties : override(properties, 'dLegerSelfId', id)
 }

@@ -3,92 +3,85 @@ import { discoveryOptions } from '../broker/config/options-discovery.ts'
 import { grpcOptions, remotingProxyOptions } from '../broker/config/options-grpc.ts'
 import { messageOptions } from '../broker/config/options-messages.ts'
 import { metricsOptions } from '../net/metrics/options.ts'
-import { addresses, host, port } from '../broker/config/options-values.ts'
+import { addresses } from '../broker/config/options-values.ts'
 import { HOLD_MS } from '../gateway/routing/cluster-client.ts'
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
 import { isObject } from '../lib/guards.ts'
-import {
-  boolean,
-  integer,
-  invalidOptions,
-  must,
-  option,
-  type OptionValues,
-  readOptions,
-  string,
-  throwIfProblems,
-} from '../lib/options.ts'
+import { host } from '../lib/hosts.ts'
+import { invalidOptions, must, option, type OptionValues, readOptions, throwIfProblems } from '../lib/options.ts'
+import { boolean, integer, port, string, type TextType } from '../lib/value-types.ts'
 import type { Properties, PropertyEntry } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { clientPortOptions, tlsConfigFileRule, tlsRules } from '../net/tls/options.ts'
 
+const proxyMode: TextType<'CLUSTER' | 'LOCAL'> = {
+  allowed: 'CLUSTER or LOCAL',
+  fromText: (text) => (['CLUSTER', 'LOCAL'] as const).find((mode) => mode === text.toUpperCase()),
+  toText: String,
+}
+
 export const proxyOptionTable = {
-  namesrvAddr: addresses({
+  namesrvAddr: option(addresses, {
     default: [],
     defaultDoc: 'the `NAMESRV_ADDR` environment variable',
     doc: 'Name servers, such as `a:9876;b:9876`.',
   }),
   ...discoveryOptions,
-  proxyMode: option<'CLUSTER' | 'LOCAL'>({
+  proxyMode: option(proxyMode, {
     default: 'CLUSTER',
-    allowed: 'CLUSTER or LOCAL',
-    parse: (text) => (['CLUSTER', 'LOCAL'] as const).find((mode) => mode === text.toUpperCase()),
-    format: String,
     doc: 'LOCAL starts a broker node with the proxy inside it, like `raftmq broker --enable-proxy`.',
   }),
-  brokerConfigPath: string({
+  brokerConfigPath: option(string, {
     default: '',
     defaultDoc: '`conf/broker.conf` under ROCKETMQ_HOME, if it exists',
     doc: "The broker's configuration file in local mode.",
   }),
-  bindAddress: host({ default: '0.0.0.0', doc: 'The address to listen on.' }),
+  bindAddress: option(host, { default: '0.0.0.0', doc: 'The address to listen on.' }),
   ...grpcOptions,
-  grpcServerPort: integer({ default: 8_081, max: 65_535, doc: 'The port for gRPC clients; 0 selects a free port.' }),
+  grpcServerPort: option(integer(0, 65_535), {
+    default: 8_081,
+    doc: 'The port for gRPC clients; 0 selects a free port.',
+  }),
   maxMessageSize: {
     ...messageOptions.maxMessageSize,
     scope: 'process',
     doc: "Maximum body size of a gRPC message in bytes. The broker's limit also applies.",
   },
-  remotingListenPort: integer({
+  remotingListenPort: option(integer(0, 65_535), {
     default: 8_080,
-    max: 65_535,
     doc: 'The port for remoting clients; 0 selects a free port.',
   }),
   ...remotingProxyOptions,
-  requestHoldMs: integer({
+  requestHoldMs: option(integer(100, 60_000), {
     default: HOLD_MS,
-    min: 100,
-    max: 60_000,
     doc: "How long a request without a deadline waits for a leader. Keep it below the clients' timeout.",
   }),
-  serverChannelMaxIdleTimeSeconds: integer({
+  serverChannelMaxIdleTimeSeconds: option(integer(1, 86_400), {
     default: 120,
-    min: 1,
-    max: 86_400,
     doc: 'Idle time after which a remoting connection is closed.',
   }),
   maxConnectionBufferBytes: {
     ...messageOptions.maxConnectionBufferBytes,
     doc: 'Memory budget for partial frames and unsent responses across all remoting connections.',
   },
-  authenticationEnabled: boolean({
+  authenticationEnabled: option(boolean, {
     default: false,
     doc: 'Relays only to groups that authenticate clients. The groups verify credentials in either case.',
   }),
-  authorizationEnabled: boolean({ default: false, doc: 'Relays only to groups that check permissions.' }),
+  authorizationEnabled: option(boolean, { default: false, doc: 'Relays only to groups that check permissions.' }),
   ...clusterSecretOptions,
   ...clientPortOptions,
-  'tls.enable': boolean({
+  'tls.enable': option(boolean, {
     default: false,
     doc: 'Uses TLS for connections to name servers and brokers, and presents tls.server.certPath to them.',
   }),
-  tlsTestModeEnable: boolean({
+  tlsTestModeEnable: option(boolean, {
     default: true,
     doc: 'Whether a generated certificate may be used if none is configured.',
   }),
   ...metricsOptions,
-  metricsPromExporterPort: port({ default: 5_557, doc: 'Port of the metrics and health endpoints.' }),
+  metricsPromExporterPort: option(port, { default: 5_557, doc: 'Port of the metrics and health endpoints.' }),
   metricsPromExporterHost: { ...metricsOptions.metricsPromExporterHost, defaultDoc: 'bindAddress' },
 } as const
 

@@ -2,7 +2,8 @@ import type { Command } from 'commander'
 import { expect, test } from 'vitest'
 import { describeOptions } from '../../src/cli/support/option-report.ts'
 import { buildProgram, verboseFirst } from '../../src/cli/program.ts'
-import { integer } from '../../src/lib/options.ts'
+import { option } from '../../src/lib/options.ts'
+import { integer } from '../../src/lib/value-types.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { ServerKeys } from '../../src/lib/server-keys.ts'
 
@@ -101,7 +102,7 @@ test('-p prints every key once, grouped by support status', () => {
     effective: [['listenPort', '1']],
     keys: new ServerKeys({
       server: 'toy',
-      honoured: { listenPort: integer({ default: 1, doc: '' }) },
+      honoured: { listenPort: option(integer(0), { default: 1, doc: '' }) },
       inapplicable: [['no threads', 'threads']],
       unsupported: [['no TLS', 'tls=false']],
     }),

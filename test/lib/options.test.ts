@@ -1,25 +1,16 @@
 import { describe, expect } from 'vitest'
 import { fc, test } from '@fast-check/vitest'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
-import {
-  boolean,
-  decimal,
-  documentOptions,
-  formatOptions,
-  integer,
-  oneOf,
-  optional,
-  readOptions,
-  string,
-} from '../../src/lib/options.ts'
+import { documentOptions, formatOptions, option, optional, readOptions } from '../../src/lib/options.ts'
+import { boolean, decimal, integer, matching, oneOf } from '../../src/lib/value-types.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 
 const table = {
-  count: integer({ default: 5, min: 1, max: 10, doc: 'How many | of them.' }),
-  ratio: decimal({ default: 0.5, min: 0, max: 1, doc: 'How much.' }),
-  fast: boolean({ default: false, doc: 'Whether.' }),
-  mode: oneOf(['sync', 'async'], { default: 'sync', scope: 'group', isLive: true, doc: 'Which.' }),
-  name: optional(string({ default: '', pattern: /^[a-z]+$/, allowed: 'small letters', doc: 'Who.' }), 'the host name'),
+  count: option(integer(1, 10), { default: 5, doc: 'How many | of them.' }),
+  ratio: option(decimal(0, 1), { default: 0.5, doc: 'How much.' }),
+  fast: option(boolean, { default: false, doc: 'Whether.' }),
+  mode: option(oneOf(['sync', 'async']), { default: 'sync', scope: 'group', isLive: true, doc: 'Which.' }),
+  name: optional(matching(/^[a-z]+$/, 'small letters'), { defaultDoc: 'the host name', doc: 'Who.' }),
 }
 
 const read = (text: string): unknown => readOptions(table, parseProperties(text, 'broker.conf'))

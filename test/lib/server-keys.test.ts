@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
-import { integer } from '../../src/lib/options.ts'
+import { option } from '../../src/lib/options.ts'
+import { integer } from '../../src/lib/value-types.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { ServerKeys, type ServerKeysDeps } from '../../src/lib/server-keys.ts'
 
 const keysOf = (overrides: Partial<ServerKeysDeps>): ServerKeys => {
-  const honoured = { port: integer({ default: 1, doc: '' }) }
+  const honoured = { port: option(integer(0), { default: 1, doc: '' }) }
   return new ServerKeys({ server: 'toy', honoured, inapplicable: [], unsupported: [], ...overrides })
 }
 

@@ -99,7 +99,7 @@ export class LiveConfiguration {
         throw brokerError('BROKER_NO_PERMISSION', `${key} cannot be changed remotely: it is in configBlackList`)
       }
       const option = optionOf(key)
-      const parsed = option.parse(value)
+      const parsed = option.fromText(value)
       if (parsed === undefined) {
         throw brokerError('BROKER_INVALID_PARAMETER', `${key}=${value} is invalid: it must be ${option.allowed}`)
       }

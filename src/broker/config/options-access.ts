@@ -1,15 +1,27 @@
 /** Access control options (RocketMQ AuthConfig), included in `options-table.ts`. */
 import { clusterSecretOptions } from '../../lib/cluster-secret.ts'
-import { boolean, type Option, option, optional, string } from '../../lib/options.ts'
+import { option, optional } from '../../lib/options.ts'
+import { boolean, string, stringList, type TextType } from '../../lib/value-types.ts'
 import { SessionCredentials, decoded, userOption } from '../../net/user-option.ts'
 
+const requestCodes = stringList('comma-separated numbers', (code) => /^\d+$/.test(code))
+
+const credentials: TextType<{ readonly accessKey: string; readonly secretKey: string }> = {
+  allowed: '{"accessKey":"…","secretKey":"…"}',
+  fromText(text) {
+    const { accessKey = '', secretKey = '' } = decoded(SessionCredentials, text) ?? {}
+    return accessKey.trim() === '' || secretKey.trim() === '' ? undefined : { accessKey, secretKey }
+  },
+  toText: (value) => JSON.stringify(value),
+}
+
 export const accessOptions = {
-  authenticationEnabled: boolean({
+  authenticationEnabled: option(boolean, {
     default: false,
     scope: 'group',
     doc: 'Requires every client request to be signed by a user (docs/operations/security.md).',
   }),
-  authorizationEnabled: boolean({
+  authorizationEnabled: option(boolean, {
     default: false,
     scope: 'group',
     doc: 'Checks the permissions of users other than super users. Without authenticationEnabled, the user name in a request is trusted without verification.',
@@ -18,34 +30,38 @@ export const accessOptions = {
     scope: 'group',
     doc: 'The initial super user, created if it does not exist.',
   }),
-  innerClientAuthenticationCredentials: optional(
-    option({
-      default: { accessKey: '', secretKey: '' },
-      allowed: '{"accessKey":"…","secretKey":"…"}',
-      parse: credentialsOf,
-      format: (credentials) => JSON.stringify(credentials),
-      isSecret: true,
-      scope: 'group',
-      doc: 'Credentials of an internal super user. Slaves use them to connect to their master, and so does a RocketMQ proxy configured with the same value.',
-    }),
-  ),
-  authenticationWhitelist: codes('Comma-separated request codes that are exempt from authentication.'),
-  authorizationWhitelist: codes('Comma-separated request codes that are exempt from authorization.'),
+  innerClientAuthenticationCredentials: optional(credentials, {
+    isSecret: true,
+    scope: 'group',
+    doc: 'Credentials of an internal super user. Slaves use them to connect to their master, and so does a RocketMQ proxy configured with the same value.',
+  }),
+  authenticationWhitelist: option(requestCodes, {
+    default: [],
+    defaultDoc: 'none',
+    scope: 'group',
+    doc: 'Comma-separated request codes that are exempt from authentication.',
+  }),
+  authorizationWhitelist: option(requestCodes, {
+    default: [],
+    defaultDoc: 'none',
+    scope: 'group',
+    doc: 'Comma-separated request codes that are exempt from authorization.',
+  }),
   ...clusterSecretOptions,
-  raftPeerSecretRequired: boolean({
+  raftPeerSecretRequired: option(boolean, {
     default: true,
     doc: 'Rejects peers without the cluster secret, if one is set. Disable it only while rolling out a secret to a running group (docs/operations/security.md).',
   }),
-  exposeUserPasswords: boolean({
+  exposeUserPasswords: option(boolean, {
     default: false,
     doc: 'AUTH_GET_USER and AUTH_LIST_USER return passwords to super users. Needed to copy users, and by the RocketMQ proxy. Cannot be set remotely.',
   }),
-  aclEnable: boolean({
+  aclEnable: option(boolean, {
     default: false,
     scope: 'group',
     doc: 'Enforces ACL 1.0 from aclFile (docs/operations/security.md). The node does not start if that is missing or invalid.',
   }),
-  aclFile: string({
+  aclFile: option(string, {
     default: '',
     defaultDoc: '`conf/acl/` and `conf/plain_acl.yml` in `$ROCKETMQ_HOME`',
     doc: 'The ACL 1.0 file, or a directory of such files. Reloaded when it changes.',
@@ -57,27 +73,4 @@ export function controlsAccess(
   options: Readonly<Record<'authenticationEnabled' | 'authorizationEnabled' | 'aclEnable', boolean>>,
 ): boolean {
   return options.authenticationEnabled || options.authorizationEnabled || options.aclEnable
-}
-
-function codes(doc: string): Option<readonly string[]> {
-  return option<readonly string[]>({
-    default: [],
-    defaultDoc: 'none',
-    allowed: 'comma-separated numbers',
-    parse: (text) => {
-      const list = text
-        .split(',')
-        .map((code) => code.trim())
-        .filter((code) => code !== '')
-      return list.every((code) => /^\d+$/.test(code)) ? list : undefined
-    },
-    format: (list) => list.join(','),
-    scope: 'group',
-    doc,
-  })
-}
-
-function credentialsOf(text: string): { readonly accessKey: string; readonly secretKey: string } | undefined {
-  const { accessKey = '', secretKey = '' } = decoded(SessionCredentials, text) ?? {}
-  return accessKey.trim() === '' || secretKey.trim() === '' ? undefined : { accessKey, secretKey }
 }

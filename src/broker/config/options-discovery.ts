@@ -1,28 +1,27 @@
 /** Options for finding name servers at run time. The names are those of RocketMQ's BrokerConfig and BrokerStartup. */
-import { boolean, integer, string } from '../../lib/options.ts'
+import { option } from '../../lib/options.ts'
+import { boolean, integer, string } from '../../lib/value-types.ts'
 import { accessAddress } from './options-values.ts'
 
 export const discoveryOptions = {
-  fetchNameSrvAddrByDnsLookup: boolean({
+  fetchNameSrvAddrByDnsLookup: option(boolean, {
     default: false,
     doc: 'Uses every IP address of each host name in namesrvAddr as a name server.',
   }),
-  fetchNamesrvAddrByAddressServer: boolean({
+  fetchNamesrvAddrByAddressServer: option(boolean, {
     default: false,
     doc: 'If namesrvAddr is not set, reads it from `http://rmqAddressServerDomain/rocketmq/rmqAddressServerSubGroup`.',
   }),
-  rmqAddressServerDomain: accessAddress({
+  rmqAddressServerDomain: option(accessAddress, {
     default: { host: 'jmenv.tbsite.net' },
     doc: "The HTTP address server. Its port defaults to 8080. RocketMQ's proxy calls this namesrvDomain.",
   }),
-  rmqAddressServerSubGroup: string({
+  rmqAddressServerSubGroup: option(string, {
     default: 'nsaddr',
     doc: "The end of the address server's URL. RocketMQ's proxy calls this namesrvDomainSubgroup.",
   }),
-  fetchNamesrvAddrInterval: integer({
+  fetchNamesrvAddrInterval: option(integer(100, 86_400_000), {
     default: 10_000,
-    min: 100,
-    max: 86_400_000,
     doc: 'Interval in milliseconds between queries of the address server or DNS.',
   }),
 } as const

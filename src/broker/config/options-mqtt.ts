@@ -1,54 +1,46 @@
 /** Options of the MQTT gateway and of the state that it keeps in a broker group. */
-import { boolean, integer, string } from '../../lib/options.ts'
-import { port } from './options-values.ts'
+import { option } from '../../lib/options.ts'
+import { boolean, integer, port, string } from '../../lib/value-types.ts'
 
 const MiB = 1024 * 1024
 
 export const mqttOptions = {
-  enableMqtt: boolean({
+  enableMqtt: option(boolean, {
     default: false,
     doc: 'Serves MQTT 3.1.1 and 5 clients on mqttPort, over TCP, TLS and WebSocket.',
   }),
-  mqttPort: port({ default: 1_883, doc: 'Port for MQTT clients.' }),
-  mqttBrokerName: string({
+  mqttPort: option(port, { default: 1_883, doc: 'Port for MQTT clients.' }),
+  mqttBrokerName: option(string, {
     default: '',
     defaultDoc: 'brokerName',
     doc: 'The broker group that stores MQTT messages and sessions. Use the same value on every node of the cluster.',
   }),
-  mqttMaxConnections: integer({
+  mqttMaxConnections: option(integer(1), {
     default: 50_000,
-    min: 1,
     doc: 'Maximum number of MQTT connections to this node. At most 5/8 of the open file limit is used.',
   }),
-  mqttMaxInflight: integer({
+  mqttMaxInflight: option(integer(1, 16_384), {
     default: 256,
-    min: 1,
-    max: 16_384,
     doc: 'Unacknowledged QoS 1 and 2 messages per subscriber. A lower Receive Maximum of the client takes precedence.',
   }),
-  mqttMaxBufferBytes: integer({
+  mqttMaxBufferBytes: option(integer(MiB), {
     default: 64 * MiB,
-    min: MiB,
     doc: 'Memory for MQTT packets that are not stored yet, topic aliases and the output of clients that have stopped reading. Above it, the connections that hold the most are closed.',
   }),
-  mqttMaxSessionBytes: integer({
+  mqttMaxSessionBytes: option(integer(1_024), {
     default: 192 * MiB,
-    min: 1_024,
     doc: 'Memory for all MQTT sessions with their subscriptions and wills, about 1 KiB each. It is shared between users like maxStateBytes, which also applies.',
   }),
-  mqttMaxRetainedBytes: integer({
+  mqttMaxRetainedBytes: option(integer(0), {
     default: 192 * MiB,
     doc: 'Memory for all retained MQTT messages. It is shared between users like maxStateBytes, which also applies.',
   }),
-  mqttMaxSessionExpirySeconds: integer({
+  mqttMaxSessionExpirySeconds: option(integer(1, 2 ** 32 - 1), {
     default: 2 ** 32 - 1,
-    min: 1,
-    max: 2 ** 32 - 1,
     doc: 'Longest time for which the session of a disconnected MQTT client is kept. The default means forever.',
   }),
-  mqttNodeTimeoutMs: integer({
+  mqttNodeTimeoutMs: option(integer(3_000), {
     default: 6_000,
-    min: 3_000,
     doc: "The leader publishes the wills of a node's MQTT clients when it has not heard from that node for this long. A node that reaches no leader for twice as long disconnects its clients.",
   }),
 } as const

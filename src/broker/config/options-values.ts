@@ -1,6 +1,6 @@
 /** Option value types specific to the broker. */
-import { isDialable, isHost, isLoopback, canonicalIp } from '../../lib/hosts.ts'
-import { integer, option, string, type Option, type OptionSpec } from '../../lib/options.ts'
+import { isDialable, isHost, isLoopback, canonicalIp, withoutBrackets } from '../../lib/hosts.ts'
+import { matching, type TextType } from '../../lib/value-types.ts'
 import { topicNameError } from '../../message/topic-name.ts'
 
 export interface Address {
@@ -13,11 +13,11 @@ export interface PeerAddress extends Address {
   readonly id: string
 }
 
-/** Node ids in DLedger's format. The number determines the brokerId that a follower registers with. */
-/** Nine digits, because slaves keep receiving new ids and ids are never reused. */
+/**
+ * Node ids in DLedger's format. The number determines the brokerId that a follower registers with. It has up to nine
+ * digits, because slaves keep receiving new ids and ids are never reused.
+ */
 export const NODE_ID = /^n\d{1,9}$/
-
-const withoutBrackets = (text: string): string => text.replace(/^\[(.*)\]$/, '$1')
 
 /** Parses `host:port`, with an IPv6 address in brackets. Returns undefined if the text is invalid. */
 export function parseAddress(text: string): Address | undefined {
@@ -30,28 +30,18 @@ export function parseAddress(text: string): Address | undefined {
 
 export const formatAddress = ({ host, port }: Address): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
-/** Accepts IPv6 addresses in brackets, which RocketMQ files use because RocketMQ appends the port to the text. */
-export const host = (row: OptionSpec<string>): Option<string> =>
-  option({
-    ...row,
-    allowed: 'a host name or IP address, without a port',
-    parse: (text) => [withoutBrackets(text)].find(isHost),
-    format: String,
-  })
-
 /** A host that is advertised to clients or peers. */
-export const advertisedHost = (row: OptionSpec<string>): Option<string> =>
-  option({
-    ...row,
-    allowed: 'a single reachable host name or IP address (not 0.0.0.0), without a port',
-    parse: (text) => [withoutBrackets(text)].find(isDialable),
-    format: String,
-  })
+export const advertisedHost: TextType<string> = {
+  allowed: 'a single reachable host name or IP address (not 0.0.0.0), without a port',
+  fromText: (text) => [withoutBrackets(text)].find(isDialable),
+  toText: String,
+}
 
-export const port = (row: OptionSpec<number>): Option<number> => integer({ ...row, min: 1, max: 65_535 })
-
-export const address = (row: OptionSpec<Address>): Option<Address> =>
-  option({ ...row, allowed: 'a host:port address', parse: parseAddress, format: formatAddress })
+export const address: TextType<Address> = {
+  allowed: 'a host:port address',
+  fromText: parseAddress,
+  toText: formatAddress,
+}
 
 export interface AccessAddress {
   readonly host: string
@@ -59,77 +49,62 @@ export interface AccessAddress {
 }
 
 /** A host that is advertised to clients, with or without a port. */
-export const accessAddress = (row: OptionSpec<AccessAddress>): Option<AccessAddress> =>
-  option<AccessAddress>({
-    ...row,
-    allowed: 'a host name or IP address, with an optional port',
-    parse: (text) => parseAddress(text) ?? [{ host: withoutBrackets(text) }].find(({ host }) => isHost(host)),
-    format: ({ host, port }) => (port === undefined ? host : formatAddress({ host, port })),
-  })
+export const accessAddress: TextType<AccessAddress> = {
+  allowed: 'a host name or IP address, with an optional port',
+  fromText: (text) => parseAddress(text) ?? [{ host: withoutBrackets(text) }].find(({ host }) => isHost(host)),
+  toText: ({ host, port }) => (port === undefined ? host : formatAddress({ host, port })),
+}
 
 /** Parses `a:9876;b:9876`. Returns undefined if the text is invalid or empty. */
 export const parseAddresses = (text: string): readonly Address[] | undefined => parseList(text, ';', parseAddress)
 
 /** `a:9876;b:9876`. */
-export const addresses = (row: OptionSpec<readonly Address[]>): Option<readonly Address[]> =>
-  option({
-    ...row,
-    allowed: 'semicolon-separated host:port addresses',
-    parse: parseAddresses,
-    format: (value) => value.map(formatAddress).join(';'),
-  })
+export const addresses: TextType<readonly Address[]> = {
+  allowed: 'semicolon-separated host:port addresses',
+  fromText: parseAddresses,
+  toText: (value) => value.map(formatAddress).join(';'),
+}
 
 /** DLedger's format: `n0-127.0.0.1:40911;n1-…`. */
-export const peerAddresses = (row: OptionSpec<readonly PeerAddress[]>): Option<readonly PeerAddress[]> =>
-  option({
-    ...row,
-    allowed:
-      'n0-host:port;n1-host:port;… with at most seven members, unique ids and addresses, and no wildcard address',
-    parse: (text) => {
-      const peers = parseList(text, ';', (part) => parsePeerAddress(part, '-'))
-      return peers !== undefined && peers.length <= 7 && distinct(peers) ? peers : undefined
-    },
-    format: (value) => value.map((peer) => `${peer.id}-${formatAddress(peer)}`).join(';'),
-  })
+export const peerAddresses: TextType<readonly PeerAddress[]> = {
+  allowed: 'n0-host:port;n1-host:port;… with at most seven members, unique ids and addresses, and no wildcard address',
+  fromText: (text) => {
+    const peers = parseList(text, ';', (part) => parsePeerAddress(part, '-'))
+    return peers !== undefined && peers.length <= 7 && distinct(peers) ? peers : undefined
+  },
+  toText: (value) => value.map((peer) => `${peer.id}-${formatAddress(peer)}`).join(';'),
+}
 
 /** Per-peer connection address overrides: `n1=127.0.0.1:7001;…`. */
-export const dialAddresses = (row: OptionSpec<readonly PeerAddress[]>): Option<readonly PeerAddress[]> =>
-  option({
-    ...row,
-    allowed: 'n1=host:port;n2=host:port;… with unique ids',
-    parse: (text) => {
-      const peers = parseList(text, ';', (part) => parsePeerAddress(part, '='))
-      return peers !== undefined && new Set(peers.map(({ id }) => id)).size === peers.length ? peers : undefined
-    },
-    format: (value) => value.map((peer) => `${peer.id}=${formatAddress(peer)}`).join(';'),
-  })
+export const dialAddresses: TextType<readonly PeerAddress[]> = {
+  allowed: 'n1=host:port;n2=host:port;… with unique ids',
+  fromText: (text) => {
+    const peers = parseList(text, ';', (part) => parsePeerAddress(part, '='))
+    return peers !== undefined && new Set(peers.map(({ id }) => id)).size === peers.length ? peers : undefined
+  },
+  toText: (value) => value.map((peer) => `${peer.id}=${formatAddress(peer)}`).join(';'),
+}
 
 /**
  * A name that is safe in a file name. `@` is allowed for `room@broker`, used by the machine room allocation strategy.
  */
-export const name = (row: OptionSpec<string>): Option<string> =>
-  string({
-    ...row,
-    pattern: /^[A-Za-z0-9][A-Za-z0-9._@-]{0,126}$/,
-    allowed: 'a name of at most 127 letters, digits, ".", "_", "@" and "-"',
-  })
+export const name = matching(
+  /^[A-Za-z0-9][A-Za-z0-9._@-]{0,126}$/,
+  'a name of at most 127 letters, digits, ".", "_", "@" and "-"',
+)
 
-export const topicName = (row: OptionSpec<string>): Option<string> =>
-  option({
-    ...row,
-    allowed: 'a topic name of at most 127 letters, digits, "%", "|", "_" and "-"',
-    parse: (text) => (topicNameError(text) === undefined ? text : undefined),
-    format: (value) => value,
-  })
+export const topicName: TextType<string> = {
+  allowed: 'a topic name of at most 127 letters, digits, "%", "|", "_" and "-"',
+  fromText: (text) => (topicNameError(text) === undefined ? text : undefined),
+  toText: (value) => value,
+}
 
 /** Hours of the day: `04`, or `04;16`. */
-export const hours = (row: OptionSpec<readonly number[]>): Option<readonly number[]> =>
-  option({
-    ...row,
-    allowed: 'semicolon-separated hours from 00 to 23',
-    parse: (text) => parseList(text, ';', (part) => (/^([01]?\d|2[0-3])$/.test(part) ? Number(part) : undefined)),
-    format: (value) => value.map((hour) => String(hour).padStart(2, '0')).join(';'),
-  })
+export const hours: TextType<readonly number[]> = {
+  allowed: 'semicolon-separated hours from 00 to 23',
+  fromText: (text) => parseList(text, ';', (part) => (/^([01]?\d|2[0-3])$/.test(part) ? Number(part) : undefined)),
+  toText: (value) => value.map((hour) => String(hour).padStart(2, '0')).join(';'),
+}
 
 const UNITS: readonly (readonly [unit: string, ms: number])[] = [
   ['d', 86_400_000],
@@ -139,13 +114,11 @@ const UNITS: readonly (readonly [unit: string, ms: number])[] = [
 ]
 
 /** RocketMQ's delay levels, `1s 5s … 2h`, as milliseconds; the first is level 1. */
-export const delays = (row: OptionSpec<readonly number[]>): Option<readonly number[]> =>
-  option({
-    ...row,
-    allowed: 'space-separated delays such as 1s 10m 2h 1d',
-    parse: (text) => parseList(text, /\s+/, parseDelay),
-    format: (value) => value.map(formatDelay).join(' '),
-  })
+export const delays: TextType<readonly number[]> = {
+  allowed: 'space-separated delays such as 1s 10m 2h 1d',
+  fromText: (text) => parseList(text, /\s+/, parseDelay),
+  toText: (value) => value.map(formatDelay).join(' '),
+}
 
 function parseDelay(text: string): number | undefined {
   const [, count, unit] = /^(\d{1,6})([smhd])$/.exec(text) ?? []

@@ -102,7 +102,7 @@ export function readBrokerOptions(file: Properties, machine: Machine): BrokerCon
   const values = readOptions(brokerOptionTable, properties)
   const reject = (problems: readonly (Problem | undefined)[]): void =>
     throwIfProblems(brokerOptionTable, properties, values, problems)
-  reject(rules.map((rule) => rule(values)))
+  reject(conflicts(values))
   const options = resolve({ ...values, maxUnflushedMs: unflushedMs(properties, values) }, machine)
   reject([checkAclFile(options), checkNamesrv(options)])
   const resolved = {
@@ -243,107 +243,91 @@ function joinPath(directory: string, name: string): string {
 type Key = keyof typeof brokerOptionTable
 
 type Problem = AnyProblem<Key>
-type Rule = (values: TableValues) => Problem | undefined
 
-const rules: readonly Rule[] = [
-  (v) =>
-    must(
-      v.enableDLegerCommitLog || v.brokerRole !== 'SLAVE' || v.brokerId > 0,
-      'brokerId',
-      'greater than 0 with brokerRole=SLAVE, because 0 is the master',
-    ),
-  (v) =>
-    must(
-      v.enableDLegerCommitLog || (haPort(v) !== v.listenPort && haPort(v) <= 65_535),
-      'haListenPort',
-      'a valid port different from listenPort, because clients and slaves use separate ports',
-    ),
-  (v) =>
-    must(
-      !v.enableDLegerCommitLog || v.dLegerPeers !== undefined,
-      'dLegerPeers',
-      `set with enableDLegerCommitLog=true: ${brokerOptionTable.dLegerPeers.allowed}`,
-    ),
-  (v) =>
-    must(
-      !v.enableDLegerCommitLog || v.dLegerSelfId !== undefined,
-      'dLegerSelfId',
-      'set with enableDLegerCommitLog=true: the id of this node in dLegerPeers. It is optional only if exactly one member has the name or an address of this machine',
-    ),
-  (v) =>
-    must(
-      !v.enableDLegerCommitLog || isMember(v, v.dLegerSelfId),
-      'dLegerSelfId',
-      `one of the ids in dLegerPeers (${ids(v)})`,
-    ),
-  (v) =>
-    must(
-      !v.enableDLegerCommitLog || preferred(v).every((id) => isMember(v, id)),
-      'preferredLeaderId',
-      `ids in dLegerPeers (${ids(v)})`,
-    ),
-  (v) =>
-    must(
-      v.raftPeerAddresses.every(({ id }) => isMember(v, id) && id !== v.dLegerSelfId),
-      'raftPeerAddresses',
-      `ids of the other members in dLegerPeers (${ids(v)})`,
-    ),
-  (v) =>
-    must(
-      v.raftElectionTimeoutMinMs >= 2 * v.raftHeartbeatMs,
-      'raftElectionTimeoutMinMs',
-      `at least twice raftHeartbeatMs (${v.raftHeartbeatMs})`,
-    ),
-  (v) =>
-    must(
-      v.raftElectionTimeoutMaxMs > v.raftElectionTimeoutMinMs,
-      'raftElectionTimeoutMaxMs',
-      `above raftElectionTimeoutMinMs (${v.raftElectionTimeoutMinMs})`,
-    ),
-  (v) => must(v.maxInFlightBytes > v.maxMessageSize, 'maxInFlightBytes', `above maxMessageSize (${v.maxMessageSize})`),
-  (v) =>
-    must(
-      v.dLegerPeers === undefined || !v.enableDLegerCommitLog || clientPortIsFree(v),
-      'listenPort',
-      'different from the port in dLegerPeers, because clients and peers use separate ports',
-    ),
-  (v) =>
-    must(
-      v.stableAddress === undefined || (v.enableDLegerCommitLog && !isWildcard(v.stableAddress.host)),
-      'stableAddress',
-      'an address that clients can reach (not 0.0.0.0), and set only with enableDLegerCommitLog=true',
-    ),
-  (v) =>
-    must(
-      !v.raftBalanceLeaders || v.preferredLeaderId === undefined,
-      'raftBalanceLeaders',
-      'false with preferredLeaderId, because both choose the leader',
-    ),
-  ...tlsRules,
-  (v) =>
-    must(
-      !v['tls.enable'] || v['tls.server.mode'] !== 'disabled',
-      'tls.server.mode',
-      'permissive or enforcing with tls.enable=true, because a node that connects with TLS must also accept it',
-    ),
-  (v) =>
-    must(
-      !v['tls.enable'] || v['tls.server.certPath'] !== '',
-      'tls.server.certPath',
-      'set with tls.enable=true, because a generated certificate does not identify a node',
-    ),
-  (v) =>
-    must(
-      !usesOutboundTls(v) || v['tls.server.trustCertPath'] !== '',
-      'tls.server.trustCertPath',
-      'set with tls.enable=true or tls.server.mode=enforcing, to verify name servers and other nodes',
-    ),
-  (v) =>
-    must(
-      usesCertificateFiles(v) || (v.metricsPromExporterTls ?? 'disabled') === 'disabled',
-      'metricsPromExporterTls',
-      'disabled with tls.server.mode=disabled or without tls.server.certPath, because the metrics endpoint uses the server certificate',
-    ),
+/** The rules that involve more than one option. */
+const conflicts = (v: TableValues): readonly (Problem | undefined)[] => [
+  must(
+    v.enableDLegerCommitLog || v.brokerRole !== 'SLAVE' || v.brokerId > 0,
+    'brokerId',
+    'greater than 0 with brokerRole=SLAVE, because 0 is the master',
+  ),
+  must(
+    v.enableDLegerCommitLog || (haPort(v) !== v.listenPort && haPort(v) <= 65_535),
+    'haListenPort',
+    'a valid port different from listenPort, because clients and slaves use separate ports',
+  ),
+  must(
+    !v.enableDLegerCommitLog || v.dLegerPeers !== undefined,
+    'dLegerPeers',
+    `set with enableDLegerCommitLog=true: ${brokerOptionTable.dLegerPeers.allowed}`,
+  ),
+  must(
+    !v.enableDLegerCommitLog || v.dLegerSelfId !== undefined,
+    'dLegerSelfId',
+    'set with enableDLegerCommitLog=true: the id of this node in dLegerPeers. It is optional only if exactly one member has the name or an address of this machine',
+  ),
+  must(
+    !v.enableDLegerCommitLog || isMember(v, v.dLegerSelfId),
+    'dLegerSelfId',
+    `one of the ids in dLegerPeers (${ids(v)})`,
+  ),
+  must(
+    !v.enableDLegerCommitLog || preferred(v).every((id) => isMember(v, id)),
+    'preferredLeaderId',
+    `ids in dLegerPeers (${ids(v)})`,
+  ),
+  must(
+    v.raftPeerAddresses.every(({ id }) => isMember(v, id) && id !== v.dLegerSelfId),
+    'raftPeerAddresses',
+    `ids of the other members in dLegerPeers (${ids(v)})`,
+  ),
+  must(
+    v.raftElectionTimeoutMinMs >= 2 * v.raftHeartbeatMs,
+    'raftElectionTimeoutMinMs',
+    `at least twice raftHeartbeatMs (${v.raftHeartbeatMs})`,
+  ),
+  must(
+    v.raftElectionTimeoutMaxMs > v.raftElectionTimeoutMinMs,
+    'raftElectionTimeoutMaxMs',
+    `above raftElectionTimeoutMinMs (${v.raftElectionTimeoutMinMs})`,
+  ),
+  must(v.maxInFlightBytes > v.maxMessageSize, 'maxInFlightBytes', `above maxMessageSize (${v.maxMessageSize})`),
+  must(
+    v.dLegerPeers === undefined || !v.enableDLegerCommitLog || clientPortIsFree(v),
+    'listenPort',
+    'different from the port in dLegerPeers, because clients and peers use separate ports',
+  ),
+  must(
+    v.stableAddress === undefined || (v.enableDLegerCommitLog && !isWildcard(v.stableAddress.host)),
+    'stableAddress',
+    'an address that clients can reach (not 0.0.0.0), and set only with enableDLegerCommitLog=true',
+  ),
+  must(
+    !v.raftBalanceLeaders || v.preferredLeaderId === undefined,
+    'raftBalanceLeaders',
+    'false with preferredLeaderId, because both choose the leader',
+  ),
+  ...tlsRules.map((rule) => rule(v)),
+  must(
+    !v['tls.enable'] || v['tls.server.mode'] !== 'disabled',
+    'tls.server.mode',
+    'permissive or enforcing with tls.enable=true, because a node that connects with TLS must also accept it',
+  ),
+  must(
+    !v['tls.enable'] || v['tls.server.certPath'] !== '',
+    'tls.server.certPath',
+    'set with tls.enable=true, because a generated certificate does not identify a node',
+  ),
+  must(
+    !usesOutboundTls(v) || v['tls.server.trustCertPath'] !== '',
+    'tls.server.trustCertPath',
+    'set with tls.enable=true or tls.server.mode=enforcing, to verify name servers and other nodes',
+  ),
+  must(
+    usesCertificateFiles(v) || (v.metricsPromExporterTls ?? 'disabled') === 'disabled',
+    'metricsPromExporterTls',
+    'disabled with tls.server.mode=disabled or without tls.server.certPath, because the metrics endpoint uses the server certificate',
+  ),
 ]
 
 /** Checked on the resolved options, because the value may come from the environment. */

@@ -7,16 +7,8 @@ import type { ConsumeReport } from '../../tools/load/consume-load.ts'
 import type { LatencySummary } from '../../tools/load/latency.ts'
 import { SendLoad } from '../../tools/load/send-load.ts'
 import type { SendReport } from '../../tools/load/send-load.ts'
-import { integerArgument } from '../support/arguments.ts'
-import {
-  findTopic,
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  positiveArgument,
-  print,
-  processIo,
-} from '../support/client-io.ts'
+import { integerArgument, positiveArgument } from '../support/arguments.ts'
+import { findTopic, jsonOption, namesrvOption, printStatus, print, processIo } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface BenchFlags {

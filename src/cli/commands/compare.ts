@@ -1,5 +1,5 @@
 import { join, resolve } from 'node:path'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import { FULL, parametersText, planSteps, QUICK, remaining, type Parameters } from '../../tools/compare/plan.ts'
 import { type Comparison, FORMAT } from '../../tools/compare/results.ts'
 import { runComparison, type Progress } from '../../tools/compare/run.ts'
@@ -8,13 +8,14 @@ import { recommend } from '../../tools/compare/recommendation.ts'
 import { findViolations, summaries } from '../../tools/compare/summary.ts'
 import { lossCaption, lossRows, medianCell, NO_VIOLATIONS, NOISE_NOTE, speedRows } from '../../tools/compare/tables.ts'
 import type { Rows } from '../../tools/report/text.ts'
-import { directoryArgument, integerArgument } from '../support/arguments.ts'
+import { decimal } from '../../lib/value-types.ts'
+import { argument, directoryArgument, integerArgument, positiveArgument } from '../support/arguments.ts'
 import { MAX_NODES } from '../../local-cluster/cluster-plan.ts'
 import { comparisonWriter, readComparison } from '../support/compare-directory.ts'
 import { ComparedGroups } from '../../tools/compare/compared-groups.ts'
 import { nodeFileSystem } from '../../store/index.ts'
 import { machineFacts } from '../../tools/compare/machine-facts.ts'
-import { printStatus, positiveArgument, print, processIo, formatTable } from '../support/client-io.ts'
+import { printStatus, print, processIo, formatTable } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
 interface CompareFlags {
@@ -53,7 +54,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option(
       '--rtt-ms <ms>',
       "delay per round trip between nodes; overrides the profile's",
-      delayArgument(MAX_CONDITIONS.rttMs),
+      argument(decimal(0, MAX_CONDITIONS.rttMs)),
     )
     .option('--fsync-ms <ms>', "delay per fsync; overrides the profile's", integerArgument(0, MAX_CONDITIONS.fsyncMs))
     .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
@@ -74,13 +75,6 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}\n\nProfiles:${profilesText()}`,
     )
     .action(async (flags: CompareFlags) => compare(flags, io, program.version() ?? ''))
-}
-
-function delayArgument(maxMs: number): (text: string) => number {
-  return (text) => {
-    if (/^\d+(\.\d+)?$/.test(text) && Number(text) <= maxMs) return Number(text)
-    throw new InvalidArgumentError(`It must be a number from 0 to ${maxMs}.`)
-  }
 }
 
 const profilesText = (): string =>

@@ -1,9 +1,9 @@
-import { InvalidArgumentError } from 'commander'
 import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { unregisteredVoters } from '../../client/admin/node-settings.ts'
+import { type Setting, settingsArgument } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, print, processIo, reportChange, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 import { addKvCommands } from './config-kv.ts'
@@ -15,8 +15,6 @@ interface ConfigFlags {
   readonly broker?: string
   readonly json?: boolean
 }
-
-type Pair = readonly [key: string, value: string]
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const config = program
@@ -34,19 +32,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   config
     .command('set')
     .description('change settings at runtime on every node')
-    .argument('<key=value...>', 'settings to change', pairs)
+    .argument('<key=value...>', 'settings to change', settingsArgument)
     .addOption(namesrvOption())
     .option('--broker <name>', 'broker group (default: the name servers)')
     .addOption(jsonOption())
-    .action((changes: readonly Pair[], flags: ConfigFlags) => set(changes, flags, io))
+    .action((changes: readonly Setting[], flags: ConfigFlags) => set(changes, flags, io))
   addKvCommands(config, io)
   addPermissionCommands(config, io)
-}
-
-function pairs(text: string, previous: readonly Pair[] | undefined): readonly Pair[] {
-  const equals = text.indexOf('=')
-  if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
-  return [...(previous ?? []), [text.slice(0, equals), text.slice(equals + 1)]]
 }
 
 function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
@@ -61,7 +53,7 @@ function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Pr
   })
 }
 
-function set(pairs: readonly Pair[], { broker, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
+function set(pairs: readonly Setting[], { broker, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
   const changes = Object.fromEntries(pairs)
   return withConnection(flags, io, async (connection) => {
     if (broker !== undefined) await new Admin(connection).updateConfig(broker, changes)

@@ -41,7 +41,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'first',
     )
     .option('--filter <tags>', "tag expression, e.g. 'A || B'", '*')
-    .option('--count <n>', 'exit after this many messages', integerArgument(1, Number.MAX_SAFE_INTEGER))
+    .option('--count <n>', 'exit after this many messages', integerArgument(1))
     .option('--json', 'print one JSON object per message')
     .action((flags: ConsumeFlags) => consume(flags, io))
 }

@@ -6,7 +6,7 @@ import type { AdminConnection } from '../../client/admin/connection.ts'
 import { GroupOffsets } from '../../client/admin/group-offsets.ts'
 import type { ResetTo } from '../../client/admin/group-offsets.ts'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
-import { integerArgument, usageError, parseTime } from '../support/arguments.ts'
+import { integerArgument, parseTime, type Setting, settingsArgument, usageError } from '../support/arguments.ts'
 import { brokerLags } from '../../client/admin/broker-lags.ts'
 import type { QueueLag } from '../../client/admin/broker-lags.ts'
 import { groupClients, haveSameSubscriptions } from '../../client/admin/group-clients.ts'
@@ -229,7 +229,7 @@ function addGroupInspection(group: Command, io: ClientIo): void {
     .description('show the per-queue lag of all consumer groups on a broker group')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
+    .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0), 0)
     .option('--ordered', 'show only ordered topics')
     .addOption(jsonOption())
     .action((flags: LagFlags) => showLag(flags, io))
@@ -368,11 +368,13 @@ function addGroupSettings(group: Command, io: ClientIo): void {
     .command('set')
     .description('change the settings of a group, e.g. retryMaxTimes=3')
     .argument('<group>', 'consumer group')
-    .argument('<key=value...>', 'settings to change', settingArgument)
+    .argument('<key=value...>', 'settings to change', settingsArgument)
     .addOption(namesrvOption())
     .option('--broker <name>', 'limit to this broker group')
     .addOption(jsonOption())
-    .action((name: string, changes: Changes, flags: SettingsFlags) => set(name, changes, flags, io))
+    .action((name: string, changes: readonly Setting[], flags: SettingsFlags) =>
+      set(name, Object.fromEntries(changes), flags, io),
+    )
   group
     .command('mode <group>')
     .description('switch a group between POP and PULL consumption for a topic')
@@ -391,12 +393,6 @@ function addGroupSettings(group: Command, io: ClientIo): void {
 }
 
 type Changes = Readonly<Record<string, string>>
-
-function settingArgument(text: string, previous: Changes | undefined): Changes {
-  const equals = text.indexOf('=')
-  if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
-  return { ...previous, [text.slice(0, equals)]: text.slice(equals + 1) }
-}
 
 function showSettings(group: string, { broker, json = false, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {

@@ -40,7 +40,7 @@ interface PositionFlags extends Flags {
   readonly offset: number
 }
 
-const offsetArgument = integerArgument(0, Number.MAX_SAFE_INTEGER)
+const offsetArgument = integerArgument(0)
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const message = program.command('message').description('Look up stored messages without consuming them.')

@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import { announce, proxyBootLine, whenBooted } from '../../process/boot-lines.ts'
 import { systemAddresses } from '../../process/broker-addresses.ts'
 import { loadClusterSecret } from '../../process/cluster-secret-file.ts'
@@ -16,6 +16,7 @@ import { invalidOptions, maskedOptions } from '../../lib/options.ts'
 import type { Properties } from '../../lib/properties.ts'
 import { proxyFilePolicy, proxyKeys, proxyOptionTable, readProxyOptions } from '../../server/proxy-options.ts'
 import { ProxyServer } from '../../server/proxy.ts'
+import { settingsArgument } from '../support/arguments.ts'
 import { localModeSources } from '../support/local-proxy.ts'
 import { describeOptions } from '../support/option-report.ts'
 import type { BrokerRun } from './broker.ts'
@@ -50,7 +51,7 @@ export function register(program: Command): void {
     .option('--metrics-port <port>', 'serve /metrics, /health and /ready on this port')
     .option('--bind-address <host>', 'address to listen on (default: 0.0.0.0)')
     .option('--advertise <host[:port]>', 'address in the routes of remoting clients, such as a load balancer')
-    .option('--set <key=value>', 'set any option; repeatable', collectSetting)
+    .option('--set <key=value>', 'set any option; repeatable', settingsArgument)
     .option('-p, --printConfig', 'print the effective configuration and exit')
     // For compatibility with mqproxy.
     .addOption(new Option('--proxyMode <mode>').hideHelp())
@@ -67,12 +68,6 @@ export async function runProxy(flags: ProxyFlags, run: BrokerRun): Promise<void>
   if (valueOf(properties, 'proxyMode').toUpperCase() !== 'LOCAL') return runClusterMode(properties, run)
   const { runBroker } = await import('./broker.ts')
   return runBroker(localModeSources(properties), run)
-}
-
-function collectSetting(text: string, earlier: readonly Setting[] = []): readonly Setting[] {
-  const at = text.indexOf('=')
-  if (at <= 0) throw new InvalidArgumentError('It must have the form key=value.')
-  return [...earlier, [text.slice(0, at), text.slice(at + 1)]]
 }
 
 function propertiesOf(flags: ProxyFlags): Properties {

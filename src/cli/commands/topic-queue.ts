@@ -25,7 +25,7 @@ export function addQueueCommand(parent: Command, io: ClientIo): void {
     .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
-    .option('--from <n>', 'first queue offset', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
+    .option('--from <n>', 'first queue offset', integerArgument(0), 0)
     .option('--count <n>', 'maximum number of entries', integerArgument(1, 10_000), 10)
     .addOption(jsonOption())
     .action((flags: QueueFlags) => show(flags, io))

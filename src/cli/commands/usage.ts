@@ -58,7 +58,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addArgument(table())
     .option('--owner <owner>', 'only the rows of this owner')
     .option('--after <key>', 'start after this key')
-    .option('--limit <count>', 'stop after this many rows', integerArgument(1, Number.MAX_SAFE_INTEGER), 1_000)
+    .option('--limit <count>', 'stop after this many rows', integerArgument(1), 1_000)
     .action((budget: string, flags: UsageFlags & { readonly after?: string; readonly limit: number }) =>
       withUsage(flags, async (client) => {
         const { owner, after, limit, json } = flags

@@ -1,4 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander'
+import { integer, matching, positive, type TextType } from '../../lib/value-types.ts'
 
 /** Exit code for usage errors. Other failures exit with 1. */
 export const USAGE_EXIT_CODE = 2
@@ -8,29 +9,33 @@ export function usageError(command: Command, message: string): never {
   return command.error(`error: ${message}`, { exitCode: USAGE_EXIT_CODE })
 }
 
-/** Returns a parser for an integer option in the inclusive range `min` to `max`. */
-export function integerArgument(min: number, max: number): (text: string) => number {
+/** Returns commander's parser for an option or argument of `type`. */
+export function argument<T>(type: Pick<TextType<T>, 'allowed' | 'fromText'>): (text: string) => T {
   return (text) => {
-    const value = /^\d+$/.test(text) ? Number(text) : Number.NaN
-    if (!(value >= min && value <= max)) throw new InvalidArgumentError(`It must be an integer from ${min} to ${max}.`)
+    const value = type.fromText(text)
+    if (value === undefined) throw new InvalidArgumentError(`It must be ${type.allowed}.`)
     return value
   }
 }
 
-/**
- * Parses a directory option. Rejects an empty string (often an unset shell variable), which would resolve to the
- * working directory.
- */
-export function directoryArgument(text: string): string {
-  if (text === '') throw new InvalidArgumentError('It must be a non-empty directory path.')
-  return text
+/** Returns a parser for an integer option in the inclusive range `min` to `max`. */
+export const integerArgument = (min: number, max?: number): ((text: string) => number) => argument(integer(min, max))
+
+export const positiveArgument = argument(positive)
+
+/** Rejects an empty string (often an unset shell variable), which would resolve to the working directory. */
+export const directoryArgument = argument(matching(/./s, 'a non-empty directory path'))
+
+export type Setting = readonly [key: string, value: string]
+
+/** Collects repeated `key=value` arguments. */
+export function settingsArgument(text: string, previous: readonly Setting[] = []): readonly Setting[] {
+  const equals = text.indexOf('=')
+  if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
+  return [...previous, [text.slice(0, equals), text.slice(equals + 1)]]
 }
 
-export function timeArgument(text: string): Date {
-  const time = parseTime(text)
-  if (time === undefined) throw new InvalidArgumentError('It must be an ISO 8601 time such as 2026-01-31T12:00:00Z.')
-  return time
-}
+export const timeArgument = argument({ allowed: 'an ISO 8601 time such as 2026-01-31T12:00:00Z', fromText: parseTime })
 
 /** Parses an ISO 8601 time; undefined if the text is not one. */
 export function parseTime(text: string): Date | undefined {

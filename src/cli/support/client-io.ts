@@ -3,7 +3,7 @@
  * commands in process.
  */
 import { once } from 'node:events'
-import { InvalidArgumentError, Option } from 'commander'
+import { Option } from 'commander'
 import type { Command } from 'commander'
 import stringWidth from 'string-width'
 import { Admin } from '../../client/admin/admin.ts'
@@ -122,13 +122,6 @@ export function printStatus(io: ClientIo, line: string): void {
 export function stderrLog(io: ClientIo): Log {
   const write = (fields: object, message: string): void => printStatus(io, `${message} ${JSON.stringify(fields)}`)
   return { ...silentLog, warn: write, error: write }
-}
-
-/** A commander argument parser for positive numbers, fractions allowed. */
-export function positiveArgument(text: string): number {
-  const value = Number(text)
-  if (text.trim() !== '' && Number.isFinite(value) && value > 0) return value
-  throw new InvalidArgumentError('It must be a positive number.')
 }
 
 /**

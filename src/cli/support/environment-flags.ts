@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { environmentSettings, type Server } from '../../process/environment-settings.ts'
 import { unknownKeyMessage } from '../../lib/known-keys.ts'
 import { invalidOptions } from '../../lib/options.ts'
+import { parseBoolean } from './environment.ts'
 
 /**
  * Lets `RAFTMQ_<server>_<FLAG>` set each flag of a subcommand. The variables are parsed as flags that precede the command
@@ -17,8 +18,7 @@ export function readFlagsFromEnvironment(command: Command, server: Server, envir
         throw invalidOptions([`${source}: ${unknownKeyMessage(key, `the ${command.name()}`, new Set(options.keys()))}`])
       }
       if (!option.isBoolean()) return `${option.long}=${value}`
-      if (value === 'true' || value === 'false') return value === 'true' ? `${option.long}` : []
-      throw invalidOptions([`${source} is ${JSON.stringify(value)}, it must be true or false`])
+      return parseBoolean(source, value) ? `${option.long}` : []
     })
     command.parseOptions(flags)
   })

@@ -1,6 +1,8 @@
 /** The TLS settings and credentials that all client commands read from the environment. */
 import { readFileSync } from 'node:fs'
 import type { ClientOptions } from '../../client/core/options.ts'
+import { invalidOptions } from '../../lib/options.ts'
+import { boolean } from '../../lib/value-types.ts'
 import { environmentCredentials } from '../../process/environment-credentials.ts'
 import type { ClientTls } from '../../client/core/client-tls.ts'
 
@@ -39,7 +41,9 @@ export function tlsFromEnv(environment: Environment): ClientTls | undefined {
   return Object.fromEntries(configured.map(({ name, option, read }) => [option, read(environment[name] ?? '')]))
 }
 
-function parseBoolean(name: string, text: string): boolean {
-  if (text === 'true' || text === 'false') return text === 'true'
-  throw new Error(`${name} is ${JSON.stringify(text)}, it must be true or false`)
+/** Parses the environment variable `name`. @throws `OPTIONS_INVALID` */
+export function parseBoolean(name: string, text: string): boolean {
+  const value = boolean.fromText(text)
+  if (value !== undefined) return value
+  throw invalidOptions([`${name} is ${JSON.stringify(text)}, it must be ${boolean.allowed}`])
 }

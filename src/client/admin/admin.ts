@@ -1,5 +1,6 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
+import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
 import { allGroupConfigs } from './config-tables.ts'
 import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, QUEUE_TYPE, QUEUE_TYPES } from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -12,15 +13,11 @@ import { checkGroupName, checkTopicName } from '../core/names.ts'
 import type { ClientOptions } from '../core/options.ts'
 import type { BrokerGroup, TopicRoute } from '../core/topic-route.ts'
 import {
-  boolean,
   checkArgument,
   checkString,
   checkStringRecord,
   INT32_MAX,
-  integer,
-  oneOf,
   parseOptions,
-  string,
   unchecked,
   withDefault,
   type Fields,

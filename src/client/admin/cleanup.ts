@@ -1,6 +1,7 @@
 /** Triggers cleanup on leaders (RocketMQ CleanExpiredCQ, CleanUnusedTopic, DeleteExpiredCommitLog). */
+import { oneOf } from '../../lib/value-types.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { checkArgument, oneOf } from '../core/validation.ts'
+import { checkArgument } from '../core/validation.ts'
 import { checkSelector, type AdminConnection, type BrokerSelector } from './connection.ts'
 
 const codes = {

@@ -1,5 +1,6 @@
 /** The connection to name servers and brokers that the administration classes share. */
 import * as z from 'zod/mini'
+import { string } from '../../lib/value-types.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import {
@@ -25,7 +26,7 @@ import {
   type BrokerGroup,
   type TopicRoute,
 } from '../core/topic-route.ts'
-import { checkString, parseOptions, string, type Fields } from '../core/validation.ts'
+import { checkString, parseOptions, type Fields } from '../core/validation.ts'
 
 /** Selects broker groups by name or by cluster. An empty selector matches all groups. */
 export interface BrokerSelector {

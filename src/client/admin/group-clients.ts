@@ -4,12 +4,13 @@
  */
 import * as z from 'zod/mini'
 import { errorMessage } from '../../lib/errors.ts'
+import { boolean, string } from '../../lib/value-types.ts'
 import { ConsumerRunningInfo } from '../../remoting/bodies/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { clientErrors } from '../core/errors.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
-import { boolean, parseOptions, string, withDefault, type Fields } from '../core/validation.ts'
+import { parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import type { AdminConnection } from './connection.ts'
 import { groupMembers, type GroupMember } from './group-members.ts'
 

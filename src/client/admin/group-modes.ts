@@ -1,8 +1,9 @@
 /** Reads and changes the durability mode (flush and replication) of broker groups. */
 import * as z from 'zod/mini'
+import { oneOf } from '../../lib/value-types.ts'
 import { clientErrors } from '../core/errors.ts'
 import { leaderOf } from '../core/topic-route.ts'
-import { oneOf, parseOptions, type Fields } from '../core/validation.ts'
+import { parseOptions, type Fields } from '../core/validation.ts'
 import type { Admin } from './admin.ts'
 
 /** A change of durability mode. Omitted fields keep their current values. */

@@ -1,13 +1,14 @@
 /** Reads, commits and resets consumer group offsets (RocketMQ ResetOffsetByTimeCommand, CloneGroupOffsetCommand). */
 import { isDate } from 'node:util/types'
 import * as z from 'zod/mini'
+import { integer, string } from '../../lib/value-types.ts'
 import { ConsumerOffsetSerializeWrapper, ResetOffsetBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { queryOffset, updateOffset } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
-import { checkQueue, integer, messageQueue, parseOptions, string, unchecked, type Fields } from '../core/validation.ts'
+import { checkQueue, messageQueue, parseOptions, unchecked, type Fields } from '../core/validation.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
 /** The target of an offset reset; see {@link GroupReset.to}. */

@@ -4,13 +4,14 @@
 import * as z from 'zod/mini'
 import { withKeepAlive, sleep, type Clock } from '../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../lib/errors.ts'
+import { oneOf, string } from '../../lib/value-types.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import { rejection, type Invoke, type Request } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { field, integerOf, listOf, parseBody, textOf } from '../core/java-json.ts'
 import { LEADER_ID, type BrokerGroup } from '../core/topic-route.ts'
-import { oneOf, parseOptions, string } from '../core/validation.ts'
+import { parseOptions } from '../core/validation.ts'
 
 /** One node of a broker group's Raft membership. */
 export interface GroupMemberNode {

@@ -1,5 +1,6 @@
 /** Looks up stored messages by ID, key, tag or position (RocketMQ MQAdminImpl). */
 import * as z from 'zod/mini'
+import { integer, string } from '../../lib/value-types.ts'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { maxOffset, minOffset, pull, rejection, searchOffset, succeeded } from '../core/broker-client.ts'
@@ -12,10 +13,8 @@ import {
   checkArgument,
   checkQueue,
   checkString,
-  integer,
   messageQueue,
   parseOptions,
-  string,
   unchecked,
   type Fields,
 } from '../core/validation.ts'

@@ -1,10 +1,11 @@
 /** Reads ConsumeQueue entries (QUERY_CONSUME_QUEUE; RocketMQ QueryConsumeQueueCommand). */
 import * as z from 'zod/mini'
+import { integer } from '../../lib/value-types.ts'
 import { QueryConsumeQueueResponseBody } from '../../remoting/bodies/broker.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { maxOffset, minOffset, succeeded } from '../core/broker-client.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
-import { INT32_MAX, integer, messageQueue, parseOptions, type Fields } from '../core/validation.ts'
+import { INT32_MAX, messageQueue, parseOptions, type Fields } from '../core/validation.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
 /** One ConsumeQueue entry. */

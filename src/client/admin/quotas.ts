@@ -10,13 +10,14 @@ import {
   type QuotaLimits,
   type QuotaType,
 } from '../../lib/quota.ts'
+import { oneOf, string } from '../../lib/value-types.ts'
 import { QuotaList } from '../../remoting/bodies/quota.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
 import type { Request } from '../core/broker-client.ts'
 import { clientErrors, isClientError } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
-import { oneOf, parseOptions, string } from '../core/validation.ts'
+import { parseOptions } from '../core/validation.ts'
 import { type AdminConnection, type BrokerSelector, checkSelector, selectorFields } from './connection.ts'
 
 /** Identifies a quota. */

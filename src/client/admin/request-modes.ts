@@ -1,9 +1,10 @@
 /** Switches a consumer group between POP and pull (SET_MESSAGE_REQUEST_MODE; RocketMQ SetConsumeModeSubCommand). */
 import * as z from 'zod/mini'
+import { integer, oneOf, string } from '../../lib/value-types.ts'
 import { SetMessageRequestModeRequestBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
-import { INT32_MAX, integer, oneOf, parseOptions, string, unchecked, type Fields } from '../core/validation.ts'
+import { INT32_MAX, parseOptions, unchecked, type Fields } from '../core/validation.ts'
 import { selectorFields, type AdminConnection, type BrokerSelector } from './connection.ts'
 
 /** Arguments of {@link setRequestMode}. */

@@ -1,8 +1,9 @@
 /** Options of `PushConsumer`. */
 import * as z from 'zod/mini'
+import { boolean, integer } from '../../lib/value-types.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { NamespacedOptions, WithDefaults } from '../core/options.ts'
-import { boolean, INT32_MAX, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { INT32_MAX, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { checkBrokerStrategy } from './broker-assignment.ts'
 import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 

@@ -1,6 +1,7 @@
 /** Options shared by push and pull consumers. */
 import * as z from 'zod/mini'
 import { childLog } from '../../lib/log.ts'
+import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
 import { checkGroupName } from '../core/names.ts'
 import {
   namespacedFields,
@@ -9,16 +10,7 @@ import {
   type ResolvedClientOptions,
   type WithDefaults,
 } from '../core/options.ts'
-import {
-  boolean,
-  integer,
-  oneOf,
-  parseOptions,
-  string,
-  unchecked,
-  withDefault,
-  type Fields,
-} from '../core/validation.ts'
+import { parseOptions, unchecked, withDefault, type Fields } from '../core/validation.ts'
 import { allocateQueuesBy, type AllocateQueues, type AllocateStrategy } from './allocate-queues.ts'
 
 /** A start position: the oldest message, the end of the queue, or the first message stored at or after a time. */

@@ -1,8 +1,9 @@
 /** The context passed to message handlers. */
 import type { Clock } from '../../lib/clock.ts'
+import { integer } from '../../lib/value-types.ts'
 import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { checkArgument, integer, invalidValue } from '../core/validation.ts'
+import { checkArgument, invalidValue } from '../core/validation.ts'
 
 /** The second argument of a {@link MessageHandler}. Controls the retry and commit of its message. */
 export interface MessageContext {

@@ -1,6 +1,7 @@
 /** Options of `PopConsumer`. */
 import * as z from 'zod/mini'
 import { childLog } from '../../lib/log.ts'
+import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
 import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { checkGroupName } from '../core/names.ts'
 import {
@@ -10,7 +11,7 @@ import {
   type ResolvedClientOptions,
   type WithDefaults,
 } from '../core/options.ts'
-import { boolean, integer, oneOf, parseOptions, string, withDefault, type Fields } from '../core/validation.ts'
+import { parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { defaultMaxReconsumeTimes, handlerFields } from './consumer-options.ts'
 
 /** Options of {@link PopConsumer}. */

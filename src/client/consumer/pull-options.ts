@@ -1,7 +1,8 @@
 /** Options of `PullConsumer`. */
 import * as z from 'zod/mini'
+import { boolean, integer } from '../../lib/value-types.ts'
 import type { WithDefaults } from '../core/options.ts'
-import { abortSignal, boolean, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { abortSignal, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 
 /** Options of {@link PullConsumer}. */

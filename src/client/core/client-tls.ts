@@ -4,11 +4,12 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { boolean, string } from '../../lib/value-types.ts'
 import { nodeSockets, type Sockets } from '../../net/sockets.ts'
 import { createTlsDialer, fixedContext } from '../../net/tls/dialer.ts'
 import { certificateOf, reasonOf } from '../../net/tls/pem.ts'
 import { clientErrors } from './errors.ts'
-import { boolean, parseOptions, string, withDefault, type Fields } from './validation.ts'
+import { parseOptions, withDefault, type Fields } from './validation.ts'
 
 /** TLS options, named as in Node's `tls.connect`. Certificates and keys are PEM contents, not file paths. */
 export interface ClientTls {

@@ -4,6 +4,7 @@ import * as z from 'zod/mini'
 import { systemClock, type Clock } from '../../lib/clock.ts'
 import { logLevels, type Log } from '../../lib/log.ts'
 import { systemRandom, type Random } from '../../lib/prng.ts'
+import { integer, string } from '../../lib/value-types.ts'
 import type { Credentials } from '../../net/signing-key.ts'
 import { nodeSockets, type Sockets } from '../../net/sockets.ts'
 import { socketsByTls, type ClientTls } from './client-tls.ts'
@@ -12,7 +13,7 @@ import { clientErrors } from './errors.ts'
 import { machineIdentity, type Identity } from './identity.ts'
 import { Namespace } from './namespace.ts'
 import { isOpenTelemetry, type OpenTelemetry } from './telemetry.ts'
-import { callable, integer, parseOptions, string, unchecked, withDefault, type Fields } from './validation.ts'
+import { callable, parseOptions, unchecked, withDefault, type Fields } from './validation.ts'
 
 /**
  * Options common to all clients. An undefined value selects the default; unknown or invalid options throw

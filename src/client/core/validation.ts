@@ -5,6 +5,7 @@
 import { inspect } from 'node:util'
 import * as z from 'zod/mini'
 import { nearestName } from '../../lib/known-keys.ts'
+import { string } from '../../lib/value-types.ts'
 import { clientErrors, type ClientError } from './errors.ts'
 import type { MessageQueue } from './message-queue.ts'
 
@@ -15,9 +16,6 @@ const secrets: ReadonlySet<string> = new Set(['tls.passphrase'])
 
 /** A schema for each field of `Options`. The compiler rejects a missing or extra field. */
 export type Fields<Options> = Record<keyof Options, z.ZodMiniType>
-
-export const string = z.string('a string')
-export const boolean = z.boolean('true or false')
 
 /** Accepts any value, for fields that are validated where they are used. */
 export const unchecked = z.optional(z.unknown())
@@ -34,16 +32,6 @@ export const messageQueue = z.custom<MessageQueue>((value) => {
   const { topic, brokerName, queueId }: Partial<MessageQueue> = Object(value)
   return typeof topic === 'string' && typeof brokerName === 'string' && Number.isInteger(queueId)
 }, 'an object with topic, brokerName and queueId')
-
-/** An integer from `min` to `max`, inclusive. */
-export function integer(min: number, max = Number.MAX_SAFE_INTEGER): z.ZodMiniType<number, number> {
-  const expected = `an integer ${max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`}`
-  return z.int(expected).check(z.gte(min, expected), z.lte(max, expected))
-}
-
-export function oneOf<const Value extends string>(values: readonly Value[]): z.ZodMiniType<Value, Value> {
-  return z.enum(values, `one of ${values.join(', ')}`)
-}
 
 export function withDefault<Value>(schema: z.ZodMiniType<Value>, value: NoInfer<z.core.util.NoUndefined<Value>>) {
   // oxlint-disable-next-line no-underscore-dangle -- zod's name for it

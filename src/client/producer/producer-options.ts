@@ -1,5 +1,6 @@
 /** Options of `Producer`. */
 import * as z from 'zod/mini'
+import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
 import { compressionTypes, isCompressionSupported, type CompressionType } from '../../message/compression.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkGroupName } from '../core/names.ts'
@@ -10,16 +11,7 @@ import {
   type ResolvedClientOptions,
   type WithDefaults,
 } from '../core/options.ts'
-import {
-  boolean,
-  integer,
-  oneOf,
-  parseOptions,
-  string,
-  unchecked,
-  withDefault,
-  type Fields,
-} from '../core/validation.ts'
+import { parseOptions, unchecked, withDefault, type Fields } from '../core/validation.ts'
 
 /** Options of {@link Producer}. */
 export interface ProducerOptions extends NamespacedOptions {

@@ -5,6 +5,7 @@
 import * as z from 'zod/mini'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
+import { integer } from '../../lib/value-types.ts'
 import { decompressBody } from '../../message/compression.ts'
 import { parseProperties, PropertyName } from '../../message/properties.ts'
 import { replyTopic } from '../../message/topic-name.ts'
@@ -17,7 +18,7 @@ import type { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors } from '../core/errors.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { withoutListenerLimit } from '../core/signals.ts'
-import { abortSignal, callable, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { abortSignal, callable, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
 
 /** Options of {@link Producer.request}. */

@@ -3,39 +3,40 @@
  * as system properties or in `tls.properties`.
  */
 import type { UnsupportedSettingRule } from '../../lib/file-policy.ts'
-import { boolean, must, oneOf, type OptionValues, type Problem, string } from '../../lib/options.ts'
+import { must, option, type OptionValues, type Problem } from '../../lib/options.ts'
+import { boolean, oneOf, string } from '../../lib/value-types.ts'
 import { addressRangesOption } from '../address-ranges.ts'
 import type { CertificatePaths } from './certificate-files.ts'
 
 export const clientPortOptions = {
-  'tls.server.mode': oneOf(['disabled', 'permissive', 'enforcing'], {
+  'tls.server.mode': option(oneOf(['disabled', 'permissive', 'enforcing']), {
     default: 'permissive',
     doc: 'TLS on the client port: off, accepted alongside plain text, or required.',
   }),
-  'tls.server.certPath': string({
+  'tls.server.certPath': option(string, {
     default: '',
     defaultDoc: 'a generated self-signed certificate, which authenticates nothing',
     doc: 'PEM file with the certificate and its intermediate certificates.',
   }),
-  'tls.server.keyPath': string({ default: '', doc: 'PEM file with the private key.' }),
-  'tls.server.keyPassword': string({
+  'tls.server.keyPath': option(string, { default: '', doc: 'PEM file with the private key.' }),
+  'tls.server.keyPassword': option(string, {
     default: '',
     isSecret: true,
     doc: 'Password of the private key, if it is encrypted.',
   }),
-  'tls.server.trustCertPath': string({
+  'tls.server.trustCertPath': option(string, {
     default: '',
     doc: 'PEM file with the CA certificates used to verify peers.',
   }),
-  'tls.server.need.client.auth': oneOf(['none', 'optional', 'require'], {
+  'tls.server.need.client.auth': option(oneOf(['none', 'optional', 'require']), {
     default: 'none',
     doc: 'Whether a client certificate is requested or required.',
   }),
-  'tls.server.authClient': boolean({
+  'tls.server.authClient': option(boolean, {
     default: false,
     doc: 'Whether client certificates are verified against tls.server.trustCertPath.',
   }),
-  'tls.node.names': string({
+  'tls.node.names': option(string, {
     default: '',
     defaultDoc: "without a cluster secret: the subject of this server's certificate, or a host in `dLegerPeers`",
     doc: 'Comma-separated common names or subjectAltNames. A node certificate must contain one of them (docs/operations/tls.md).',

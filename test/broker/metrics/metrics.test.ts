@@ -232,9 +232,9 @@ describe('Prometheus metrics', () => {
 
   test('accept valid custom labels only', () => {
     const option = metricsOptions.metricsLabel
-    const labels = option.parse('zone:a, rack:7')
-    expect(labels && option.format(labels)).toBe('zone:a,rack:7')
-    for (const text of ['zone', 'zo ne:a', 'a:b:c', 'a:']) expect(option.parse(text)).toBeUndefined()
+    const labels = option.fromText('zone:a, rack:7')
+    expect(labels && option.toText(labels)).toBe('zone:a,rack:7')
+    for (const text of ['zone', 'zo ne:a', 'a:b:c', 'a:']) expect(option.fromText(text)).toBeUndefined()
   })
 
   test('fall back to the bind address if the advertised address is not local', async () => {
