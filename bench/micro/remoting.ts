@@ -1,5 +1,4 @@
-/** Micro-benchmark of headers and frames. It measures CPU time, which a busy machine affects little. */
-import { present } from '../../src/lib/assert.ts'
+/** Micro-benchmark of headers and frames. */
 import { SerializeType } from '../../src/remoting/codes.ts'
 import { decodeCommand } from '../../src/remoting/command.ts'
 import type { Fields, HeaderRecord } from '../../src/remoting/fields.ts'
@@ -7,36 +6,13 @@ import { encodeFrame, FrameWriter } from '../../src/remoting/frame-writer.ts'
 import { FrameSplitter } from '../../src/net/frame.ts'
 import { PullMessageRequestHeader } from '../../src/remoting/headers/pull.ts'
 import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
+import { cycle, measure, ROUNDS, WARM_UPS } from './measure.ts'
 import type { MicroResult } from './micro-result.ts'
 
-const ROUNDS = 200_000
-const WARM_UPS = 2
-
-/** CPU nanoseconds per call of `run`. */
-function measure(samples: number, run: (i: number) => unknown): readonly number[] {
-  const values: number[] = []
-  let sink = 0
-  for (let sample = -WARM_UPS; sample < samples; sample++) {
-    const started = process.cpuUsage()
-    for (let i = 0; i < ROUNDS; i++) if (run(i) === undefined) sink++
-    const { user, system } = process.cpuUsage(started)
-    if (sample >= 0) values.push(((user + system) * 1000) / ROUNDS)
-  }
-  // Use the results, so that the compiler cannot eliminate the work.
-  if (sink === Infinity) throw new Error('never')
-  return values
-}
-
-/** Cycles through 64 prepared values, because a constant input is unrealistically cheap. */
-function cycle<T>(make: (i: number) => T): (i: number) => T {
-  const values = Array.from({ length: 64 }, (_, i) => make(i))
-  return (i) => present(values[i % values.length], 'a prepared value')
-}
-
 const { short } = SendMessageRequestHeader
-const fieldsOf = (frame: Buffer): Fields => decodeCommand(frame.subarray(4)).fields
+export const fieldsOf = (frame: Buffer): Fields => decodeCommand(frame.subarray(4)).fields
 const idOf = cycle((i) => `AC110001000118B4AAC212345678${1000 + i}`)
-const sendOf = (i: number): SendMessageRequestHeader => ({
+export const sendOf = (i: number): SendMessageRequestHeader => ({
   producerGroup: 'benchmark_producer',
   topic: 'BenchmarkTest',
   defaultTopic: 'TBW102',
@@ -66,7 +42,7 @@ const pull: PullMessageRequestHeader = {
   expressionType: 'TAG',
 }
 const body = Buffer.alloc(128, 'x')
-const head = { code: 310, language: 0, version: 479, opaque: 77, flag: 0 }
+export const head = { code: 310, language: 0, version: 479, opaque: 77, flag: 0 }
 
 /**
  * Exposes the writer to every V8 string representation (cons, sliced, one-byte, two-byte), as in a real broker. Code

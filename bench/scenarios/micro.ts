@@ -6,6 +6,7 @@ import type { MicroResult } from '../micro/micro-result.ts'
 import { benchRaftCore } from '../micro/raft-core.ts'
 import { benchRecord } from '../micro/record.ts'
 import { benchRemoting } from '../micro/remoting.ts'
+import { benchSchemas } from '../micro/schemas.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 
 const SAMPLES = 9
@@ -26,13 +27,19 @@ async function measure(bench: Bench): Promise<Measured> {
   bench.log('Raft measured')
   const remoting = benchRemoting({ samples })
   bench.log('headers and frames measured')
+  const schemas = benchSchemas({ samples })
+  bench.log('schemas measured')
   const records = benchRecord({ samples })
   bench.log('records measured')
   const queues = await consumeQueues(bench)
   bench.log('consume queues measured')
   const log = await commitLog(bench)
   return {
-    metrics: [...[...raft, ...remoting, ...records, ...queues].map(metricOf), ...log, ...(await groupCommit(bench))],
+    metrics: [
+      ...[...raft, ...remoting, ...schemas, ...records, ...queues].map(metricOf),
+      ...log,
+      ...(await groupCommit(bench)),
+    ],
     notes: [],
   }
 }

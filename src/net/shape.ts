@@ -1,13 +1,19 @@
 /**
- * Declarative schemas for JSON bodies. One declaration provides the type, validating decoder and encoder. Undeclared
- * members are ignored, and absent ones take the default of the corresponding Java class.
+ * Schemas of RocketMQ's wire protocol, for JSON bodies and, with `remoting/header.ts`, for headers. One declaration
+ * provides the type, validating decoder and encoder. Undeclared members are ignored, and absent ones take the default
+ * of the corresponding Java class.
  */
 import { errorMessage } from '../lib/errors.ts'
 import { remotingErrors } from './errors.ts'
 import { type JsonOptions, parseJson, toJson } from './json-dialect.ts'
 import { JsonValuesMax } from './json-limits.ts'
 
+/** How a header stores a scalar. `string` values recur and are cached; `text` values differ between requests. */
+export type FieldKind = 'string' | 'text' | 'int' | 'long' | 'boolean' | 'double'
+
 export interface Shape<Value> {
+  /** Default: `text`. */
+  readonly kind?: FieldKind
   /** Validates parsed JSON. `path` locates `value` in error messages. Throws REMOTING_BODY_INVALID. */
   read(value: unknown, path: string): Value
   /** Converts to the input of `toJson`. */
@@ -16,6 +22,7 @@ export interface Shape<Value> {
 
 /** An object member: its shape, and its value when absent or null. */
 export interface Member<Value> extends Shape<Value> {
+  readonly kind: FieldKind
   readonly absent: (path: string) => Value
 }
 
@@ -26,9 +33,10 @@ export type ObjectOf<Table extends Members> = { readonly [Key in keyof Table]: V
 /** The decoded type of a shape. */
 export type Of<S extends Shape<unknown>> = S extends Shape<infer Value> ? Value : never
 
-export function required<Value>(shape: Shape<Value>): Member<Value> {
+export function required<Value>(shape: Shape<Value>): Member<Value> & { readonly required: true } {
   return {
     ...methodsOf(shape),
+    required: true,
     absent: (path) => {
       throw invalid(path, 'is missing')
     },
@@ -41,9 +49,10 @@ export function withDefault<Value>(shape: Shape<Value>, value: Value): Member<Va
 }
 
 /** A member that decodes to undefined when absent and is omitted when undefined. */
-export function optional<Value>(shape: Shape<Value>): Member<Value | undefined> {
+export function optional<Value>(shape: Shape<Value>): Member<Value | undefined> & { readonly required: false } {
   return {
-    read: (value, path) => shape.read(value, path),
+    ...methodsOf(shape),
+    required: false,
     write: (value) => (value === undefined ? undefined : shape.write(value)),
     absent: () => undefined,
   }
@@ -58,8 +67,15 @@ export const text: Shape<string> = {
   write: (value) => value,
 }
 
-/** Java int and long. Quoted digits are also accepted. */
+/** A string that recurs from request to request, such as a topic. Headers decode it through a cache. */
+export const name: Shape<string> = { ...text, kind: 'string' }
+
+/**
+ * A Java long, or an int whose range does not matter. Quoted digits are also accepted. In a header it saturates at
+ * ±(2^53 − 1), because Java clients send Long.MAX_VALUE.
+ */
 export const integer: Shape<number> = {
+  kind: 'long',
   read(value, path) {
     const number = typeof value === 'string' && value !== '' ? Number(value) : value
     if (typeof number !== 'number' || !Number.isInteger(number)) throw invalid(path, 'is not an integer')
@@ -68,7 +84,19 @@ export const integer: Shape<number> = {
   write: (value) => value,
 }
 
+/** A Java int. */
+export const int32: Shape<number> = {
+  kind: 'int',
+  read(value, path) {
+    const number = integer.read(value, path)
+    if (number !== (number | 0)) throw invalid(path, 'is not a 32-bit integer')
+    return number
+  },
+  write: (value) => value,
+}
+
 export const decimal: Shape<number> = {
+  kind: 'double',
   read(value, path) {
     const number = typeof value === 'string' && value !== '' ? Number(value) : value
     if (typeof number !== 'number' || Number.isNaN(number)) throw invalid(path, 'is not a number')
@@ -77,7 +105,9 @@ export const decimal: Shape<number> = {
   write: (value) => value,
 }
 
+/** In a header, anything but a case-insensitive `true` is false (Java Boolean.parseBoolean). */
 export const flag: Shape<boolean> = {
+  kind: 'boolean',
   read(value, path) {
     if (typeof value === 'boolean') return value
     if (value === 'true' || value === 1) return true
@@ -92,7 +122,7 @@ export function enumOf(...names: readonly string[]): Shape<string> {
   return {
     read(value, path) {
       const raw = text.read(value, path)
-      return (typeof value === 'number' ? names[value] : names.find((name) => name === raw.toUpperCase())) ?? raw
+      return (typeof value === 'number' ? names[value] : names.find((known) => known === raw.toUpperCase())) ?? raw
     },
     write: (value) => value,
   }
@@ -166,12 +196,12 @@ export function objectOf<const Table extends Members>(
       if (!isRecord(value)) throw invalid(path, 'is not an object')
       const object: Record<string, unknown> = {}
       let otherCases: ReadonlyMap<string, unknown> | undefined
-      for (const [name, member] of rows) {
-        const element = Object.hasOwn(value, name)
-          ? value[name]
-          : (otherCases ??= inOtherCase(value, table)).get(name.toLowerCase())
-        const memberPath = `${path}.${name}`
-        object[name] =
+      for (const [key, member] of rows) {
+        const element = Object.hasOwn(value, key)
+          ? value[key]
+          : (otherCases ??= inOtherCase(value, table)).get(key.toLowerCase())
+        const memberPath = `${path}.${key}`
+        object[key] =
           element === undefined || element === null ? member.absent(memberPath) : member.read(element, memberPath)
       }
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the loop read every member of the table
@@ -179,7 +209,7 @@ export function objectOf<const Table extends Members>(
     },
     write(value) {
       const object: Record<string, unknown> = {}
-      for (const [name, member] of rows) object[name] = member.write(value[name])
+      for (const [key, member] of rows) object[key] = member.write(value[key])
       return object
     },
   }
@@ -225,8 +255,9 @@ function parseBody(body: Buffer, valuesMax: number): unknown {
   }
 }
 
-function methodsOf<Value>(shape: Shape<Value>): Shape<Value> {
-  return { read: (value, path) => shape.read(value, path), write: (value) => shape.write(value) }
+function methodsOf<Value>(shape: Shape<Value>): Required<Shape<Value>> {
+  const { kind = 'text' } = shape
+  return { kind, read: (value, path) => shape.read(value, path), write: (value) => shape.write(value) }
 }
 
 function members(value: unknown, path: string): [key: unknown, value: unknown][] {

@@ -9,6 +9,7 @@
  * All integers are big-endian. Bodies and ROCKETMQ fields are views of the frame.
  */
 import { errorMessage } from '../lib/errors.ts'
+import { isObject } from '../lib/guards.ts'
 import { SerializeType } from './codes.ts'
 import { remotingErrors } from '../net/errors.ts'
 import { Fields, noFields, readLength } from './fields.ts'
@@ -152,7 +153,7 @@ function parseJson(text: string): Readonly<Record<string, unknown>> {
   } catch (error) {
     throw malformed(`the JSON header cannot be parsed: ${errorMessage(error)}`, error)
   }
-  if (!isRecord(header)) throw malformed('the JSON header is not an object')
+  if (!isObject(header)) throw malformed('the JSON header is not an object')
   return header
 }
 
@@ -168,7 +169,7 @@ function integerOf(header: Readonly<Record<string, unknown>>, name: string): num
 /** Non-string values are converted to strings, as in fastjson. */
 function fieldsOf(value: unknown): Fields {
   if (value === undefined || value === null) return noFields
-  if (!isRecord(value)) throw malformed('extFields of the header is not an object')
+  if (!isObject(value)) throw malformed('extFields of the header is not an object')
   return Fields.ofRecord(isStringRecord(value) ? value : toStringRecord(value))
 }
 
@@ -184,10 +185,6 @@ function toStringRecord(value: Readonly<Record<string, unknown>>): Record<string
     entries.push([name, typeof item === 'string' ? item : JSON.stringify(item)])
   }
   return Object.fromEntries(entries)
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 function malformed(message: string, cause?: unknown): Error {

@@ -1,9 +1,8 @@
 /** Parses header field values by kind. Errors name the field. */
 import { unreachable } from '../lib/assert.ts'
 import { remotingErrors } from '../net/errors.ts'
+import type { FieldKind } from '../net/shape.ts'
 
-/** `string` values recur and are cached; `text` values differ between requests. */
-export type FieldKind = 'string' | 'text' | 'int' | 'long' | 'boolean' | 'double'
 export type FieldValue = string | number | boolean
 
 export const INT_MAX = 2147483647

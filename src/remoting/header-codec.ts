@@ -3,15 +3,8 @@
  * give all headers of one type the same V8 hidden class.
  */
 import { assert, present } from '../lib/assert.ts'
-import {
-  type FieldKind,
-  type FieldValue,
-  INT_MAX,
-  missing,
-  parseField,
-  readBoolean,
-  readDigits,
-} from './field-value.ts'
+import type { FieldKind } from '../net/shape.ts'
+import { type FieldValue, INT_MAX, missing, parseField, readBoolean, readDigits } from './field-value.ts'
 import { type BinaryPairs, type Fields, type HeaderRecord, readLength } from './fields.ts'
 import { isText, type JsonPair, jsonText } from './json-header.ts'
 

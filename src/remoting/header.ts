@@ -1,55 +1,33 @@
 /**
- * Declarative header schemas. One field table provides the type, the codec, validation and the one-letter form used by
- * SEND_MESSAGE_V2. Undeclared fields are ignored, as in RocketMQ.
+ * Header schemas: a table of scalar members of `net/shape.ts`, compiled into a codec that reads them from the frame.
+ * Undeclared fields are ignored, as in RocketMQ.
  */
-import type { FieldKind } from './field-value.ts'
+import type { Member, Of } from '../net/shape.ts'
+import type { FieldValue } from './field-value.ts'
 import type { Fields, HeaderRecord } from './fields.ts'
 import { HeaderCodec, type Row } from './header-codec.ts'
 
-export interface FieldSpec<Value extends string | number | boolean, Required extends boolean> {
-  readonly kind: FieldKind
-  readonly required: Required
-  /** The field's name in the V2 form (RocketMQ SendMessageRequestHeaderV2), if any. */
-  readonly short: string | undefined
-  /** Phantom field that carries the value type. */
-  readonly value?: Value
+/** A `required` or `optional` scalar. */
+interface Field extends Member<FieldValue | undefined> {
+  readonly required: boolean
+  readonly short?: string
 }
 
-export type FieldTable = Readonly<Record<string, FieldSpec<string | number | boolean, boolean>>>
+export type FieldTable = Readonly<Record<string, Field>>
 
-type ValueOf<Spec> = Spec extends FieldSpec<infer Value, boolean> ? Value : never
 type Flat<T> = { readonly [Key in keyof T]: T[Key] }
 
 /** The decoded type of a field table. */
 export type HeaderOf<Table extends FieldTable> = Flat<
-  { [Key in keyof Table as Table[Key]['required'] extends true ? Key : never]: ValueOf<Table[Key]> } & {
-    [Key in keyof Table as Table[Key]['required'] extends true ? never : Key]?: ValueOf<Table[Key]> | undefined
+  { [Key in keyof Table as Table[Key]['required'] extends true ? Key : never]: Of<Table[Key]> } & {
+    [Key in keyof Table as Table[Key]['required'] extends true ? never : Key]?: Of<Table[Key]>
   }
 >
 
-interface Kind<Value extends string | number | boolean> {
-  required(short?: string): FieldSpec<Value, true>
-  optional(short?: string): FieldSpec<Value, false>
+/** Gives a field its name in the V2 form (RocketMQ SendMessageRequestHeaderV2). */
+export function shortened<F extends Field>(short: string, field: F): F & { readonly short: string } {
+  return { ...field, short }
 }
-
-function kindOf<Value extends string | number | boolean>(kind: FieldKind): Kind<Value> {
-  return {
-    required: (short) => ({ kind, required: true, short }),
-    optional: (short) => ({ kind, required: false, short }),
-  }
-}
-
-/** A recurring string such as a name, decoded through a cache. */
-export const string: Kind<string> = kindOf('string')
-/** A string that differs from request to request. */
-export const text: Kind<string> = kindOf('text')
-/** A signed 32-bit integer. */
-export const int: Kind<number> = kindOf('int')
-/** A signed 64-bit integer. Saturates at ±(2^53 − 1), because Java clients send Long.MAX_VALUE. */
-export const long: Kind<number> = kindOf('long')
-/** Case-insensitive `true`; anything else is false (Java Boolean.parseBoolean). */
-export const boolean: Kind<boolean> = kindOf('boolean')
-export const double: Kind<number> = kindOf('double')
 
 export interface HeaderSchema<Header> {
   /** Throws REMOTING_HEADER_INVALID, naming the field. */

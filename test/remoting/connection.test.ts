@@ -10,7 +10,8 @@ import { SerializeType } from '../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../src/remoting/command.ts'
 import type { Connection } from '../../src/remoting/connection.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
-import { defineHeader, EmptyHeader, int, string } from '../../src/remoting/header.ts'
+import { int32, name, optional, required } from '../../src/net/shape.ts'
+import { defineHeader, EmptyHeader } from '../../src/remoting/header.ts'
 import { SWEEP_MS } from '../../src/remoting/limits.ts'
 import { type Call, route, type Route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
@@ -19,7 +20,7 @@ import { FrozenClock } from '../support/frozen-clock.ts'
 const ECHO = 1000
 const HOLD = 1001
 const FAIL = 1002
-const EchoHeader = defineHeader({ text: string.required(), times: int.optional() })
+const EchoHeader = defineHeader({ text: required(name), times: optional(int32) })
 
 class CapturingLog implements Log {
   readonly warnings: string[] = []

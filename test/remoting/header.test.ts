@@ -5,27 +5,18 @@ import { SerializeType } from '../../src/remoting/codes.ts'
 import { decodeCommand } from '../../src/remoting/command.ts'
 import { Fields, type HeaderRecord } from '../../src/remoting/fields.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
-import {
-  boolean,
-  defineHeader,
-  double,
-  EmptyHeader,
-  type HeaderOf,
-  int,
-  long,
-  string,
-  text,
-} from '../../src/remoting/header.ts'
+import { decimal, flag, int32, integer, name, optional, required, text } from '../../src/net/shape.ts'
+import { defineHeader, type FieldTable, EmptyHeader, type HeaderOf, shortened } from '../../src/remoting/header.ts'
 import { PullMessageRequestHeader } from '../../src/remoting/headers/pull.ts'
 import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
 
 const Sample = defineHeader({
-  name: string.required('a'),
-  words: text.optional('b'),
-  count: int.required('c'),
-  offset: long.optional('d'),
-  open: boolean.optional('e'),
-  ratio: double.optional('f'),
+  name: shortened('a', required(name)),
+  words: shortened('b', optional(text)),
+  count: shortened('c', required(int32)),
+  offset: shortened('d', optional(integer)),
+  open: shortened('e', optional(flag)),
+  ratio: shortened('f', optional(decimal)),
 })
 type Sample = HeaderOf<typeof Sample.fields>
 
@@ -90,7 +81,9 @@ describe('header codec', () => {
   })
 
   test('uses the stock one-letter names for SEND_MESSAGE_V2', () => {
-    const names = Object.entries(SendMessageRequestHeader.fields).map(([name, field]) => `${field.short} ${name}`)
+    const names = Object.entries<FieldTable[string]>(SendMessageRequestHeader.fields).map(
+      ([name, field]) => `${field.short ?? name} ${name}`,
+    )
     expect(names.sort()).toEqual([
       'a producerGroup',
       'b topic',

@@ -2,13 +2,13 @@
  * A minimal in-memory name server and broker group. Its nodes share their data, and one of them is the leader. Tests
  * inject failures through `fault`.
  */
-import { field } from '../../src/client/core/java-json.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { decodeBatch } from '../../src/message/batch.ts'
 import { encodeOffsetMessageId } from '../../src/message/message-id.ts'
 import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
+import { HeartbeatData } from '../../src/remoting/bodies/client.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { Router } from '../../src/remoting/route.ts'
 import type { Call, Origin, Reply } from '../../src/remoting/route.ts'
@@ -444,7 +444,7 @@ export class FakeCluster {
 
   #heartbeat(call: Call): Reply {
     const data: unknown = JSON.parse(call.body.toString())
-    const clientId = String(field(data, 'clientID'))
+    const clientId = HeartbeatData.read(data, 'the heartbeat').clientID
     const known = this.clients.get(clientId)
     const isNew = known === undefined
     const connections = known?.connections ?? new Set<Origin>()

@@ -1,5 +1,5 @@
 /** Request and response helpers for the fake broker. */
-import { field, listOf, textOf } from '../../src/client/core/java-json.ts'
+import { HeartbeatData } from '../../src/remoting/bodies/client.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'
 
 export function json(body: object): Reply {
@@ -11,7 +11,7 @@ export function stored(queueId: number, queueOffset: number, msgId: string): Rec
 }
 
 export function groupsOf(data: unknown): string[] {
-  return listOf(field(data, 'consumerDataSet')).map((group) => textOf(field(group, 'groupName')) ?? '')
+  return HeartbeatData.read(data, 'the heartbeat').consumerDataSet.map(({ groupName }) => groupName)
 }
 
 export function offsetKey(call: Call): string {

@@ -1,7 +1,8 @@
 /** A name server that merges the routes of several fake clusters. */
-import { field, listOf, parseBody, rowsOf } from '../../src/client/core/java-json.ts'
+import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { ClusterInfo, TopicRouteData } from '../../src/remoting/bodies/route.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../src/remoting/command.ts'
@@ -9,7 +10,6 @@ import { Router } from '../../src/remoting/route.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'
 import { RemotingServer } from '../../src/remoting/server.ts'
 import { FakeCluster } from './fake-broker.ts'
-import { json } from './fake-fields.ts'
 import { opened } from './open.ts'
 
 export interface SharedNamesrv {
@@ -47,12 +47,16 @@ export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
 }
 
 function routeOf(responses: readonly RemotingCommand[]): Reply {
-  const bodies = responses.map(({ body }) => parseBody(body))
-  const all = (name: string): unknown[] => bodies.flatMap((body) => listOf(field(body, name)))
-  return json({ queueDatas: all('queueDatas'), brokerDatas: all('brokerDatas') })
+  const routes = responses.map(({ body }) => TopicRouteData.decode(body))
+  const body = TopicRouteData.encode({
+    ...present(routes[0], 'a route'),
+    queueDatas: routes.flatMap(({ queueDatas }) => queueDatas),
+    brokerDatas: routes.flatMap(({ brokerDatas }) => brokerDatas),
+  })
+  return { code: ResponseCode.SUCCESS, body }
 }
 
 function clusterInfo(responses: readonly RemotingCommand[]): Reply {
-  const rows = responses.flatMap(({ body }) => rowsOf(field(parseBody(body), 'brokerAddrTable')))
-  return json({ brokerAddrTable: Object.fromEntries(rows.map(([name, group]) => [String(name), group])) })
+  const brokerAddrTable = new Map(responses.flatMap(({ body }) => [...ClusterInfo.decode(body).brokerAddrTable]))
+  return { code: ResponseCode.SUCCESS, body: ClusterInfo.encode({ brokerAddrTable, clusterAddrTable: new Map() }) }
 }

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
-import { textOf } from '../../client/core/java-json.ts'
 import { LEADER_ID } from '../../client/core/topic-route.ts'
+import { FollowerList, type FollowerStatus } from '../../remoting/bodies/members.ts'
 import { NamesrvRejections, type NamesrvReport, PeerRejections } from '../../remoting/bodies/namesrv.ts'
 import {
   parseTruncatedQueues,
@@ -27,19 +27,6 @@ import type { ClientIo } from '../support/client-io.ts'
 interface StatusFlags {
   readonly namesrv: string
   readonly json?: boolean
-}
-
-interface FollowerStatus {
-  readonly id: string
-  readonly matchIndex: number
-  readonly lagEntries: number
-  readonly lagBytes: number
-  readonly lastContactMs: number
-  /**
-   * `initialSync` during the initial sync: the disk was empty or the log may be incomplete, so the node cannot vote until
-   * it has caught up.
-   */
-  readonly state: string
 }
 
 interface NodeStatus {
@@ -138,7 +125,7 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     trusted: flag('trusted'),
     diskFull: flag('diskFull'),
     clusterId: text('clusterId'),
-    followers: parseFollowers(text('followers')),
+    followers: FollowerList.decode(Buffer.from(text('followers') ?? '[]')),
     losses: parseLosses(text('losses')),
     truncatedQueues: parseTruncatedQueues(text('truncatedQueues')),
     corruptMessages: parseCorruptMessages(text('corruptMessages')),
@@ -153,32 +140,6 @@ function nodeStatus(node: BrokerNode): NodeStatus {
 function inferRole({ brokerId, error, responseCode }: BrokerNode): string {
   if (error === undefined) return brokerId === 0 ? 'master' : 'slave'
   return responseCode === undefined ? 'unreachable' : 'rejected'
-}
-
-function parseFollowers(text: string | null): FollowerStatus[] {
-  if (text === null) return []
-  let rows: unknown
-  try {
-    rows = JSON.parse(text)
-  } catch {
-    return []
-  }
-  if (!Array.isArray(rows)) return []
-  return rows.flatMap((row: unknown) => {
-    if (typeof row !== 'object' || row === null) return []
-    const fields = new Map<string, unknown>(Object.entries(row))
-    const number = (name: string): number => Number(fields.get(name) ?? 0)
-    return [
-      {
-        id: textOf(fields.get('id')) ?? '',
-        matchIndex: number('matchIndex'),
-        lagEntries: number('lagEntries'),
-        lagBytes: number('lagBytes'),
-        lastContactMs: number('lastContactMs'),
-        state: textOf(fields.get('state')) ?? '',
-      },
-    ]
-  })
 }
 
 function describe(nodes: readonly NodeStatus[]): string {

@@ -2,6 +2,7 @@
 import { AclInfo, AclInfoList, UserInfo, UserInfoList } from '../../remoting/bodies/auth.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { clientErrors } from '../core/errors.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { checkString } from '../core/validation.ts'
 import type { AdminConnection, BrokerSelector } from './connection.ts'
 
@@ -42,14 +43,14 @@ export class Access {
   /** Lists users, sorted by name. */
   async users(selector: BrokerSelector = {}): Promise<readonly UserInfo[]> {
     const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_LIST_USER })
-    return body.length === 0 ? [] : UserInfoList.decode(body)
+    return body.length === 0 ? [] : decodeResponse(UserInfoList, body)
   }
 
   /** Returns a user, or undefined if the user does not exist. */
   async user(username: string, selector: BrokerSelector = {}): Promise<UserInfo | undefined> {
     checkString('username', username)
     const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_GET_USER, header: { username } })
-    return body.length === 0 ? undefined : UserInfo.decode(body)
+    return body.length === 0 ? undefined : decodeResponse(UserInfo, body)
   }
 
   /**
@@ -74,7 +75,7 @@ export class Access {
   /** Lists the ACLs of all users. */
   async acls(selector: BrokerSelector = {}): Promise<readonly AclInfo[]> {
     const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_LIST_ACL })
-    return body.length === 0 ? [] : AclInfoList.decode(body)
+    return body.length === 0 ? [] : decodeResponse(AclInfoList, body)
   }
 
   /**
@@ -84,7 +85,7 @@ export class Access {
   async acl(username: string, selector: BrokerSelector = {}): Promise<AclInfo> {
     const subject = subjectOf(username)
     const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_GET_ACL, header: { subject } })
-    return body.length === 0 ? { subject, policies: [] } : AclInfo.decode(body)
+    return body.length === 0 ? { subject, policies: [] } : decodeResponse(AclInfo, body)
   }
 
   /** Replaces the user's rules for the given resources. Rules for other resources are kept. */

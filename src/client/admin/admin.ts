@@ -1,13 +1,16 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
 import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
+import { KvTable } from '../../remoting/bodies/broker.ts'
+import { ConsumeStats, TopicStatsTable } from '../../remoting/bodies/queue.ts'
+import { TopicList } from '../../remoting/bodies/route.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { allGroupConfigs } from './config-tables.ts'
 import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, QUEUE_TYPE, QUEUE_TYPES } from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
 import { clientErrors, responseCodeOf } from '../core/errors.ts'
-import { field, integerOf, listOf, parseBody, rowsOf, textOf } from '../core/java-json.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
 import type { ClientOptions } from '../core/options.ts'
@@ -74,9 +77,7 @@ export class Admin {
   /** Lists all topics registered with the name server, sorted. */
   async topics(): Promise<string[]> {
     const response = await this.#connection.namesrv({ code: RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER })
-    return listOf(field(parseBody(response.body), 'topicList'))
-      .flatMap((topic) => textOf(topic) ?? [])
-      .sort(compareText)
+    return decodeResponse(TopicList, response.body).topicList.toSorted(compareText)
   }
 
   /** Returns the topic's route, or undefined if the topic does not exist. */
@@ -129,8 +130,7 @@ export class Admin {
   async runtimeInfo(address: string): Promise<ReadonlyMap<string, string>> {
     checkString('address', address)
     const response = succeeded(await this.#connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }))
-    const rows = rowsOf(field(parseBody(response.body), 'table'))
-    return new Map(rows.map(([key, value]) => [String(key), String(value)]))
+    return decodeResponse(KvTable, response.body).table
   }
 
   /**
@@ -216,11 +216,11 @@ export class Admin {
       code: RequestCode.GET_TOPIC_STATS_INFO,
       header: { topic },
     })
-    return offsetRows(tables, (queue, read) => ({
+    return offsetRows(TopicStatsTable, tables).map(([queue, { minOffset, maxOffset, lastUpdateTimestamp }]) => ({
       queue,
-      minOffset: read('minOffset'),
-      maxOffset: read('maxOffset'),
-      lastUpdateMs: read('lastUpdateTimestamp'),
+      minOffset,
+      maxOffset,
+      lastUpdateMs: lastUpdateTimestamp,
     }))
   }
 
@@ -259,8 +259,7 @@ export class Admin {
     checkGroupName(group)
     const request = { code: RequestCode.GET_CONSUME_STATS, header: { consumerGroup: group } }
     const tables = await this.#connection.bodies(await this.brokers(), request)
-    return offsetRows(tables, (queue, read) => {
-      const [brokerOffset, consumerOffset] = [read('brokerOffset'), read('consumerOffset')]
+    return offsetRows(ConsumeStats, tables).map(([queue, { brokerOffset, consumerOffset }]) => {
       return { queue, brokerOffset, consumerOffset, lag: brokerOffset - consumerOffset }
     })
   }
@@ -315,27 +314,11 @@ export class Admin {
 /**
  * Maps the `offsetTable` rows of broker responses, sorted by queue. `read` returns a field of the row, or 0 if absent.
  */
-function offsetRows<Row extends { readonly queue: MessageQueue }>(
-  tables: readonly unknown[],
-  rowOf: (queue: MessageQueue, read: (name: string) => number) => Row,
+function offsetRows<Row extends readonly [MessageQueue, unknown]>(
+  schema: { decode(body: Buffer): { readonly offsetTable: readonly Row[] } },
+  bodies: readonly Buffer[],
 ): Row[] {
-  return tables
-    .flatMap((table) => rowsOf(field(table, 'offsetTable')))
-    .flatMap(([key, value]) => {
-      const queue = queueOf(key)
-      return queue === undefined ? [] : [rowOf(queue, (name) => integerOf(field(value, name)) ?? 0)]
-    })
-    .sort((a, b) => compareQueues(a.queue, b.queue))
-}
-
-function queueOf(key: unknown): MessageQueue | undefined {
-  const value = typeof key === 'string' ? parseBody(Buffer.from(key)) : key
-  const topic = textOf(field(value, 'topic'))
-  const brokerName = textOf(field(value, 'brokerName'))
-  const queueId = integerOf(field(value, 'queueId'))
-  return topic === undefined || brokerName === undefined || queueId === undefined
-    ? undefined
-    : { topic, brokerName, queueId }
+  return bodies.flatMap((body) => decodeResponse(schema, body).offsetTable).sort(([a], [b]) => compareQueues(a, b))
 }
 
 /** Options of {@link Admin.createTopic}. */

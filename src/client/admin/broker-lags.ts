@@ -2,6 +2,7 @@
 import { ConsumeStatsList } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { AdminConnection } from './connection.ts'
 
 /** A consumer group's lag in one queue. */
@@ -32,7 +33,7 @@ export async function brokerLags(
 ): Promise<QueueLag[]> {
   const request = { code: RequestCode.GET_BROKER_CONSUME_STATS, header: { isOrder: ordered } }
   const { body } = await connection.leader(await connection.brokerOf(brokerName), request)
-  return ConsumeStatsList.decode(body)
+  return decodeResponse(ConsumeStatsList, body)
     .consumeStatsList.flatMap((groups) => [...groups])
     .flatMap(([group, list]) => list.flatMap(({ offsetTable }) => offsetTable.map((row) => [group, ...row] as const)))
     .map(([group, queue, { brokerOffset, consumerOffset, lastTimestamp }]) => ({

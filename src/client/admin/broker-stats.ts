@@ -4,6 +4,7 @@ import { ProducerTableInfo } from '../../remoting/bodies/client.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { rejection } from '../core/broker-client.ts'
 import { compareText } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { readConfig } from './config-text.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
@@ -53,7 +54,7 @@ export class BrokerStats {
     const producers: ConnectedProducer[] = []
     for (const broker of await this.#connection.brokers()) {
       const response = await this.#connection.leader(broker, { code: RequestCode.GET_ALL_PRODUCER_INFO })
-      for (const [group, clients] of ProducerTableInfo.decode(response.body).data) {
+      for (const [group, clients] of decodeResponse(ProducerTableInfo, response.body).data) {
         for (const { clientId, language, remoteIP } of clients) {
           producers.push({ group, clientId, address: remoteIP, language, brokerName: broker.brokerName })
         }
@@ -80,7 +81,7 @@ export class BrokerStats {
         // Brokers return SYSTEM_ERROR for a key that has had no traffic.
         if (response.code === ResponseCode.SYSTEM_ERROR) return noTraffic
         if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
-        const { statsMinute, statsDay } = BrokerStatsData.decode(response.body)
+        const { statsMinute, statsDay } = decodeResponse(BrokerStatsData, response.body)
         return { perSecond: statsMinute.tps, last24h: statsDay.sum }
       }),
     )

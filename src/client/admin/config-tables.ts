@@ -5,6 +5,7 @@ import { TopicConfigWrapper } from '../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import type { Request } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
 import type { AdminConnection } from './connection.ts'
 
@@ -15,7 +16,7 @@ export async function allTopicConfigs(connection: AdminConnection, broker: Broke
   const pages = await readPages(connection, broker, {
     request: (topicSeq) => ({ code: RequestCode.GET_ALL_TOPIC_CONFIG, header: { topicSeq, maxTopicNum: PAGE_ROWS } }),
     totalField: 'totalTopicNum',
-    decode: (body) => TopicConfigWrapper.decode(body),
+    decode: (body) => decodeResponse(TopicConfigWrapper, body),
     sizeOf: (page) => page.topicConfigTable.size,
   })
   return { ...pages[0], topicConfigTable: new Map(pages.flatMap((page) => [...page.topicConfigTable])) }
@@ -29,7 +30,7 @@ export async function allGroupConfigs(
   const pages = await readPages(connection, broker, {
     request: (groupSeq) => ({ code, header: { groupSeq, maxGroupNum: PAGE_ROWS } }),
     totalField: 'totalGroupNum',
-    decode: (body) => SubscriptionGroupWrapper.decode(body),
+    decode: (body) => decodeResponse(SubscriptionGroupWrapper, body),
     sizeOf: (page) => page.subscriptionGroupTable.size,
   })
   return {

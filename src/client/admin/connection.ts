@@ -14,7 +14,6 @@ import {
 } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noNamesrv, noRoute, responseCodeOf } from '../core/errors.ts'
-import { parseBody } from '../core/java-json.ts'
 import { compareText } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
 import { resolveAdminOptions, type ClientOptions, type ResolvedClientOptions } from '../core/options.ts'
@@ -116,7 +115,7 @@ export class AdminConnection {
   /** Lists the broker groups, sorted by name. */
   async brokers(): Promise<BrokerGroup[]> {
     const response = await this.namesrv(clusterInfoRequest)
-    return parseBrokerGroups(parseBody(response.body)).sort((a, b) => compareText(a.brokerName, b.brokerName))
+    return parseBrokerGroups(response.body).sort((a, b) => compareText(a.brokerName, b.brokerName))
   }
 
   /**
@@ -193,12 +192,12 @@ export class AdminConnection {
     return succeeded(await this.invoke(reachable, request, options))
   }
 
-  /** Sends a request to each group's leader and returns the parsed JSON bodies, skipping TOPIC_NOT_EXIST responses. */
-  async bodies(groups: readonly BrokerGroup[], request: Request): Promise<unknown[]> {
+  /** Sends a request to each group's leader and returns the response bodies, skipping TOPIC_NOT_EXIST responses. */
+  async bodies(groups: readonly BrokerGroup[], request: Request): Promise<Buffer[]> {
     const bodies = await Promise.all(
       groups.map(async (group) => {
         try {
-          return [parseBody((await this.leader(group, request)).body)]
+          return [(await this.leader(group, request)).body]
         } catch (error) {
           if (responseCodeOf(error) === ResponseCode.TOPIC_NOT_EXIST) return []
           throw error

@@ -9,6 +9,7 @@ import { ConsumerRunningInfo } from '../../remoting/bodies/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { clientErrors } from '../core/errors.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
 import { parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import type { AdminConnection } from './connection.ts'
@@ -126,7 +127,7 @@ async function queryMember(
   for (const broker of brokers) {
     try {
       const response = await connection.leader(broker, request)
-      return stateOf(member, ConsumerRunningInfo.decode(response.body))
+      return stateOf(member, decodeResponse(ConsumerRunningInfo, response.body))
     } catch (failure) {
       error = errorMessage(failure)
     }

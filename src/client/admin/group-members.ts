@@ -1,9 +1,10 @@
 /** Lists the members of a consumer group (GET_CONSUMER_CONNECTION_LIST). */
+import { ConsumerConnection } from '../../remoting/bodies/client.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
-import { field, listOf, parseBody, textOf } from '../core/java-json.ts'
 import { compareText } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
 /** A connected consumer. */
@@ -27,10 +28,9 @@ export async function groupMembers(connection: AdminConnection, group: string): 
     const request = { code: RequestCode.GET_CONSUMER_CONNECTION_LIST, header: { consumerGroup: group } }
     const response = await connection.invoke(leaderAddress(broker), request)
     if (response.code === ResponseCode.CONSUMER_NOT_ONLINE) continue
-    for (const row of listOf(field(parseBody(succeeded(response).body), 'connectionSet'))) {
-      const clientId = textOf(field(row, 'clientId')) ?? ''
-      const address = textOf(field(row, 'clientAddr')) ?? ''
-      members.set(clientId, { clientId, address, language: textOf(field(row, 'language')) ?? '' })
+    const { connectionSet } = decodeResponse(ConsumerConnection, succeeded(response).body)
+    for (const { clientId, clientAddr: address, language } of connectionSet) {
+      members.set(clientId, { clientId, address, language })
     }
   }
   return [...members.values()].sort((a, b) => compareText(a.clientId, b.clientId))

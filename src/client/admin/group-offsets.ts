@@ -8,6 +8,7 @@ import { queryOffset, updateOffset } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { checkQueue, messageQueue, parseOptions, unchecked, type Fields } from '../core/validation.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
@@ -92,7 +93,7 @@ export class GroupOffsets {
     const request = { code: RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, header }
     const responses = await Promise.all(groups.map((broker) => this.#connection.leader(broker, request)))
     return responses
-      .flatMap(({ body }) => ResetOffsetBody.decode(body).offsetTable)
+      .flatMap(({ body }) => decodeResponse(ResetOffsetBody, body).offsetTable)
       .map(([position, queueOffset]) => ({ queue: position, queueOffset }))
       .sort((a, b) => compareQueues(a.queue, b.queue))
   }
@@ -136,7 +137,7 @@ export class GroupOffsets {
   async table(broker: string): Promise<ReadonlyMap<string, ReadonlyMap<number, number>>> {
     const request = { code: RequestCode.GET_ALL_CONSUMER_OFFSET }
     const response = await this.#connection.leader(await this.#connection.brokerOf(broker), request)
-    return ConsumerOffsetSerializeWrapper.decode(response.body).offsetTable
+    return decodeResponse(ConsumerOffsetSerializeWrapper, response.body).offsetTable
   }
 }
 

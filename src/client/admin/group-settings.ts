@@ -5,6 +5,7 @@ import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { rejection } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkGroupName } from '../core/names.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
 import { checkStringRecord } from '../core/validation.ts'
 import { checkSelector, type AdminConnection, type BrokerSelector } from './connection.ts'
@@ -89,7 +90,7 @@ export class GroupSettings {
   async #configOf(broker: BrokerGroup, group: string): Promise<SubscriptionGroupConfig | undefined> {
     const request = { code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, header: { group } }
     const response = await this.#connection.leader(broker, request)
-    return SubscriptionGroupWrapper.decode(response.body).subscriptionGroupTable.get(group)
+    return decodeResponse(SubscriptionGroupWrapper, response.body).subscriptionGroupTable.get(group)
   }
 }
 

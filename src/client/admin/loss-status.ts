@@ -1,5 +1,29 @@
 /** Parses the data loss reports in a broker's runtime information. */
-import { field, integerOf, listOf, parseBody, textOf } from '../core/java-json.ts'
+import {
+  bodyOf,
+  flag,
+  integer,
+  listOf,
+  name,
+  objectOf,
+  optional,
+  required,
+  type Shape,
+  withDefault,
+} from '../../net/shape.ts'
+import { decodeResponse } from '../core/responses.ts'
+
+const count = withDefault(integer, 0)
+const counts = { messages: count, bytes: count, corruptBytes: count }
+const Report = objectOf({ node: required(name), term: count, ...counts })
+const Loss = objectOf({
+  term: count,
+  maxBytes: withDefault(integer, Infinity),
+  isUnclean: withDefault(flag, false),
+  found: optional(objectOf({ ...counts, reports: withDefault(listOf(Report), []) })),
+})
+const TruncatedQueue = objectOf({ topic: required(name), queueId: count, consumedQueueOffset: count, end: count })
+const CorruptMessages = objectOf({ topic: required(name), messages: count })
 
 export interface LossStatus {
   /** Term of the election that may have lost messages. */
@@ -34,11 +58,11 @@ export interface TruncatedQueueStatus {
 
 /** Parses `raftmq.truncatedQueues` from a node's runtime information. */
 export function parseTruncatedQueues(text: string | null): TruncatedQueueStatus[] {
-  return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
-    topic: textOf(field(row, 'topic')) ?? '',
-    queue: numberField(row, 'queueId'),
-    consumedOffset: numberField(row, 'consumedQueueOffset'),
-    maxOffset: numberField(row, 'end'),
+  return rowsOf(TruncatedQueue, text).map(({ topic, queueId, consumedQueueOffset, end }) => ({
+    topic,
+    queue: queueId,
+    consumedOffset: consumedQueueOffset,
+    maxOffset: end,
   }))
 }
 
@@ -50,38 +74,21 @@ export interface CorruptMessagesStatus {
 
 /** Parses `raftmq.corruptMessages` from a node's runtime information. */
 export function parseCorruptMessages(text: string | null): CorruptMessagesStatus[] {
-  return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
-    topic: textOf(field(row, 'topic')) ?? '',
-    messages: numberField(row, 'messages'),
-  }))
+  return [...rowsOf(CorruptMessages, text)]
 }
 
 /** Parses `raftmq.losses` from a node's runtime information. */
 export function parseLosses(text: string | null): LossStatus[] {
-  return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => {
-    const found = field(row, 'found')
-    return {
-      term: numberField(row, 'term'),
-      maxBytes: integerOf(field(row, 'maxBytes')) ?? Infinity,
-      isUnclean: field(row, 'isUnclean') === true,
-      found:
-        found === undefined
-          ? null
-          : { ...parseCount(found), reports: listOf(field(found, 'reports')).map(parseReport) },
-    }
-  })
+  return rowsOf(Loss, text).map(({ found, ...loss }) => ({
+    ...loss,
+    found: found === undefined ? null : { ...withUnrecoverable(found), reports: found.reports.map(withUnrecoverable) },
+  }))
 }
 
-const numberField = (row: unknown, name: string): number => integerOf(field(row, name)) ?? 0
+function withUnrecoverable<Row extends { readonly corruptBytes: number }>({ corruptBytes, ...row }: Row) {
+  return { ...row, unrecoverableBytes: corruptBytes }
+}
 
-const parseCount = (row: unknown): LossCount => ({
-  messages: numberField(row, 'messages'),
-  bytes: numberField(row, 'bytes'),
-  unrecoverableBytes: numberField(row, 'corruptBytes'),
-})
-
-const parseReport = (row: unknown): LossCount & LossReporter => ({
-  node: textOf(field(row, 'node')) ?? '',
-  term: numberField(row, 'term'),
-  ...parseCount(row),
-})
+function rowsOf<Row>(row: Shape<Row>, json: string | null): readonly Row[] {
+  return decodeResponse(bodyOf(listOf(row)), Buffer.from(json ?? '[]'))
+}

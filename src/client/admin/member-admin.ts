@@ -5,11 +5,12 @@ import * as z from 'zod/mini'
 import { withKeepAlive, sleep, type Clock } from '../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../lib/errors.ts'
 import { oneOf, string } from '../../lib/value-types.ts'
+import { MemberList } from '../../remoting/bodies/members.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import { rejection, type Invoke, type Request } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
-import { field, integerOf, listOf, parseBody, textOf } from '../core/java-json.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { LEADER_ID, type BrokerGroup } from '../core/topic-route.ts'
 import { parseOptions } from '../core/validation.ts'
 
@@ -108,7 +109,7 @@ export async function listMembers(deps: MemberAdminDeps, broker: string): Promis
   const response = await withKeepAlive(deps.clock, () =>
     retryTransient(deps, () => invokeAnyNode(deps, broker, { code: RaftmqCode.GET_MEMBERS })),
   )
-  return membersOf(parseBody(response.body))
+  return membersOf(response.body)
 }
 
 /**
@@ -183,20 +184,14 @@ function failureOf(broker: string, response: RemotingCommand): Error {
   return clientErrors.create('CLIENT_NO_LEADER', `${broker} has no leader: ${remark}`)
 }
 
-function membersOf(body: unknown): GroupMembers {
+function membersOf(body: Buffer): GroupMembers {
+  const { members, ...group } = decodeResponse(MemberList, body)
   return {
-    broker: textOf(field(body, 'broker')) ?? '',
-    term: integerOf(field(body, 'term')) ?? 0,
-    isChanging: field(body, 'isChanging') === true,
-    members: listOf(field(body, 'members')).map((row) => ({
-      id: textOf(field(row, 'id')) ?? '',
-      role: textOf(field(row, 'role')) ?? '',
-      peerAddress: textOf(field(row, 'peerAddress')) ?? null,
-      isLeader: field(row, 'isLeader') === true,
-      isInitialSyncComplete: field(row, 'isSynced') === true,
-      lagEntries: integerOf(field(row, 'lagEntries')) ?? 0,
-      lastContactMs: integerOf(field(row, 'lastContactMs')) ?? 0,
+    ...group,
+    members: members.map(({ isSynced, peerAddress = null, ...member }) => ({
+      ...member,
+      peerAddress,
+      isInitialSyncComplete: isSynced,
     })),
-    removed: listOf(field(body, 'removed')).flatMap((id) => textOf(id) ?? []),
   }
 }

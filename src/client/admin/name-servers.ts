@@ -2,9 +2,14 @@
 import { KvTable } from '../../remoting/bodies/broker.ts'
 import { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { numberField, rejection } from '../core/broker-client.ts'
+import {
+  AddWritePermOfBrokerResponseHeader,
+  WipeWritePermOfBrokerResponseHeader,
+} from '../../remoting/headers/namesrv.ts'
+import { rejection } from '../core/broker-client.ts'
 import { responseCodeOf } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { checkString, checkStringRecord } from '../core/validation.ts'
 import { readConfig } from './config-text.ts'
 import type { AdminConnection } from './connection.ts'
@@ -25,7 +30,7 @@ export class NameServers {
   async pairs(namespace: string): Promise<[key: string, value: string][]> {
     const response = await this.#query({ code: RequestCode.GET_KVLIST_BY_NAMESPACE, header: { namespace } })
     if (response === undefined) return []
-    return [...KvTable.decode(response.body).table].sort(([a], [b]) => compareText(a, b))
+    return [...decodeResponse(KvTable, response.body).table].sort(([a], [b]) => compareText(a, b))
   }
 
   /** Returns a value, or undefined if the key does not exist. */
@@ -54,13 +59,14 @@ export class NameServers {
    */
   async allowWrites(brokerName: string, isAllowed: boolean): Promise<number> {
     const code = isAllowed ? RequestCode.ADD_WRITE_PERM_OF_BROKER : RequestCode.WIPE_WRITE_PERM_OF_BROKER
-    const field = isAllowed ? 'addTopicCount' : 'wipeTopicCount'
     await this.#connection.brokerOf(brokerName)
     const counts = await Promise.all(
       this.#connection.options.namesrv.map(async (address) => {
         const response = await this.#connection.namesrvAt(address, { code, header: { brokerName } })
         if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
-        return numberField(response, field)
+        return isAllowed
+          ? decodeResponse(AddWritePermOfBrokerResponseHeader, response.fields).addTopicCount
+          : decodeResponse(WipeWritePermOfBrokerResponseHeader, response.fields).wipeTopicCount
       }),
     )
     return Math.max(...counts)
@@ -75,7 +81,7 @@ export class NameServers {
       code: RequestCode.GET_BROKER_CLUSTER_INFO,
       header: { raftmqReport: true },
     })
-    return NamesrvReport.decode(Buffer.from(response.fields.get('raftmqReport') ?? '{}'))
+    return decodeResponse(NamesrvReport, Buffer.from(response.fields.get('raftmqReport') ?? '{}'))
   }
 
   /** Returns the configuration of the first reachable name server, keyed as in the properties file. */

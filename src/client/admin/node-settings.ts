@@ -6,6 +6,7 @@ import { KvTable } from '../../remoting/bodies/broker.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { succeeded, type Request } from '../core/broker-client.ts'
 import { clientErrors, isClientError } from '../core/errors.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
 /** Keys replicated through the Raft log, which only need to be sent to the leader. */
@@ -65,7 +66,10 @@ export async function unregisteredVoters(
 ): Promise<readonly string[]> {
   if (Object.keys(settings).every((key) => replicatedKeys.has(key))) return []
   const group = await connection.brokerOf(broker)
-  const { table } = KvTable.decode((await connection.leader(group, { code: RequestCode.GET_BROKER_RUNTIME_INFO })).body)
+  const { table } = decodeResponse(
+    KvTable,
+    (await connection.leader(group, { code: RequestCode.GET_BROKER_RUNTIME_INFO })).body,
+  )
   const voters = (table.get('raftmq.voters') ?? '').split(',').filter((id) => id !== '')
   // A follower's brokerId is the numeric part of its node ID plus one.
   return voters.filter((id) => id !== table.get('raftmq.nodeId') && !group.addresses.has(Number(id.slice(1)) + 1))

@@ -5,6 +5,7 @@ import { QueryConsumeQueueResponseBody } from '../../remoting/bodies/broker.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { maxOffset, minOffset, succeeded } from '../core/broker-client.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { INT32_MAX, messageQueue, parseOptions, type Fields } from '../core/validation.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
@@ -65,7 +66,10 @@ export async function queueUnits(connection: AdminConnection, range: UnitRange):
     ])
     return { minQueueOffset, maxQueueOffset, units: [] }
   }
-  const { minQueueIndex, maxQueueIndex, queueData } = QueryConsumeQueueResponseBody.decode(succeeded(response).body)
+  const { minQueueIndex, maxQueueIndex, queueData } = decodeResponse(
+    QueryConsumeQueueResponseBody,
+    succeeded(response).body,
+  )
   const units = queueData.map(({ physicOffset, physicSize, tagsCode }, position) => ({
     queueOffset: from + position,
     offset: physicOffset,

@@ -16,6 +16,7 @@ import { RaftmqCode } from '../../remoting/codes.ts'
 import type { Request } from '../core/broker-client.ts'
 import { clientErrors, isClientError } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
 import { parseOptions } from '../core/validation.ts'
 import { type AdminConnection, type BrokerSelector, checkSelector, selectorFields } from './connection.ts'
@@ -89,7 +90,8 @@ async function readAll(connection: AdminConnection, group: BrokerGroup): Promise
   const all: Omit<Quota, 'missingOn'>[] = []
   let after: string | undefined
   do {
-    const page = QuotaList.decode(
+    const page = decodeResponse(
+      QuotaList,
       (await connection.leader(group, { code: RaftmqCode.LIST_QUOTAS, header: { after } })).body,
     )
     for (const row of page.quotas) {

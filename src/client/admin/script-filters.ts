@@ -4,6 +4,7 @@ import { RaftmqCode } from '../../remoting/codes.ts'
 import type { InvokeOptions, Request } from '../core/broker-client.ts'
 import { compareText } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
+import { decodeResponse } from '../core/responses.ts'
 import { checkString } from '../core/validation.ts'
 import { checkSelector, type AdminConnection, type BrokerSelector } from './connection.ts'
 
@@ -94,7 +95,10 @@ export class ScriptFilters {
   async list(group?: string, selector: BrokerSelector = {}): Promise<ScriptFilterListing> {
     if (group !== undefined) checkGroupName(group)
     const responses = await this.#ask('list', selector, { code: RaftmqCode.GET_SCRIPT_FILTERS, header: { group } })
-    const lists = responses.map(({ broker, response }) => ({ broker, ...ScriptFilterList.decode(response.body) }))
+    const lists = responses.map(({ broker, response }) => ({
+      broker,
+      ...decodeResponse(ScriptFilterList, response.body),
+    }))
     return {
       filters: lists
         .flatMap(({ broker, filters }) => filters.map((filter) => ({ broker, ...filter })))

@@ -2,6 +2,8 @@
  * Imports topics.json, subscriptionGroup.json and consumerOffset.json (or their `.bak` copies) from the `config/`
  * directory of a RocketMQ 4.x or 5.x broker. Importing is idempotent, and every skipped item is reported with a reason.
  */
+import { isObject } from '../../lib/guards.ts'
+import { parseJson } from '../../net/json-dialect.ts'
 import { allGroupConfigs, allTopicConfigs } from './config-tables.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { groupNameError, isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
@@ -11,7 +13,6 @@ import { CreateTopicListRequestBody, TopicConfigWrapper, type TopicConfig } from
 import { RequestCode } from '../../remoting/codes.ts'
 import { maxOffset, minOffset } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
-import { field, parseBody } from '../core/java-json.ts'
 import { compareText } from '../core/message-queue.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
@@ -200,12 +201,12 @@ function kindOf({ name, text }: ImportFile): {
 } {
   let content: unknown
   try {
-    content = parseBody(text)
+    content = parseJson(text.toString())
   } catch (error) {
     throw clientErrors.create('CLIENT_OPTION', `${name} is not valid JSON`, error)
   }
   for (const [order, [table, kind]] of tables.entries()) {
-    if (field(content, table) !== undefined) return { order, name: kind }
+    if (isObject(content) && table in content) return { order, name: kind }
   }
   const expected = tables.map(([table]) => table).join(', ')
   throw clientErrors.create('CLIENT_OPTION', `${name} is not a RocketMQ metadata file: expected one of ${expected}`)

@@ -3,6 +3,7 @@ import { DEDUPLICATION_WINDOW, QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import { TopicConfigWrapper } from '../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { checkTopicName } from '../core/names.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { AdminConnection, BrokerSelector } from './connection.ts'
 
 export interface TopicSettings {
@@ -31,7 +32,7 @@ export async function topicSettings(
   checkTopicName(topic)
   const settings = (await connection.brokersOf(selector)).map(async (group): Promise<TopicSettings[]> => {
     const response = await connection.leader(group, { code: RequestCode.GET_ALL_TOPIC_CONFIG, header: { topic } })
-    const config = TopicConfigWrapper.decode(response.body).topicConfigTable.get(topic)
+    const config = decodeResponse(TopicConfigWrapper, response.body).topicConfigTable.get(topic)
     if (config === undefined) return []
     const { readQueueNums: readQueues, writeQueueNums: writeQueues, perm, order: ordered } = config
     const messageType = config.attributes.get('message.type')

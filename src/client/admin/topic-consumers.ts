@@ -2,6 +2,7 @@
 import { GroupList } from '../../remoting/bodies/group.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { compareText } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { AdminConnection } from './connection.ts'
 
 /**
@@ -12,6 +13,6 @@ export async function topicConsumers(connection: AdminConnection, topic: string)
   const route = await connection.requireRoute(topic)
   const request = { code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, header: { topic } }
   const responses = await Promise.all([...route.brokers.values()].map((group) => connection.leader(group, request)))
-  const groups = responses.flatMap(({ body }) => GroupList.decode(body).groupList)
+  const groups = responses.flatMap(({ body }) => decodeResponse(GroupList, body).groupList)
   return [...new Set(groups)].sort(compareText)
 }

@@ -2,6 +2,7 @@
 import { topicNameError } from '../../message/topic-name.ts'
 import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../remoting/bodies/usage.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { AdminConnection, BrokerSelector } from './connection.ts'
 
 export type BudgetReport = ReturnType<typeof UsageReport.decode>['budgets'][number] & { readonly broker: string }
@@ -24,7 +25,7 @@ export class Usage {
   async budgets(maxOwners: number, selector: BrokerSelector = {}): Promise<BudgetReport[]> {
     const request = { code: RaftmqCode.GET_USAGE, body: UsageQuery.encode({ maxOwners }) }
     const reports = (await this.#connection.brokersOf(selector)).map(async (group) => {
-      const { budgets } = UsageReport.decode((await this.#connection.leader(group, request)).body)
+      const { budgets } = decodeResponse(UsageReport, (await this.#connection.leader(group, request)).body)
       return budgets.map((budget) => ({ broker: group.brokerName, ...budget }))
     })
     return (await Promise.all(reports)).flat()
@@ -39,7 +40,7 @@ export class Usage {
     for (const group of await this.#connection.brokersOf(selector)) {
       for (let { after } = query, hasMore = true; hasMore; ) {
         const request = { code: RaftmqCode.LIST_ROWS, body: RowQuery.encode({ budget, owner, after }) }
-        const page = RowPage.decode((await this.#connection.leader(group, request)).body)
+        const page = decodeResponse(RowPage, (await this.#connection.leader(group, request)).body)
         yield { broker: group.brokerName, rows: page.rows }
         hasMore = page.hasMore
         after = page.rows.at(-1)?.key
@@ -54,7 +55,7 @@ export class Usage {
       for (let at = 0; at < keys.length; at += KEYS_PER_DELETION) {
         const body = RowKeys.encode({ budget, keys: keys.slice(at, at + KEYS_PER_DELETION) })
         const response = await this.#connection.leader(group, { code: RaftmqCode.DELETE_ROWS, body })
-        results.push(DeletedRows.decode(response.body))
+        results.push(decodeResponse(DeletedRows, response.body))
       }
     }
     if (budget === 'topics') for (const topic of keys) await this.#deleteStaleRoute(topic)

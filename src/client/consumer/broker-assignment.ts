@@ -8,7 +8,7 @@ import { RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
-import { field, parseBody } from '../core/java-json.ts'
+import { decodeResponse } from '../core/responses.ts'
 import type { Assignment } from './assignment.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 
@@ -52,9 +52,8 @@ export async function brokerAssignment(
       succeeded(await core.invoke(address, { code: RequestCode.QUERY_ASSIGNMENT, body }, limits)),
     { timeoutMs: requestTimeoutMs, signal: core.closing },
   )
-  // A missing list means "no result"; an empty list means "no queues".
-  if (field(parseBody(response.body), 'messageQueueAssignments') === undefined) return undefined
-  const { messageQueueAssignments } = QueryAssignmentResponseBody.decode(response.body)
+  const { messageQueueAssignments } = decodeResponse(QueryAssignmentResponseBody, response.body)
+  if (messageQueueAssignments === undefined) return undefined
   const ofMode = (requestMode: string): Assignment['queues'] =>
     messageQueueAssignments.flatMap(({ mode, messageQueue }) =>
       mode === requestMode && messageQueue !== undefined ? [messageQueue] : [],

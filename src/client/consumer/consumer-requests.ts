@@ -3,12 +3,14 @@
  * common to all consumers (RocketMQ ClientRemotingProcessor).
  */
 import type { Clock } from '../../lib/clock.ts'
-import { toJson } from '../../net/json-dialect.ts'
+import { isObject } from '../../lib/guards.ts'
+import { parseJson, toJson } from '../../net/json-dialect.ts'
+import { ResetOffsetBody, ResetOffsetBodyForC } from '../../remoting/bodies/queue.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { defineHeader, string } from '../../remoting/header.ts'
+import { name, optional, required } from '../../net/shape.ts'
+import { defineHeader } from '../../remoting/header.ts'
 import { route, type Route } from '../../remoting/route.ts'
 import { brokerRequestRoutes, keyOf, noSuchGroup, wallMs, type PoppedQueue } from '../core/broker-request-handlers.ts'
-import { field, integerOf, listOf, parseBody, rowsOf, textOf } from '../core/java-json.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ConsumerRates } from '../core/topic-rates.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
@@ -30,8 +32,8 @@ export interface ConsumerState {
   handleDirectly(message: ReceivedMessage): Promise<void>
 }
 
-const resetHeader = defineHeader({ topic: string.required(), group: string.required() })
-const statusHeader = defineHeader({ topic: string.required(), group: string.required(), clientAddr: string.optional() })
+const resetHeader = defineHeader({ topic: required(name), group: required(name) })
+const statusHeader = defineHeader({ topic: required(name), group: required(name), clientAddr: optional(name) })
 export function consumerRequests(state: ConsumerState): Route<unknown>[] {
   const ownGroup = state.member.group
   return [
@@ -95,16 +97,10 @@ function queueInfo(feed: QueueFeed, lastLockMs: number, clock: Clock): object {
 
 /** Parses a ResetOffsetBody, `{"offsetTable":{{queue}:offset}}`, or its list form for non-Java clients. */
 function offsetsOf(body: Buffer): QueueOffset[] {
-  const offsetTable = field(parseBody(body), 'offsetTable')
-  const rows = rowsOf(offsetTable).flatMap(([queue, offset]) => queueOffset(queue, integerOf(offset)))
-  const listRows = listOf(offsetTable).flatMap((row) => queueOffset(row, integerOf(field(row, 'offset'))))
-  return [...rows, ...listRows]
-}
-
-function queueOffset(key: unknown, offset: number | undefined): QueueOffset[] {
-  const topic = textOf(field(key, 'topic'))
-  const brokerName = textOf(field(key, 'brokerName'))
-  const queueId = integerOf(field(key, 'queueId'))
-  if (topic === undefined || brokerName === undefined || queueId === undefined || offset === undefined) return []
-  return [{ queue: { topic, brokerName, queueId }, queueOffset: offset }]
+  const json = parseJson(body.toString())
+  if (isObject(json) && Array.isArray(json['offsetTable'])) {
+    const { offsetTable } = ResetOffsetBodyForC.read(json, 'the body')
+    return offsetTable.map(({ offset, ...queue }) => ({ queue, queueOffset: offset }))
+  }
+  return ResetOffsetBody.read(json, 'the body').offsetTable.map(([queue, queueOffset]) => ({ queue, queueOffset }))
 }

@@ -14,6 +14,7 @@ import { RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
+import { decodeResponse } from '../core/responses.ts'
 
 export interface QueueLocksDeps {
   readonly core: Pick<ClientCore, 'options' | 'clientId' | 'closing' | 'invoke' | 'callLeader'>
@@ -152,7 +153,7 @@ export class QueueLocks {
       async (address, options) => succeeded(await core.invoke(address, request, options)),
       { timeoutMs, signal: core.closing },
     )
-    return new Set(LockBatchResponseBody.decode(response.body).lockOKMQSet.map(queueKey))
+    return new Set(decodeResponse(LockBatchResponseBody, response.body).lockOKMQSet.map(queueKey))
   }
 
   async #unlock(queues: readonly MessageQueue[]): Promise<void> {

@@ -1,10 +1,14 @@
 /** Typed wrappers for the remoting requests that the client sends. Header and body fields use RocketMQ's names. */
+import { GetConsumerListByGroupResponseBody } from '../../remoting/bodies/client.ts'
+import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
 import { PullFlag, RequestCode, ResponseCode, responseCodeName } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
+import { OffsetResponseHeader } from '../../remoting/headers/offset.ts'
+import { PullMessageResponseHeader } from '../../remoting/headers/pull.ts'
 import { clientErrors, type BrokerResponse, type ClientError } from './errors.ts'
-import { field, integerOf, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
 import type { MessageQueue } from './message-queue.ts'
+import { decodeResponse } from './responses.ts'
 import type { SubscriptionData } from './subscription.ts'
 import { parseTopicRoute, type TopicRoute } from './topic-route.ts'
 
@@ -97,8 +101,8 @@ export interface GroupStatus {
 export async function heartbeat(invoke: Invoke, address: string, data: HeartbeatData): Promise<GroupStatus> {
   const body = Buffer.from(JSON.stringify(data))
   const { fields } = succeeded(await invoke(address, { code: RequestCode.HEART_BEAT, body }))
-  const mismatched = textOf(fields.get('subscribedApart'))
-  return { members: textOf(fields.get('groupMembers')), mismatchedTopics: mismatched?.split(' ') ?? [] }
+  const mismatched = fields.get('subscribedApart')
+  return { members: fields.get('groupMembers'), mismatchedTopics: mismatched?.split(' ') ?? [] }
 }
 
 export interface Unregistration {
@@ -122,8 +126,7 @@ export async function consumerIds(
 ): Promise<string[]> {
   const header = { consumerGroup: group }
   const response = succeeded(await invoke(address, { code: RequestCode.GET_CONSUMER_LIST_BY_GROUP, header }, options))
-  const list = listOf(field(parseBody(response.body), 'consumerIdList'))
-  return list.flatMap((id) => (typeof id === 'string' ? [id] : []))
+  return [...decodeResponse(GetConsumerListByGroupResponseBody, response.body).consumerIdList]
 }
 
 export interface GroupQueue {
@@ -197,12 +200,8 @@ export async function queueEnds(
   const response = succeeded(
     await invoke(address, { code: RequestCode.GET_TOPIC_STATS_INFO, header: { topic } }, options),
   )
-  const ends = new Map<number, number>()
-  for (const [queue, stats] of rowsOf(field(parseBody(response.body), 'offsetTable'))) {
-    const [queueId, end] = [integerOf(field(queue, 'queueId')), integerOf(field(stats, 'maxOffset'))]
-    if (queueId !== undefined && end !== undefined) ends.set(queueId, end)
-  }
-  return ends
+  const { offsetTable } = decodeResponse(TopicStatsTable, response.body)
+  return new Map(offsetTable.map(([{ queueId }, stats]) => [queueId, stats.maxOffset]))
 }
 
 export async function minOffset(
@@ -253,11 +252,12 @@ export async function pull(
   const response = await invoke(address, { code: RequestCode.PULL_MESSAGE, header }, options)
   const status = pullStatuses.get(response.code)
   if (status === undefined) throw rejection(response)
+  const offsets = decodeResponse(PullMessageResponseHeader, response.fields)
   return {
     status,
-    nextOffset: numberField(response, 'nextBeginOffset'),
-    minOffset: numberField(response, 'minOffset'),
-    maxOffset: numberField(response, 'maxOffset'),
+    nextOffset: offsets.nextBeginOffset,
+    minOffset: offsets.minOffset,
+    maxOffset: offsets.maxOffset,
     body: response.body,
   }
 }
@@ -324,21 +324,6 @@ const CREDENTIALS_HINT =
   ' (supply valid credentials with the accessKey and secretKey client options or, for the raftmq CLI, RAFTMQ_ACCESS_KEY and' +
   ' RAFTMQ_SECRET_KEY or RAFTMQ_SECRET_KEY_FILE)'
 
-/**
- * Reads an integer header field.
- * @throws `CLIENT_PROTOCOL`
- */
-export function numberField(response: RemotingCommand, name: string): number {
-  const value = integerOf(response.fields.get(name))
-  if (value === undefined) {
-    throw clientErrors.create(
-      'CLIENT_PROTOCOL',
-      `response field ${name} must be an integer, got ${textOf(response.fields.get(name)) ?? 'nothing'}`,
-    )
-  }
-  return value
-}
-
 function offsetOf(response: RemotingCommand): number {
-  return numberField(response, 'offset')
+  return decodeResponse(OffsetResponseHeader, response.fields).offset
 }

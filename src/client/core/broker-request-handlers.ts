@@ -6,7 +6,8 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { toJson } from '../../net/json-dialect.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { boolean, defineHeader, EmptyHeader, string } from '../../remoting/header.ts'
+import { flag, name, optional, required } from '../../net/shape.ts'
+import { defineHeader, EmptyHeader } from '../../remoting/header.ts'
 import { route, type Reply, type Route } from '../../remoting/route.ts'
 import type { MessageQueue } from './message-queue.ts'
 import type { Namespace } from './namespace.ts'
@@ -44,14 +45,14 @@ export interface PoppedQueue {
 }
 
 const runningHeader = defineHeader({
-  consumerGroup: string.required(),
-  clientId: string.optional(),
-  jstackEnable: boolean.optional(),
+  consumerGroup: required(name),
+  clientId: optional(name),
+  jstackEnable: optional(flag),
 })
 const directHeader = defineHeader({
-  consumerGroup: string.required(),
-  clientId: string.optional(),
-  brokerName: string.optional(),
+  consumerGroup: required(name),
+  clientId: optional(name),
+  brokerName: optional(name),
 })
 
 export function brokerRequestRoutes(handlers: BrokerRequestHandlers): Route<unknown>[] {

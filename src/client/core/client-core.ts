@@ -29,7 +29,6 @@ import { channels, type RouteEvent } from './diagnostics.ts'
 import { abortedError, clientErrors, shouldReroute, toClientError } from './errors.ts'
 import type { FailureReporterDeps } from './failure-reporter.ts'
 import { newClientId, type Identity } from './identity.ts'
-import { parseBody } from './java-json.ts'
 import { NamesrvSelector } from './namesrv-selector.ts'
 import type { ResolvedClientOptions } from './options.ts'
 import { RouteCache } from './route-cache.ts'
@@ -211,7 +210,7 @@ export class ClientCore {
    */
   async hasAnyLeader(): Promise<boolean> {
     const { body } = succeeded(await this.invokeNamesrv(clusterInfoRequest))
-    return parseBrokerGroups(parseBody(body)).some((group) => leaderOf(group) !== undefined)
+    return parseBrokerGroups(body).some((group) => leaderOf(group) !== undefined)
   }
 
   /**

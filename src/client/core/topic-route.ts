@@ -1,8 +1,9 @@
 /** Topic routes as returned by name servers (RocketMQ TopicRouteData). */
+import { type BrokerData, ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { clientErrors } from './errors.ts'
-import { field, integerOf, isObject, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
 import { compareQueues, type MessageQueue } from './message-queue.ts'
 import { Perm } from '../../lib/topic-flags.ts'
+import { decodeResponse } from './responses.ts'
 
 /** A broker group: the nodes that share a broker name. */
 export interface BrokerGroup {
@@ -56,25 +57,18 @@ export function readerOf(group: BrokerGroup | undefined): string | undefined {
  * @throws `CLIENT_PROTOCOL`
  */
 export function parseTopicRoute(topic: string, body: Buffer): TopicRoute {
-  const root = parseBody(body)
-  if (!isObject(root)) throw clientErrors.create('CLIENT_PROTOCOL', `the route of ${topic} is not a JSON object`)
-  const brokers = new Map<string, BrokerGroup>()
-  for (const data of listOf(root['brokerDatas'])) {
-    const group = parseBrokerGroup(data)
-    if (group !== undefined) brokers.set(group.brokerName, group)
-  }
+  const { brokerDatas, queueDatas, orderTopicConf = '' } = decodeResponse(TopicRouteData, body)
+  const brokers = new Map(brokerDatas.map((data) => [data.brokerName, brokerGroupOf(data)]))
   const writeQueues: MessageQueue[] = []
   const readQueues: MessageQueue[] = []
-  for (const data of listOf(root['queueDatas'])) {
-    const brokerName = textOf(field(data, 'brokerName'))
-    if (brokerName === undefined || !brokers.has(brokerName)) continue
-    const perm = integerOf(field(data, 'perm')) ?? 0
-    const writes = (perm & Perm.write) === 0 ? 0 : queueCount(topic, field(data, 'writeQueueNums'))
-    const reads = (perm & Perm.read) === 0 ? 0 : queueCount(topic, field(data, 'readQueueNums'))
+  for (const { brokerName, perm, writeQueueNums, readQueueNums } of queueDatas) {
+    if (!brokers.has(brokerName)) continue
+    const writes = (perm & Perm.write) === 0 ? 0 : queueCount(topic, writeQueueNums)
+    const reads = (perm & Perm.read) === 0 ? 0 : queueCount(topic, readQueueNums)
     for (let queueId = 0; queueId < writes; queueId++) writeQueues.push({ topic, brokerName, queueId })
     for (let queueId = 0; queueId < reads; queueId++) readQueues.push({ topic, brokerName, queueId })
   }
-  const fixed = orderedQueues(topic, textOf(root['orderTopicConf']) ?? '')
+  const fixed = orderedQueues(topic, orderTopicConf)
   return {
     topic,
     brokers,
@@ -87,28 +81,25 @@ export function parseTopicRoute(topic: string, body: Buffer): TopicRoute {
 function orderedQueues(topic: string, orderTopicConf: string): MessageQueue[] {
   return orderTopicConf.split(';').flatMap((part) => {
     const [brokerName = '', queues] = part.split(':')
-    return Array.from({ length: queueCount(topic, queues) }, (_, queueId) => ({ topic, brokerName, queueId }))
+    return Array.from({ length: queueCount(topic, Math.trunc(Number(queues)) || 0) }, (_, queueId) => ({
+      topic,
+      brokerName,
+      queueId,
+    }))
   })
 }
 
-/** Parses a BrokerData; returns undefined if it has no name. */
-function parseBrokerGroup(data: unknown): BrokerGroup | undefined {
-  const brokerName = textOf(field(data, 'brokerName'))
-  if (brokerName === undefined) return undefined
-  const addresses = new Map<number, string>()
-  for (const [id, address] of rowsOf(field(data, 'brokerAddrs'))) {
-    const brokerId = integerOf(id)
-    const text = textOf(address)
-    if (brokerId !== undefined && text !== undefined) addresses.set(brokerId, text)
-  }
-  const group = { brokerName, cluster: textOf(field(data, 'cluster')) ?? '', addresses }
-  const stableAddress = textOf(field(data, 'raftmqStableAddr'))
+function brokerGroupOf({ brokerName, cluster, brokerAddrs, raftmqStableAddr: stableAddress }: BrokerData): BrokerGroup {
+  const group = { brokerName, cluster, addresses: brokerAddrs }
   return stableAddress === undefined ? group : { stableAddress, ...group }
 }
 
-/** Extracts the broker groups from a ClusterInfo. */
-export function parseBrokerGroups(clusterInfo: unknown): BrokerGroup[] {
-  return rowsOf(field(clusterInfo, 'brokerAddrTable')).flatMap(([, data]) => parseBrokerGroup(data) ?? [])
+/**
+ * Parses a GET_BROKER_CLUSTER_INFO response body.
+ * @throws `CLIENT_PROTOCOL`
+ */
+export function parseBrokerGroups(body: Buffer): BrokerGroup[] {
+  return [...decodeResponse(ClusterInfo, body).brokerAddrTable.values()].map(brokerGroupOf)
 }
 
 /**
@@ -150,8 +141,7 @@ function sameQueues(a: readonly MessageQueue[], b: readonly MessageQueue[]): boo
   return a.length === b.length && a.every((queue, at) => compareQueues(queue, b[at] ?? queue) === 0)
 }
 
-function queueCount(topic: string, value: unknown): number {
-  const count = integerOf(value) ?? 0
+function queueCount(topic: string, count: number): number {
   if (count < 0 || count > QUEUES_MAX)
     throw clientErrors.create('CLIENT_PROTOCOL', `the route of ${topic} has an invalid queue count, ${count}`)
   return count

@@ -7,7 +7,6 @@ import { popRetryTopic, retryFlag } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { rejection, succeeded, type Invoke, type InvokeOptions } from '../core/broker-client.ts'
-import { integerOf } from '../core/java-json.ts'
 import type { Namespace } from '../core/namespace.ts'
 import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
@@ -86,7 +85,7 @@ export async function pop(
   // Only RaftMQ returns so many. RocketMQ before 5.1.4 has no BATCH_ACK_MESSAGE.
   const batchesAcks = messages.length > STOCK_POP_MESSAGES_MAX
   const times = { rq: Number(field('reviveQid')), pt: Number(popTime), it: Number(field('invisibleTime')) }
-  const popTimeMs = integerOf(popTime) ?? 0
+  const popTimeMs = times.pt || 0
   let checkpoint: Checkpoint | undefined
   return messages.map((message) => {
     const { queueId, queueOffset, storedTopic } = message

@@ -1,8 +1,8 @@
 /** Derives the state, chart points and events of a broker group from the runtime information of its nodes. */
 import { parseLosses } from '../../client/admin/loss-status.ts'
-import { field, integerOf, listOf, parseBody, textOf } from '../../client/core/java-json.ts'
 import { compareText } from '../../client/core/message-queue.ts'
 import { countsSince, quantileMs } from '../../lib/histogram.ts'
+import { FollowerList, type FollowerStatus } from '../../remoting/bodies/members.ts'
 import { type Broker, type ClusterEvent, type ClusterNode, Mode, type SeriesPoint } from '../api/schemas.ts'
 
 export type Runtime = ReadonlyMap<string, string>
@@ -28,8 +28,6 @@ function numberOf(runtime: Runtime | undefined, key: string): number | null {
   return Number.isFinite(value) ? value : null
 }
 
-const jsonOf = (runtime: Runtime | undefined, key: string): unknown => parseBody(Buffer.from(runtime?.get(key) ?? '[]'))
-
 /** Stock brokers report no role. */
 const roleOf = ({ runtime, brokerId }: NodeReading): string =>
   runtime === undefined ? 'down' : (runtime.get('raftmq.role') ?? (brokerId === 0 ? 'master' : 'slave'))
@@ -44,7 +42,7 @@ export function leaderIn(readings: readonly NodeReading[]): NodeReading | undefi
 export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: readonly NodeReading[]): Broker {
   const leader = leaderIn(readings)
   const source = (leader ?? readings.find(({ runtime }) => runtime !== undefined))?.runtime
-  const followers = listOf(jsonOf(leader?.runtime, 'raftmq.followers'))
+  const followers = FollowerList.decode(Buffer.from(leader?.runtime?.get('raftmq.followers') ?? '[]'))
   const idsIn = (key: string): string[] => (source?.get(key) ?? '').split(',').filter((id) => id !== '')
   const members = [...idsIn('raftmq.voters'), ...idsIn('raftmq.learners')]
   // An unregistered node that is no longer a member was removed.
@@ -58,7 +56,7 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     .map((node) =>
       nodeView(
         node,
-        followers.find((row) => field(row, 'id') === node.id),
+        followers.find(({ id }) => id === node.id),
         idsIn('raftmq.learners').includes(node.id ?? ''),
       ),
     )
@@ -84,13 +82,17 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
 }
 
 /** `progress` is the leader's view of the node. */
-function nodeView(node: NodeReading | { readonly id: string }, progress: unknown, isLearner: boolean): ClusterNode {
+function nodeView(
+  node: NodeReading | { readonly id: string },
+  progress: FollowerStatus | undefined,
+  isLearner: boolean,
+): ClusterNode {
   const reading = 'address' in node ? node : undefined
   const runtime = reading?.runtime
   const role = reading === undefined ? 'down' : roleOf(reading)
   const conditions = [
     ['diskFull', runtime?.get('raftmq.diskFull') === 'true'],
-    ['initialSync', runtime?.get('raftmq.isSynced') === 'false' || textOf(field(progress, 'state')) === 'initialSync'],
+    ['initialSync', runtime?.get('raftmq.isSynced') === 'false' || progress?.state === 'initialSync'],
     ['untrustedLog', runtime?.get('raftmq.trusted') === 'false'],
     ['corruptRanges', (numberOf(runtime, 'raftmq.corruptRanges') ?? 0) > 0],
   ] as const
@@ -106,9 +108,9 @@ function nodeView(node: NodeReading | { readonly id: string }, progress: unknown
     term: numberOf(runtime, 'raftmq.term'),
     lastIndex: numberOf(runtime, 'raftmq.lastIndex'),
     commitIndex: numberOf(runtime, 'raftmq.commitIndex'),
-    lagEntries: integerOf(field(progress, 'lagEntries')) ?? null,
-    lagBytes: integerOf(field(progress, 'lagBytes')) ?? null,
-    lastContactMs: integerOf(field(progress, 'lastContactMs')) ?? null,
+    lagEntries: progress?.lagEntries ?? null,
+    lagBytes: progress?.lagBytes ?? null,
+    lastContactMs: progress?.lastContactMs ?? null,
     bytesOnDisk: numberOf(runtime, 'raftmq.bytesOnDisk'),
     diskUsedRatio: numberOf(runtime, 'commitLogDiskRatio'),
     conditions: conditions.flatMap(([condition, isSet]) => (isSet && runtime !== undefined ? [condition] : [])),

@@ -150,9 +150,9 @@ const MessageQueueAssignment = objectOf({
   mode: withDefault(text, 'PULL'),
 })
 
-/** Response body of QUERY_ASSIGNMENT. `mode` is PULL or POP. */
+/** Response body of QUERY_ASSIGNMENT. `mode` is PULL or POP. A missing list means "no result", not "no queues". */
 export const QueryAssignmentResponseBody = defineBody({
-  messageQueueAssignments: withDefault(listOf(MessageQueueAssignment), []),
+  messageQueueAssignments: optional(listOf(MessageQueueAssignment)),
 })
 export type QueryAssignmentResponseBody = Of<typeof QueryAssignmentResponseBody>
 

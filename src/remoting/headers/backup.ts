@@ -1,17 +1,18 @@
 /** Headers of the backup requests, a RaftMQ extension. */
-import { boolean, defineHeader, long, string } from '../header.ts'
+import { flag, integer, name, required } from '../../net/shape.ts'
+import { defineHeader } from '../header.ts'
 
 export const OpenBackupResponseHeader = defineHeader({
-  id: string.required(),
-  broker: string.required(),
-  startIndex: long.required(),
-  startTerm: long.required(),
-  index: long.required(),
-  snapshotBytes: long.required(),
-  logBytes: long.required(),
-  hasPasswords: boolean.required(),
+  id: required(name),
+  broker: required(name),
+  startIndex: required(integer),
+  startTerm: required(integer),
+  index: required(integer),
+  snapshotBytes: required(integer),
+  logBytes: required(integer),
+  hasPasswords: required(flag),
 })
 
-export const ReadBackupRequestHeader = defineHeader({ id: string.required(), position: long.required() })
+export const ReadBackupRequestHeader = defineHeader({ id: required(name), position: required(integer) })
 
-export const CloseBackupRequestHeader = defineHeader({ id: string.required() })
+export const CloseBackupRequestHeader = defineHeader({ id: required(name) })

@@ -1,62 +1,63 @@
 /** Headers for client management, including requests that a broker relays to a client. */
-import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
+import { flag, int32, integer, name, optional, required } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** UNREGISTER_CLIENT. */
 export const UnregisterClientRequestHeader = defineHeader({
-  clientID: string.required(),
-  producerGroup: string.optional(),
-  consumerGroup: string.optional(),
+  clientID: required(name),
+  producerGroup: optional(name),
+  consumerGroup: optional(name),
 })
 export type UnregisterClientRequestHeader = HeaderOf<typeof UnregisterClientRequestHeader.fields>
 
 /** GET_CONSUMER_LIST_BY_GROUP. */
 export const GetConsumerListByGroupRequestHeader = defineHeader({
-  consumerGroup: string.required(),
+  consumerGroup: required(name),
 })
 export type GetConsumerListByGroupRequestHeader = HeaderOf<typeof GetConsumerListByGroupRequestHeader.fields>
 
 /** NOTIFY_CONSUMER_IDS_CHANGED, broker to client. */
 export const NotifyConsumerIdsChangedRequestHeader = defineHeader({
-  consumerGroup: string.required(),
+  consumerGroup: required(name),
 })
 export type NotifyConsumerIdsChangedRequestHeader = HeaderOf<typeof NotifyConsumerIdsChangedRequestHeader.fields>
 
 /** RESET_CONSUMER_CLIENT_OFFSET and INVOKE_BROKER_TO_RESET_OFFSET. `timestamp` -1 is the end of the queue. */
 export const ResetOffsetRequestHeader = defineHeader({
-  group: string.required(),
-  topic: string.required(),
-  queueId: int.optional(),
-  offset: long.optional(),
-  timestamp: long.required(),
-  isForce: boolean.optional(),
+  group: required(name),
+  topic: required(name),
+  queueId: optional(int32),
+  offset: optional(integer),
+  timestamp: required(integer),
+  isForce: optional(flag),
 })
 export type ResetOffsetRequestHeader = HeaderOf<typeof ResetOffsetRequestHeader.fields>
 
 /** GET_CONSUMER_STATUS_FROM_CLIENT and INVOKE_BROKER_TO_GET_CONSUMER_STATUS. */
 export const GetConsumerStatusRequestHeader = defineHeader({
-  topic: string.required(),
-  group: string.required(),
-  clientAddr: string.optional(),
+  topic: required(name),
+  group: required(name),
+  clientAddr: optional(name),
 })
 export type GetConsumerStatusRequestHeader = HeaderOf<typeof GetConsumerStatusRequestHeader.fields>
 
 /** GET_CONSUMER_RUNNING_INFO. */
 export const GetConsumerRunningInfoRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  clientId: string.required(),
-  jstackEnable: boolean.optional(),
+  consumerGroup: required(name),
+  clientId: required(name),
+  jstackEnable: optional(flag),
 })
 export type GetConsumerRunningInfoRequestHeader = HeaderOf<typeof GetConsumerRunningInfoRequestHeader.fields>
 
 /** CONSUME_MESSAGE_DIRECTLY. */
 export const ConsumeMessageDirectlyResultRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  clientId: string.optional(),
-  msgId: string.optional(),
-  brokerName: string.optional(),
-  topic: string.optional(),
-  topicSysFlag: int.optional(),
-  groupSysFlag: int.optional(),
+  consumerGroup: required(name),
+  clientId: optional(name),
+  msgId: optional(name),
+  brokerName: optional(name),
+  topic: optional(name),
+  topicSysFlag: optional(int32),
+  groupSysFlag: optional(int32),
 })
 export type ConsumeMessageDirectlyResultRequestHeader = HeaderOf<
   typeof ConsumeMessageDirectlyResultRequestHeader.fields
@@ -64,12 +65,12 @@ export type ConsumeMessageDirectlyResultRequestHeader = HeaderOf<
 
 /** GET_CONSUMER_CONNECTION_LIST. */
 export const GetConsumerConnectionListRequestHeader = defineHeader({
-  consumerGroup: string.required(),
+  consumerGroup: required(name),
 })
 export type GetConsumerConnectionListRequestHeader = HeaderOf<typeof GetConsumerConnectionListRequestHeader.fields>
 
 /** GET_PRODUCER_CONNECTION_LIST. */
 export const GetProducerConnectionListRequestHeader = defineHeader({
-  producerGroup: string.required(),
+  producerGroup: required(name),
 })
 export type GetProducerConnectionListRequestHeader = HeaderOf<typeof GetProducerConnectionListRequestHeader.fields>

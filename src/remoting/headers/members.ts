@@ -1,26 +1,27 @@
 /** Headers for RaftMQ's membership requests. */
-import { defineHeader, type HeaderOf, string } from '../header.ts'
+import { name, optional, required } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /**
  * CHANGE_MEMBERS. `change` is add or move (with `peerAddress` as host:port), promote, remove, or replace (with `by`, the
  * replacement's id).
  */
 export const ChangeMembersRequestHeader = defineHeader({
-  change: string.required(),
-  id: string.required(),
-  peerAddress: string.optional(),
-  by: string.optional(),
+  change: required(name),
+  id: required(name),
+  peerAddress: optional(name),
+  by: optional(name),
 })
 export type ChangeMembersRequestHeader = HeaderOf<typeof ChangeMembersRequestHeader.fields>
 
 /** JOIN_MASTER, sent by a slave. `peerAddress` is its peer address as host:port. Without `id`, the master assigns one. */
 export const JoinMasterRequestHeader = defineHeader({
-  peerAddress: string.required(),
-  id: string.optional(),
-  clusterId: string.optional(),
+  peerAddress: required(name),
+  id: optional(name),
+  clusterId: optional(name),
 })
 export type JoinMasterRequestHeader = HeaderOf<typeof JoinMasterRequestHeader.fields>
 
 /** The id of the node in its group. */
-export const JoinMasterResponseHeader = defineHeader({ id: string.required() })
+export const JoinMasterResponseHeader = defineHeader({ id: required(name) })
 export type JoinMasterResponseHeader = HeaderOf<typeof JoinMasterResponseHeader.fields>

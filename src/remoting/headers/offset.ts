@@ -1,62 +1,63 @@
 /** Headers for queue and consumer offsets. */
-import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
+import { flag, int32, integer, name, optional, required } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** QUERY_CONSUMER_OFFSET. */
 export const QueryConsumerOffsetRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  setZeroIfNotFound: boolean.optional(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  setZeroIfNotFound: optional(flag),
 })
 export type QueryConsumerOffsetRequestHeader = HeaderOf<typeof QueryConsumerOffsetRequestHeader.fields>
 
 /** UPDATE_CONSUMER_OFFSET. */
 export const UpdateConsumerOffsetRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  commitOffset: long.required(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  commitOffset: required(integer),
 })
 export type UpdateConsumerOffsetRequestHeader = HeaderOf<typeof UpdateConsumerOffsetRequestHeader.fields>
 
 /** SEARCH_OFFSET_BY_TIMESTAMP. `boundaryType` is LOWER or UPPER in any case; LOWER when absent. */
 export const SearchOffsetRequestHeader = defineHeader({
-  topic: string.required(),
-  queueId: int.required(),
-  timestamp: long.required(),
-  boundaryType: string.optional(),
+  topic: required(name),
+  queueId: required(int32),
+  timestamp: required(integer),
+  boundaryType: optional(name),
 })
 export type SearchOffsetRequestHeader = HeaderOf<typeof SearchOffsetRequestHeader.fields>
 
 /** GET_MAX_OFFSET. */
 export const GetMaxOffsetRequestHeader = defineHeader({
-  topic: string.required(),
-  queueId: int.required(),
-  committed: boolean.optional(),
+  topic: required(name),
+  queueId: required(int32),
+  committed: optional(flag),
 })
 export type GetMaxOffsetRequestHeader = HeaderOf<typeof GetMaxOffsetRequestHeader.fields>
 
 /** GET_MIN_OFFSET. */
 export const GetMinOffsetRequestHeader = defineHeader({
-  topic: string.required(),
-  queueId: int.required(),
+  topic: required(name),
+  queueId: required(int32),
 })
 export type GetMinOffsetRequestHeader = HeaderOf<typeof GetMinOffsetRequestHeader.fields>
 
 /** GET_EARLIEST_MSG_STORETIME. */
 export const GetEarliestMsgStoretimeRequestHeader = defineHeader({
-  topic: string.required(),
-  queueId: int.required(),
+  topic: required(name),
+  queueId: required(int32),
 })
 export type GetEarliestMsgStoretimeRequestHeader = HeaderOf<typeof GetEarliestMsgStoretimeRequestHeader.fields>
 
 /** Response header of QUERY_CONSUMER_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP, GET_MAX_OFFSET and GET_MIN_OFFSET. */
 export const OffsetResponseHeader = defineHeader({
-  offset: long.required(),
+  offset: required(integer),
 })
 export type OffsetResponseHeader = HeaderOf<typeof OffsetResponseHeader.fields>
 
 export const GetEarliestMsgStoretimeResponseHeader = defineHeader({
-  timestamp: long.required(),
+  timestamp: required(integer),
 })
 export type GetEarliestMsgStoretimeResponseHeader = HeaderOf<typeof GetEarliestMsgStoretimeResponseHeader.fields>

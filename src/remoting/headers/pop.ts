@@ -1,104 +1,105 @@
 /** Headers for POP consumption. */
-import { boolean, defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
+import { flag, int32, integer, name, optional, required, text } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** POP_MESSAGE. */
 export const PopMessageRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  maxMsgNums: int.required(),
-  invisibleTime: long.required(),
-  pollTime: long.required(),
-  bornTime: long.required(),
-  initMode: int.required(),
-  expType: string.optional(),
-  exp: string.optional(),
-  order: boolean.optional(),
-  attemptId: text.optional(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  maxMsgNums: required(int32),
+  invisibleTime: required(integer),
+  pollTime: required(integer),
+  bornTime: required(integer),
+  initMode: required(int32),
+  expType: optional(name),
+  exp: optional(name),
+  order: optional(flag),
+  attemptId: optional(text),
   /** RaftMQ extension: replaces `maxMsgNums` in an unordered pop, and may exceed RocketMQ's limit. */
-  raftmqMaxMsgNums: int.optional(),
+  raftmqMaxMsgNums: optional(int32),
 })
 export type PopMessageRequestHeader = HeaderOf<typeof PopMessageRequestHeader.fields>
 
 export const PopMessageResponseHeader = defineHeader({
-  popTime: long.required(),
-  invisibleTime: long.required(),
-  reviveQid: int.required(),
-  restNum: long.required(),
-  startOffsetInfo: text.optional(),
-  msgOffsetInfo: text.optional(),
-  orderCountInfo: text.optional(),
+  popTime: required(integer),
+  invisibleTime: required(integer),
+  reviveQid: required(int32),
+  restNum: required(integer),
+  startOffsetInfo: optional(text),
+  msgOffsetInfo: optional(text),
+  orderCountInfo: optional(text),
 })
 export type PopMessageResponseHeader = HeaderOf<typeof PopMessageResponseHeader.fields>
 
 /** ACK_MESSAGE. */
 export const AckMessageRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  extraInfo: text.required(),
-  offset: long.required(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  extraInfo: required(text),
+  offset: required(integer),
 })
 export type AckMessageRequestHeader = HeaderOf<typeof AckMessageRequestHeader.fields>
 
 /** PEEK_MESSAGE. */
 export const PeekMessageRequestHeader = defineHeader({
-  topic: string.required(),
-  queueId: int.required(),
-  maxMsgNums: int.required(),
-  consumerGroup: string.required(),
+  topic: required(name),
+  queueId: required(int32),
+  maxMsgNums: required(int32),
+  consumerGroup: required(name),
 })
 export type PeekMessageRequestHeader = HeaderOf<typeof PeekMessageRequestHeader.fields>
 
 /** CHANGE_MESSAGE_INVISIBLETIME. */
 export const ChangeInvisibleTimeRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  extraInfo: text.required(),
-  offset: long.required(),
-  invisibleTime: long.required(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  extraInfo: required(text),
+  offset: required(integer),
+  invisibleTime: required(integer),
   /** The redelivery does not count as a retry. */
-  suspend: boolean.optional(),
+  suspend: optional(flag),
 })
 export type ChangeInvisibleTimeRequestHeader = HeaderOf<typeof ChangeInvisibleTimeRequestHeader.fields>
 
 export const ChangeInvisibleTimeResponseHeader = defineHeader({
-  popTime: long.required(),
-  invisibleTime: long.required(),
-  reviveQid: int.required(),
+  popTime: required(integer),
+  invisibleTime: required(integer),
+  reviveQid: required(int32),
 })
 export type ChangeInvisibleTimeResponseHeader = HeaderOf<typeof ChangeInvisibleTimeResponseHeader.fields>
 
 /** NOTIFICATION. */
 export const NotificationRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  pollTime: long.required(),
-  bornTime: long.required(),
-  order: boolean.optional(),
-  attemptId: text.optional(),
-  expType: string.optional(),
-  exp: string.optional(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  pollTime: required(integer),
+  bornTime: required(integer),
+  order: optional(flag),
+  attemptId: optional(text),
+  expType: optional(name),
+  exp: optional(name),
 })
 export type NotificationRequestHeader = HeaderOf<typeof NotificationRequestHeader.fields>
 
 export const NotificationResponseHeader = defineHeader({
-  hasMsg: boolean.required(),
-  pollingFull: boolean.optional(),
+  hasMsg: required(flag),
+  pollingFull: optional(flag),
 })
 export type NotificationResponseHeader = HeaderOf<typeof NotificationResponseHeader.fields>
 
 /** POLLING_INFO. */
 export const PollingInfoRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
 })
 export type PollingInfoRequestHeader = HeaderOf<typeof PollingInfoRequestHeader.fields>
 
 export const PollingInfoResponseHeader = defineHeader({
-  pollingNum: int.required(),
+  pollingNum: required(int32),
 })
 export type PollingInfoResponseHeader = HeaderOf<typeof PollingInfoResponseHeader.fields>

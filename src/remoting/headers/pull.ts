@@ -1,36 +1,37 @@
 /** Headers for pulls. */
-import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
+import { flag, int32, integer, name, optional, required } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** PULL_MESSAGE and LITE_PULL_MESSAGE. */
 export const PullMessageRequestHeader = defineHeader({
-  consumerGroup: string.required(),
-  topic: string.required(),
-  queueId: int.required(),
-  queueOffset: long.required(),
-  maxMsgNums: int.required(),
-  sysFlag: int.required(),
-  commitOffset: long.required(),
-  suspendTimeoutMillis: long.required(),
-  subscription: string.optional(),
-  subVersion: long.required(),
-  expressionType: string.optional(),
-  maxMsgBytes: int.optional(),
-  requestSource: int.optional(),
-  proxyFrowardClientId: string.optional(),
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  queueOffset: required(integer),
+  maxMsgNums: required(int32),
+  sysFlag: required(int32),
+  commitOffset: required(integer),
+  suspendTimeoutMillis: required(integer),
+  subscription: optional(name),
+  subVersion: required(integer),
+  expressionType: optional(name),
+  maxMsgBytes: optional(int32),
+  requestSource: optional(int32),
+  proxyFrowardClientId: optional(name),
   /** A RaftMQ extension: the response may contain batch records. */
-  raftmqBatches: boolean.optional(),
+  raftmqBatches: optional(flag),
 })
 export type PullMessageRequestHeader = HeaderOf<typeof PullMessageRequestHeader.fields>
 
 /** The first four fields are always sent, because the Java client reads them without null checks. */
 export const PullMessageResponseHeader = defineHeader({
-  suggestWhichBrokerId: long.required(),
-  nextBeginOffset: long.required(),
-  minOffset: long.required(),
-  maxOffset: long.required(),
-  offsetDelta: long.optional(),
-  topicSysFlag: int.optional(),
-  groupSysFlag: int.optional(),
-  forbiddenType: int.optional(),
+  suggestWhichBrokerId: required(integer),
+  nextBeginOffset: required(integer),
+  minOffset: required(integer),
+  maxOffset: required(integer),
+  offsetDelta: optional(integer),
+  topicSysFlag: optional(int32),
+  groupSysFlag: optional(int32),
+  forbiddenType: optional(int32),
 })
 export type PullMessageResponseHeader = HeaderOf<typeof PullMessageResponseHeader.fields>

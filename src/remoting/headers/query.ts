@@ -1,36 +1,37 @@
 /** Headers for message queries. */
-import { defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
+import { int32, integer, name, optional, required, text } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** QUERY_MESSAGE. `indexType` (from 5.5 on) is K for keys, U for unique keys, T for tags. */
 export const QueryMessageRequestHeader = defineHeader({
-  topic: string.required(),
-  key: text.required(),
-  maxNum: int.required(),
-  beginTimestamp: long.required(),
-  endTimestamp: long.required(),
-  indexType: string.optional(),
+  topic: required(name),
+  key: required(text),
+  maxNum: required(int32),
+  beginTimestamp: required(integer),
+  endTimestamp: required(integer),
+  indexType: optional(name),
 })
 export type QueryMessageRequestHeader = HeaderOf<typeof QueryMessageRequestHeader.fields>
 
 export const QueryMessageResponseHeader = defineHeader({
-  indexLastUpdateTimestamp: long.required(),
-  indexLastUpdatePhyoffset: long.required(),
+  indexLastUpdateTimestamp: required(integer),
+  indexLastUpdatePhyoffset: required(integer),
 })
 export type QueryMessageResponseHeader = HeaderOf<typeof QueryMessageResponseHeader.fields>
 
 /** VIEW_MESSAGE_BY_ID. `offset` is the byte offset in the CommitLog. */
 export const ViewMessageRequestHeader = defineHeader({
-  topic: string.optional(),
-  offset: long.required(),
+  topic: optional(name),
+  offset: required(integer),
 })
 export type ViewMessageRequestHeader = HeaderOf<typeof ViewMessageRequestHeader.fields>
 
 /** QUERY_CONSUME_QUEUE. */
 export const QueryConsumeQueueRequestHeader = defineHeader({
-  topic: string.optional(),
-  queueId: int.optional(),
-  index: long.optional(),
-  count: int.optional(),
-  consumerGroup: string.optional(),
+  topic: optional(name),
+  queueId: optional(int32),
+  index: optional(integer),
+  count: optional(int32),
+  consumerGroup: optional(name),
 })
 export type QueryConsumeQueueRequestHeader = HeaderOf<typeof QueryConsumeQueueRequestHeader.fields>

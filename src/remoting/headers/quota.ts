@@ -1,18 +1,19 @@
 /** Headers for quotas, a RaftMQ extension. */
-import { defineHeader, string } from '../header.ts'
+import { name, optional, required } from '../../net/shape.ts'
+import { defineHeader } from '../header.ts'
 
-const entity = { type: string.required(), name: string.required() }
+const entity = { type: required(name), name: required(name) }
 
 /** SET_QUOTA. A limit is a positive integer, `unlimited` or `default`. */
 export const SetQuotaRequestHeader = defineHeader({
   ...entity,
-  messagesPerSecond: string.optional(),
-  bytesPerSecond: string.optional(),
-  connections: string.optional(),
+  messagesPerSecond: optional(name),
+  bytesPerSecond: optional(name),
+  connections: optional(name),
 })
 
 /** DELETE_QUOTA. */
 export const DeleteQuotaRequestHeader = defineHeader(entity)
 
 /** LIST_QUOTAS. */
-export const ListQuotasRequestHeader = defineHeader({ after: string.optional() })
+export const ListQuotasRequestHeader = defineHeader({ after: optional(name) })

@@ -1,34 +1,35 @@
 /** Headers for transactional messages. */
-import { boolean, defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
+import { flag, int32, integer, name, optional, required, text } from '../../net/shape.ts'
+import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** END_TRANSACTION. `commitOrRollback` is 8 to commit, 12 to roll back, 0 for unknown. */
 export const EndTransactionRequestHeader = defineHeader({
-  topic: string.optional(),
-  producerGroup: string.required(),
-  tranStateTableOffset: long.required(),
-  commitLogOffset: long.required(),
-  commitOrRollback: int.required(),
-  fromTransactionCheck: boolean.optional(),
-  msgId: text.optional(),
-  transactionId: text.optional(),
+  topic: optional(name),
+  producerGroup: required(name),
+  tranStateTableOffset: required(integer),
+  commitLogOffset: required(integer),
+  commitOrRollback: required(int32),
+  fromTransactionCheck: optional(flag),
+  msgId: optional(text),
+  transactionId: optional(text),
 })
 export type EndTransactionRequestHeader = HeaderOf<typeof EndTransactionRequestHeader.fields>
 
 /** CHECK_TRANSACTION_STATE, broker to client. */
 export const CheckTransactionStateRequestHeader = defineHeader({
-  topic: string.optional(),
-  tranStateTableOffset: long.required(),
-  commitLogOffset: long.required(),
-  msgId: text.optional(),
-  transactionId: text.optional(),
-  offsetMsgId: text.optional(),
-  bname: string.optional(),
+  topic: optional(name),
+  tranStateTableOffset: required(integer),
+  commitLogOffset: required(integer),
+  msgId: optional(text),
+  transactionId: optional(text),
+  offsetMsgId: optional(text),
+  bname: optional(name),
 })
 export type CheckTransactionStateRequestHeader = HeaderOf<typeof CheckTransactionStateRequestHeader.fields>
 
 /** RESUME_CHECK_HALF_MESSAGE. */
 export const ResumeCheckHalfMessageRequestHeader = defineHeader({
-  topic: string.optional(),
-  msgId: text.optional(),
+  topic: optional(name),
+  msgId: optional(text),
 })
 export type ResumeCheckHalfMessageRequestHeader = HeaderOf<typeof ResumeCheckHalfMessageRequestHeader.fields>

@@ -5,8 +5,8 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { PopConsumer } from '../../../src/client/consumer/pop-consumer.ts'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
-import { field } from '../../../src/client/core/java-json.ts'
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
+import { isObject } from '../../../src/lib/guards.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import type { Call } from '../../../src/remoting/route.ts'
@@ -87,7 +87,7 @@ test.each([new Error('no stock'), 'no stock', { status: 503 }, undefined, Object
     const fake = await clusterWithTopic()
     for (const body of ['a', 'b']) fake.put('T', 0, body)
     const ends: unknown[] = []
-    const record = (event: unknown): void => void ends.push(field(event, 'error') instanceof Error)
+    const record = (event: unknown): void => void ends.push(isObject(event) && event['error'] instanceof Error)
     subscribe('raftmq:client:consumed', record)
     onTestFinished(() => void unsubscribe('raftmq:client:consumed', record))
     const log = new RecordedLog()

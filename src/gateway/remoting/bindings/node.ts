@@ -6,7 +6,8 @@ import { raftErrors } from '../../../raft/protocol/errors.ts'
 import { UserInfo, AclInfo, UserInfoList, AclInfoList } from '../../../remoting/bodies/auth.ts'
 import { KvTable, BrokerStatsData } from '../../../remoting/bodies/broker.ts'
 import { ResponseCode, RequestCode, RaftmqCode } from '../../../remoting/codes.ts'
-import { defineHeader, int, string, EmptyHeader } from '../../../remoting/header.ts'
+import { int32, name, optional, required } from '../../../net/shape.ts'
+import { defineHeader, EmptyHeader } from '../../../remoting/header.ts'
 import {
   UserRequestHeader,
   AclRequestHeader,
@@ -20,13 +21,13 @@ import { ChangeMembersRequestHeader, JoinMasterRequestHeader } from '../../../re
 import type { Reply } from '../../../remoting/route.ts'
 import { type RequestFrame, type Binding, bind, SUCCESS, withBody, withHeader } from './binding.ts'
 
-const TransferLeadershipRequestHeader = defineHeader({ to: string.required() })
+const TransferLeadershipRequestHeader = defineHeader({ to: required(name) })
 /** `voters` are comma-separated node ids. */
-const AcceptUntrustedVotesRequestHeader = defineHeader({ voters: string.required() })
+const AcceptUntrustedVotesRequestHeader = defineHeader({ voters: required(name) })
 const ListPendingRequestHeader = defineHeader({
-  kind: string.required(),
-  topic: string.optional(),
-  maxCount: int.required(),
+  kind: required(name),
+  topic: optional(name),
+  maxCount: required(int32),
 })
 
 function decodeUser({ username = '' }: UserRequestHeader, { body }: RequestFrame): UserDetails {
@@ -161,7 +162,7 @@ export const nodeBindings: readonly Binding[] = [
   }),
   bind('listConnections', {
     code: RaftmqCode.LIST_CONNECTIONS,
-    header: defineHeader({ search: string.optional() }),
+    header: defineHeader({ search: optional(name) }),
     decode: (header) => header,
     encode: (result) => withBody(Buffer.from(JSON.stringify(result))),
   }),

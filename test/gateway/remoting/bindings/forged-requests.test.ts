@@ -122,7 +122,10 @@ function tableOf(fields: unknown): FieldTable {
 }
 
 const validByShortName = new Map(
-  Object.entries(SendMessageRequestHeader.fields).map(([name, { short }]) => [short ?? name, validByName[name]]),
+  Object.entries<FieldTable[string]>(SendMessageRequestHeader.fields).map(([name, { short }]) => [
+    short ?? name,
+    validByName[name],
+  ]),
 )
 
 function validFields(route: (typeof routes)[number]): Record<string, string> {

@@ -99,7 +99,7 @@ async function withConsumers(count: number, options: Options = {}): Promise<Harn
 const assigned = async (harness: Harness, clientId: string, strategyName = 'AVG', topic = 'T') => {
   const body = { topic, consumerGroup: 'CG', clientId, strategyName, messageModel: 'CLUSTERING' }
   const reply = await harness.sendRequest(400, {}, JSON.stringify(body))
-  const { messageQueueAssignments } = QueryAssignmentResponseBody.decode(reply.bytes)
+  const { messageQueueAssignments = [] } = QueryAssignmentResponseBody.decode(reply.bytes)
   return messageQueueAssignments.map(({ mode, messageQueue }) => `${mode} ${messageQueue?.queueId}`)
 }
 const setMode = (harness: Harness, popShareQueueNum: number, overrides: Record<string, string> = {}) =>

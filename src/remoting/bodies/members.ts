@@ -1,0 +1,52 @@
+/** The members of a broker group and their progress. These are RaftMQ extensions. */
+import {
+  bodyOf,
+  defineBody,
+  flag,
+  integer,
+  listOf,
+  objectOf,
+  type Of,
+  optional,
+  required,
+  text,
+  withDefault,
+} from '../../net/shape.ts'
+
+const count = withDefault(integer, 0)
+
+const Member = objectOf({
+  id: required(text),
+  role: required(text),
+  peerAddress: optional(text),
+  isLeader: withDefault(flag, false),
+  isSynced: withDefault(flag, false),
+  lagEntries: count,
+  lastContactMs: count,
+})
+
+/** Response body of GET_MEMBERS. */
+export const MemberList = defineBody({
+  broker: required(text),
+  term: count,
+  isChanging: withDefault(flag, false),
+  members: required(listOf(Member)),
+  removed: withDefault(listOf(text), []),
+})
+
+const FollowerStatus = objectOf({
+  id: required(text),
+  matchIndex: count,
+  lagEntries: count,
+  lagBytes: count,
+  lastContactMs: count,
+  /**
+   * `initialSync` during the initial sync: the disk was empty or the log may be incomplete, so the node cannot vote until
+   * it has caught up.
+   */
+  state: withDefault(text, ''),
+})
+export type FollowerStatus = Of<typeof FollowerStatus>
+
+/** The row `raftmq.followers` of a leader's runtime information. */
+export const FollowerList = bodyOf(listOf(FollowerStatus))
