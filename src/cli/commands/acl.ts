@@ -3,18 +3,18 @@ import { Access, usernameOf } from '../../client/admin/access.ts'
 import type { BrokerSelector } from '../../client/admin/connection.ts'
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
 import {
-  pluralize,
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
+  clientCommand,
+  type ClientIo,
   formatTable,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
   reportChange,
-  withConnection,
   withBrokerFilter,
+  withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
 interface AclFlags extends BrokerSelector {
   readonly namesrv: string
@@ -38,17 +38,17 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'Manage the permissions of users on brokers that have authorization enabled (docs/operations/security.md).',
     )
-  const command = (commaList: string, description: string): Command =>
-    acl.command(commaList).description(description).addOption(namesrvOption()).addOption(jsonOption())
 
-  withBrokerFilter(command('list', 'list the permissions of all users')).action((flags: AclFlags) =>
+  withBrokerFilter(clientCommand(acl, 'list', 'list the permissions of all users')).action((flags: AclFlags) =>
     withConnection(flags, io, async (connection) => show(io, flags, await new Access(connection).acls(flags))),
   )
-  withBrokerFilter(command('show <user>', 'show the permissions of one user')).action((user: string, flags: AclFlags) =>
-    withConnection(flags, io, async (connection) => show(io, flags, [await new Access(connection).acl(user, flags)])),
+  withBrokerFilter(clientCommand(acl, 'show <user>', 'show the permissions of one user')).action(
+    (user: string, flags: AclFlags) =>
+      withConnection(flags, io, async (connection) => show(io, flags, [await new Access(connection).acl(user, flags)])),
   )
   withBrokerFilter(
-    command(
+    clientCommand(
+      acl,
       'set <user> <resources...>',
       'allow or deny actions on resources (Topic:NAME, Group:PREFIX*, Cluster:* or *)',
     ),
@@ -76,7 +76,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       }),
     )
   withBrokerFilter(
-    command('delete <user> [resource]', 'delete the rules of a user for one resource, or for all resources'),
+    clientCommand(acl, 'delete <user> [resource]', 'delete the rules of a user for one resource, or for all resources'),
   ).action((user: string, resource: string | undefined, flags: AclFlags) =>
     withConnection(flags, io, async (connection) => {
       await new Access(connection).deleteAcl(user, resource, flags)
@@ -84,7 +84,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       await reportChange(io, flags, line, { command: 'acl delete', user, resource })
     }),
   )
-  command('copy [users...]', 'copy ACL rules from one broker group to another (default: all users)')
+  clientCommand(acl, 'copy [users...]', 'copy ACL rules from one broker group to another (default: all users)')
     .requiredOption('--from <broker>', 'source broker group')
     .requiredOption('--to <broker>', 'destination broker group')
     .action((names: readonly string[], { from, to, ...flags }: CopyFlags) =>
@@ -104,7 +104,7 @@ async function show(io: ClientIo, { json = false }: AclFlags, acls: readonly Acl
       entries.map((entry) => ({ user: usernameOf(subject), policyType, ...entry })),
     ),
   )
-  if (json) return print(io, `${JSON.stringify(permissions)}\n`)
+  if (json) return printJson(io, permissions)
   if (permissions.length === 0) return printStatus(io, 'no ACL rules found')
   const rows = permissions.map(({ user, policyType = '', resource = '', actions, sourceIps, decision = '' }) => {
     return [user, resource, actions.join(','), sourceIps.join(',') || 'any', decision, policyType]

@@ -1,14 +1,7 @@
 import type { Command } from 'commander'
 import { takeBackup } from '../../tools/backup/take-backup.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../support/backup-passphrase.ts'
-import {
-  type ClientIo,
-  jsonOption,
-  namesrvOption,
-  processIo,
-  reportChange,
-  withConnection,
-} from '../support/client-io.ts'
+import { clientCommand, type ClientIo, processIo, reportChange, withConnection } from '../support/client-io.ts'
 import { byteProgress } from '../support/progress.ts'
 import { addRestoreCommand } from './backup-restore.ts'
 
@@ -20,14 +13,14 @@ interface BackupFlags extends PassphraseFlags {
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const parent = program.command('backup').description('Back up a broker group, and build a new group from a backup.')
-  parent
-    .command('create <file>')
+  clientCommand(
+    parent,
+    'create <file>',
+    'Back up a running broker group to a new file. It contains all messages and passwords.',
+  )
     .summary('back up a running broker group to a new file')
-    .description('Back up a running broker group to a new file. It contains all messages and passwords.')
-    .addOption(namesrvOption())
     .option('--broker <name>', 'broker group (default: the only one)')
     .addOption(passphraseOption('encrypt the backup with the passphrase in this file'))
-    .addOption(jsonOption())
     .action((path: string, flags: BackupFlags) =>
       withConnection(flags, io, async (connection) => {
         const passphrase = await passphraseOf(flags, io)

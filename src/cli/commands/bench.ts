@@ -8,15 +8,20 @@ import type { LatencySummary } from '../../tools/load/latency.ts'
 import { SendLoad } from '../../tools/load/send-load.ts'
 import type { SendReport } from '../../tools/load/send-load.ts'
 import { integerArgument, positiveArgument } from '../support/arguments.ts'
-import { findTopic, jsonOption, namesrvOption, printStatus, print, processIo } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  findTopic,
+  print,
+  printStatus,
+  processIo,
+} from '../support/client-io.ts'
 
-interface BenchFlags {
-  readonly namesrv: string
+interface BenchFlags extends ClientFlags {
   readonly topic: string
   readonly connections: number
   readonly seconds: number
-  readonly json?: boolean
 }
 
 interface SendFlags extends BenchFlags {
@@ -38,10 +43,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const bench = program
     .command('bench')
     .description('Measure the throughput and latency of a running cluster from this machine.')
-  bench
-    .command('send')
-    .description('measure send throughput and acknowledgement latency')
-    .addOption(namesrvOption())
+  clientCommand(bench, 'send', 'measure send throughput and acknowledgement latency')
     .option('-t, --topic <topic>', 'topic name', TOPIC)
     .option('--size <bytes>', 'message body size', integerArgument(1, 4 * 1_024 * 1_024), 128)
     .option('--connections <n>', 'number of producer connections', integerArgument(1, 1_000), 1)
@@ -53,17 +55,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('--no-idempotent', 'send without the ids that let the broker recognize retries')
     .option('--seconds <s>', 'duration of the benchmark', positiveArgument, 10)
-    .addOption(jsonOption())
     .action((flags: SendFlags) => benchSend(flags, io))
-  bench
-    .command('consume')
-    .description('measure consume throughput, starting at the beginning of the topic')
-    .addOption(namesrvOption())
+  clientCommand(bench, 'consume', 'measure consume throughput, starting at the beginning of the topic')
     .option('-t, --topic <topic>', 'topic name', TOPIC)
     .option('-g, --group <group>', 'consumer group (default: a new group)')
     .option('--connections <n>', 'number of consumers, each with separate connections', integerArgument(1, 1_000), 1)
     .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positiveArgument, 30)
-    .addOption(jsonOption())
     .action((flags: ConsumeFlags) => benchConsume(flags, io))
 }
 

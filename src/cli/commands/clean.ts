@@ -2,14 +2,18 @@ import { Argument } from 'commander'
 import type { Command } from 'commander'
 import { clean, cleanupTargets } from '../../client/admin/cleanup.ts'
 import type { CleanupTarget } from '../../client/admin/cleanup.ts'
-import { jsonOption, namesrvOption, processIo, reportChange, withConnection } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  processIo,
+  reportChange,
+  withConnection,
+} from '../support/client-io.ts'
 
-interface CleanFlags {
-  readonly namesrv: string
+interface CleanFlags extends ClientFlags {
   readonly broker?: string
   readonly cluster?: string
-  readonly json?: boolean
 }
 
 const descriptions: Readonly<Record<CleanupTarget, string>> = {
@@ -19,17 +23,15 @@ const descriptions: Readonly<Record<CleanupTarget, string>> = {
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  program
-    .command('clean')
-    .description(
-      'Run retention now instead of waiting for deleteWhen. "log" deletes expired CommitLog segments. "queues" and "topics" only affect ' +
-        'stock RocketMQ brokers in the same cluster, because RaftMQ removes that data automatically.',
-    )
+  clientCommand(
+    program,
+    'clean',
+    'Run retention now instead of waiting for deleteWhen. "log" deletes expired CommitLog segments. "queues" and "topics" only affect ' +
+      'stock RocketMQ brokers in the same cluster, because RaftMQ removes that data automatically.',
+  )
     .addArgument(new Argument('<target>', 'data to clean up').choices(cleanupTargets))
-    .addOption(namesrvOption())
     .option('--broker <name>', 'limit to this broker group')
     .option('--cluster <name>', 'limit to this cluster')
-    .addOption(jsonOption())
     .action((target: CleanupTarget, { broker, cluster, ...flags }: CleanFlags) =>
       withConnection(flags, io, async (connection) => {
         const brokers = await clean(connection, target, { broker, cluster })

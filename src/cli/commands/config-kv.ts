@@ -1,20 +1,17 @@
 import type { Command } from 'commander'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import {
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
   jsonOption,
   namesrvOption,
-  printStatus,
   print,
-  formatTable,
+  printJson,
+  printStatus,
   reportChange,
   withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
-
-interface KvFlags {
-  readonly namesrv: string
-  readonly json?: boolean
-}
 
 export function addKvCommands(parent: Command, io: ClientIo): void {
   const kv = parent
@@ -27,16 +24,16 @@ export function addKvCommands(parent: Command, io: ClientIo): void {
     kv.command(usage).description(description).addOption(namesrvOption())
   command('list <namespace>', 'list all keys and values in a namespace')
     .addOption(jsonOption())
-    .action((namespace: string, { json = false, ...flags }: KvFlags) =>
+    .action((namespace: string, { json = false, ...flags }: ClientFlags) =>
       withConnection(flags, io, async (connection) => {
         const pairs = await new NameServers(connection).pairs(namespace)
-        if (json) return print(io, `${JSON.stringify(Object.fromEntries(pairs))}\n`)
+        if (json) return printJson(io, Object.fromEntries(pairs))
         if (pairs.length === 0) return printStatus(io, `namespace ${namespace} is empty`)
         await print(io, formatTable(['key', 'value'], pairs))
       }),
     )
   command('get <namespace> <key>', 'print the value of a key').action(
-    (namespace: string, key: string, flags: KvFlags) =>
+    (namespace: string, key: string, flags: ClientFlags) =>
       withConnection(flags, io, async (connection) => {
         const value = await new NameServers(connection).get(namespace, key)
         if (value === undefined) throw new Error(`key ${key} does not exist in namespace ${namespace}`)
@@ -45,7 +42,7 @@ export function addKvCommands(parent: Command, io: ClientIo): void {
   )
   command('set <namespace> <key> <value>', 'set a key on all name servers')
     .addOption(jsonOption())
-    .action((namespace: string, key: string, value: string, flags: KvFlags) =>
+    .action((namespace: string, key: string, value: string, flags: ClientFlags) =>
       withConnection(flags, io, async (connection) => {
         await new NameServers(connection).put(namespace, key, value)
         await reportChange(io, flags, `set key ${key} in namespace ${namespace}`, {
@@ -58,7 +55,7 @@ export function addKvCommands(parent: Command, io: ClientIo): void {
     )
   command('delete <namespace> <key>', 'delete a key on all name servers')
     .addOption(jsonOption())
-    .action((namespace: string, key: string, flags: KvFlags) =>
+    .action((namespace: string, key: string, flags: ClientFlags) =>
       withConnection(flags, io, async (connection) => {
         await new NameServers(connection).delete(namespace, key)
         await reportChange(io, flags, `deleted key ${key} from namespace ${namespace}`, {

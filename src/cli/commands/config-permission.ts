@@ -1,12 +1,16 @@
 import type { Command } from 'commander'
 import { NameServers } from '../../client/admin/name-servers.ts'
-import { pluralize, jsonOption, namesrvOption, reportChange, withConnection } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  pluralize,
+  reportChange,
+  withConnection,
+} from '../support/client-io.ts'
 
-interface PermissionFlags {
-  readonly namesrv: string
+interface PermissionFlags extends ClientFlags {
   readonly broker: string
-  readonly json?: boolean
 }
 
 export function addPermissionCommands(parent: Command, io: ClientIo): void {
@@ -18,12 +22,8 @@ export function addPermissionCommands(parent: Command, io: ClientIo): void {
         'leader change or name server restart. To make it permanent, run: raftmq config set --broker NAME brokerPermission=4',
     )
   const command = (name: string, description: string, isAllowed: boolean): Command =>
-    permission
-      .command(name)
-      .description(description)
-      .addOption(namesrvOption())
+    clientCommand(permission, name, description)
       .requiredOption('--broker <name>', 'broker group, for example broker-a')
-      .addOption(jsonOption())
       .action(({ broker, ...flags }: PermissionFlags) =>
         withConnection(flags, io, async (connection) => {
           const topics = await new NameServers(connection).allowWrites(broker, isAllowed)

@@ -4,16 +4,22 @@ import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { unregisteredVoters } from '../../client/admin/node-settings.ts'
 import { type Setting, settingsArgument } from '../support/arguments.ts'
-import { jsonOption, namesrvOption, print, processIo, reportChange, withConnection } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  print,
+  printJson,
+  processIo,
+  reportChange,
+  withConnection,
+} from '../support/client-io.ts'
 import { addKvCommands } from './config-kv.ts'
 import { addPermissionCommands } from './config-permission.ts'
 
-interface ConfigFlags {
-  readonly namesrv: string
+interface ConfigFlags extends ClientFlags {
   /** Undefined selects the name servers. */
   readonly broker?: string
-  readonly json?: boolean
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -22,20 +28,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'Show or change the configuration of a broker group or, without --broker, of the name servers (docs/reference/options.md).',
     )
-  config
-    .command('show')
-    .description('show all settings')
-    .addOption(namesrvOption())
+  clientCommand(config, 'show', 'show all settings')
     .option('--broker <name>', 'broker group (default: the name servers)')
-    .addOption(jsonOption())
     .action((flags: ConfigFlags) => show(flags, io))
-  config
-    .command('set')
-    .description('change settings at runtime on every node')
+  clientCommand(config, 'set', 'change settings at runtime on every node')
     .argument('<key=value...>', 'settings to change', settingsArgument)
-    .addOption(namesrvOption())
     .option('--broker <name>', 'broker group (default: the name servers)')
-    .addOption(jsonOption())
     .action((changes: readonly Setting[], flags: ConfigFlags) => set(changes, flags, io))
   addKvCommands(config, io)
   addPermissionCommands(config, io)
@@ -48,7 +46,7 @@ function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Pr
         ? await new NameServers(connection).config()
         : await new BrokerStats(connection).config(broker)
     const rows = [...config].sort(([a], [b]) => (a < b ? -1 : 1))
-    if (json) return print(io, `${JSON.stringify(Object.fromEntries(rows))}\n`)
+    if (json) return printJson(io, Object.fromEntries(rows))
     await print(io, rows.map(([key, value]) => `${key}=${value}\n`).join(''))
   })
 }

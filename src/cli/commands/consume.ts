@@ -8,17 +8,24 @@ import { PushConsumer } from '../../client/consumer/push-consumer.ts'
 import { silentLog } from '../../lib/log.ts'
 import { integerArgument, parseTime } from '../support/arguments.ts'
 import { bodyBytes, messageJson } from '../support/message-json.ts'
-import { pluralize, findTopic, namesrvOption, printStatus, stderrLog, print, processIo } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  type ClientFlags,
+  type ClientIo,
+  findTopic,
+  namesrvOption,
+  pluralize,
+  print,
+  printStatus,
+  processIo,
+  stderrLog,
+} from '../support/client-io.ts'
 
-interface ConsumeFlags {
-  readonly namesrv: string
+interface ConsumeFlags extends ClientFlags {
   readonly topic: string
   readonly group?: string
   readonly from: ConsumeFrom
   readonly filter: string
   readonly count?: number
-  readonly json?: boolean
 }
 
 /** Brokers require a group name even if no offsets are committed. */

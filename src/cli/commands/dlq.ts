@@ -4,17 +4,18 @@ import type { DeadLetter } from '../../client/admin/dead-letters.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { integerArgument } from '../support/arguments.ts'
 import {
-  pluralize,
+  type ClientIo,
+  formatTable,
   jsonOption,
   namesrvOption,
-  printStatus,
+  pluralize,
   print,
+  printJson,
+  printStatus,
   processIo,
-  formatTable,
   reportChange,
   withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
 interface DlqFlags {
   readonly namesrv: string
@@ -65,7 +66,7 @@ function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo)
       }
       rows.push(toRow(letter))
     }
-    if (json) return print(io, `${JSON.stringify(rows)}\n`)
+    if (json) return printJson(io, rows)
     if (rows.length === 0) return print(io, `${group} has no dead letters\n`)
     const cells = rows.map((row) => [
       row.id,

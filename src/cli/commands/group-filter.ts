@@ -3,21 +3,20 @@ import type { Command } from 'commander'
 import { type ScriptFilterListing, ScriptFilters } from '../../client/admin/script-filters.ts'
 import { usageError } from '../support/arguments.ts'
 import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
   formatTable,
-  jsonOption,
-  namesrvOption,
   print,
+  printJson,
   printStatus,
   reportChange,
   withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
-interface FilterFlags {
-  readonly namesrv: string
+interface FilterFlags extends ClientFlags {
   readonly broker?: string
   readonly file?: string
-  readonly json?: boolean
 }
 
 export function addFilterCommands(parent: Command, io: ClientIo): void {
@@ -29,12 +28,7 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
         'Brokers need enableScriptFilter=true (raftmq up --script-filters).',
     )
   const command = (usage: string, description: string): Command =>
-    filter
-      .command(usage)
-      .description(description)
-      .addOption(namesrvOption())
-      .option('--broker <name>', 'only this broker group (default: all)')
-      .addOption(jsonOption())
+    clientCommand(filter, usage, description).option('--broker <name>', 'only this broker group (default: all)')
   const withFilters = (flags: FilterFlags, use: (filters: ScriptFilters) => Promise<void>): Promise<void> =>
     withConnection(flags, io, (connection) => use(new ScriptFilters(connection)))
 
@@ -59,7 +53,7 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
       withFilters(flags, async (filters) => {
         const listing = await filters.list(group, { broker: flags.broker })
         if (listing.filters.length === 0) throw new Error(`group ${group} has no filter`)
-        if (flags.json === true) return print(io, `${JSON.stringify(listing)}\n`)
+        if (flags.json === true) return printJson(io, listing)
         const sources = new Set(listing.filters.map(({ source }) => source.trimEnd()))
         await print(io, `${[...sources].join('\n\n')}\n\n${describe(listing)}`)
       }),
@@ -67,7 +61,7 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
   command('list', 'list the filters of all groups').action((flags: FilterFlags) =>
     withFilters(flags, async (filters) => {
       const listing = await filters.list(undefined, { broker: flags.broker })
-      if (flags.json === true) return print(io, `${JSON.stringify(listing)}\n`)
+      if (flags.json === true) return printJson(io, listing)
       return listing.filters.length === 0 ? printStatus(io, 'no group has a filter') : print(io, describe(listing))
     }),
   )

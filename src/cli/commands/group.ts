@@ -13,34 +13,31 @@ import { groupClients, haveSameSubscriptions } from '../../client/admin/group-cl
 import type { ClientState } from '../../client/admin/group-clients.ts'
 import { setRequestMode } from '../../client/admin/request-modes.ts'
 import {
-  pluralize,
-  jsonOption,
-  namesrvOption,
-  print,
-  processIo,
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
   formatTable,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
   reportChange,
   withAdmin,
   withConnection,
-  printStatus,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 import { addProducersCommand } from './group-producers.ts'
 import { addFilterCommands } from './group-filter.ts'
 
-interface GroupFlags {
-  readonly namesrv: string
-  readonly json?: boolean
+interface GroupFlags extends ClientFlags {
   readonly all?: boolean
 }
 
-interface ResetFlags {
-  readonly namesrv: string
+interface ResetFlags extends ClientFlags {
   readonly topic: string
   readonly to: ResetTo
   readonly broker?: string
   readonly queue?: number
-  readonly json?: boolean
 }
 
 /** Built-in groups of the brokers and command-line tools. */
@@ -51,39 +48,19 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const group = program
     .command('group')
     .description('Manage consumer groups, their offsets and filters, and list producer groups.')
-  group
-    .command('list')
-    .description('list consumer groups')
-    .addOption(namesrvOption())
+  clientCommand(group, 'list', 'list consumer groups')
     .option('--all', 'include system groups')
-    .addOption(jsonOption())
     .action((flags: GroupFlags) => withAdmin(flags, io, (admin) => list(admin, flags, io)))
-  group
-    .command('show <group>')
-    .description('show the members of a group and its lag per queue')
-    .addOption(namesrvOption())
-    .addOption(jsonOption())
-    .action((name: string, flags: GroupFlags) =>
-      withConnection(flags, io, (connection) => show(connection, name, flags, io)),
-    )
-  group
-    .command('create <group>')
-    .description('create a consumer group')
-    .addOption(namesrvOption())
-    .addOption(jsonOption())
-    .action((name: string, flags: GroupFlags) =>
-      withConnection(flags, io, (connection) => create(connection, name, flags, io)),
-    )
-  group
-    .command('delete <group>')
-    .description('delete a consumer group and its offsets')
-    .addOption(namesrvOption())
-    .addOption(jsonOption())
-    .action((name: string, flags: GroupFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)))
-  group
-    .command('reset <group>')
-    .description('reset the offsets of a group for a topic; applies to running consumers too')
-    .addOption(namesrvOption())
+  clientCommand(group, 'show <group>', 'show the members of a group and its lag per queue').action(
+    (name: string, flags: GroupFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
+  )
+  clientCommand(group, 'create <group>', 'create a consumer group').action((name: string, flags: GroupFlags) =>
+    withConnection(flags, io, (connection) => create(connection, name, flags, io)),
+  )
+  clientCommand(group, 'delete <group>', 'delete a consumer group and its offsets').action(
+    (name: string, flags: GroupFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)),
+  )
+  clientCommand(group, 'reset <group>', 'reset the offsets of a group for a topic; applies to running consumers too')
     .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption(
       '--to <position>',
@@ -92,7 +69,6 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('--broker <name>', 'broker group of the queue to reset')
     .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
-    .addOption(jsonOption())
     .action((name: string, flags: ResetFlags, command: Command) => {
       if ((flags.broker === undefined) !== (flags.queue === undefined)) {
         usageError(command, '--broker and --queue must be used together')
@@ -102,12 +78,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       }
       return withConnection(flags, io, (connection) => reset(new GroupOffsets(connection), name, flags, io))
     })
-  group
-    .command('clone <from> <to>')
-    .description('copy the offsets of one group to another')
-    .addOption(namesrvOption())
+  clientCommand(group, 'clone <from> <to>', 'copy the offsets of one group to another')
     .option('-t, --topic <topic>', 'limit to this topic')
-    .addOption(jsonOption())
     .action((from: string, to: string, flags: GroupFlags & { readonly topic?: string }) =>
       withConnection(flags, io, async (connection) => {
         await requireGroup(new Admin(connection), from)
@@ -151,7 +123,7 @@ async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io
   const positions = await offsets.reset({ group, topic, to, ...queueFilter })
   if (json) {
     const rows = positions.map(({ queue: messageQueue, queueOffset }) => ({ ...messageQueue, queueOffset }))
-    return print(io, `${JSON.stringify(rows)}\n`)
+    return printJson(io, rows)
   }
   const rows = positions.map(({ queue: messageQueue, queueOffset }) => [
     messageQueue.brokerName,
@@ -184,7 +156,7 @@ async function show(
   const lag = stats.reduce((sum, row) => sum + row.lag, 0)
   if (json) {
     const queues = stats.map(({ queue, ...row }) => ({ ...queue, ...row }))
-    return print(io, `${JSON.stringify({ group, lag, members, queues })}\n`)
+    return printJson(io, { group, lag, members, queues })
   }
   await print(io, `${group}: ${pluralize(members.length, 'member')}, lag ${lag}\n`)
   for (const { clientId, address, language } of members) await print(io, `  ${clientId} at ${address} (${language})\n`)
@@ -200,38 +172,30 @@ async function show(
   await print(io, formatTable(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
 }
 
-interface ClientsFlags {
-  readonly namesrv: string
+interface ClientsFlags extends ClientFlags {
   readonly client?: string
   readonly stacks?: boolean
-  readonly json?: boolean
 }
 
-interface LagFlags {
-  readonly namesrv: string
+interface LagFlags extends ClientFlags {
   readonly broker: string
   readonly minLag: number
   readonly ordered?: boolean
-  readonly json?: boolean
 }
 
 function addGroupInspection(group: Command, io: ClientIo): void {
-  group
-    .command('clients <group>')
-    .description('show the runtime state of each client: assigned queues, rates and subscriptions')
-    .addOption(namesrvOption())
+  clientCommand(
+    group,
+    'clients <group>',
+    'show the runtime state of each client: assigned queues, rates and subscriptions',
+  )
     .option('--client <id>', 'limit to this client')
     .option('--stacks', 'include thread stack traces if the client provides them')
-    .addOption(jsonOption())
     .action((name: string, flags: ClientsFlags) => showClients(name, flags, io))
-  group
-    .command('lag')
-    .description('show the per-queue lag of all consumer groups on a broker group')
-    .addOption(namesrvOption())
+  clientCommand(group, 'lag', 'show the per-queue lag of all consumer groups on a broker group')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0), 0)
     .option('--ordered', 'show only ordered topics')
-    .addOption(jsonOption())
     .action((flags: LagFlags) => showLag(flags, io))
 }
 
@@ -242,7 +206,7 @@ function showClients(
 ): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const results = await groupClients(connection, { group, clientId, withStacks })
-    if (json) await print(io, `${JSON.stringify(results.map(clientJson))}\n`)
+    if (json) await printJson(io, results.map(clientJson))
     else await printClients(group, results, io)
     const unresponsive = results.filter(({ error }) => error !== undefined).length
     if (unresponsive > 0) throw new Error(`${unresponsive} of ${results.length} clients did not report their state`)
@@ -314,7 +278,11 @@ function showLag({ broker, minLag, ordered = false, json = false, ...flags }: La
   return withConnection(flags, io, async (connection) => {
     const all = await brokerLags(connection, broker, ordered)
     const results = all.filter(({ lag }) => lag >= minLag)
-    if (json) return print(io, `${JSON.stringify(results.map(({ queue, ...row }) => ({ ...queue, ...row })))}\n`)
+    if (json)
+      return printJson(
+        io,
+        results.map(({ queue, ...row }) => ({ ...queue, ...row })),
+      )
     if (results.length === 0)
       return printStatus(
         io,
@@ -344,10 +312,8 @@ function indented(text: string): string {
   return text.replace(/^(?=.)/gm, '  ')
 }
 
-interface SettingsFlags {
-  readonly namesrv: string
+interface SettingsFlags extends ClientFlags {
   readonly broker?: string
-  readonly json?: boolean
 }
 
 interface ModeFlags extends SettingsFlags {
@@ -357,28 +323,17 @@ interface ModeFlags extends SettingsFlags {
 }
 
 function addGroupSettings(group: Command, io: ClientIo): void {
-  group
-    .command('config <group>')
-    .description('show the settings of a group')
-    .addOption(namesrvOption())
+  clientCommand(group, 'config <group>', 'show the settings of a group')
     .option('--broker <name>', 'read from this broker group')
-    .addOption(jsonOption())
     .action((name: string, flags: SettingsFlags) => showSettings(name, flags, io))
-  group
-    .command('set')
-    .description('change the settings of a group, e.g. retryMaxTimes=3')
+  clientCommand(group, 'set', 'change the settings of a group, e.g. retryMaxTimes=3')
     .argument('<group>', 'consumer group')
     .argument('<key=value...>', 'settings to change', settingsArgument)
-    .addOption(namesrvOption())
     .option('--broker <name>', 'limit to this broker group')
-    .addOption(jsonOption())
     .action((name: string, changes: readonly Setting[], flags: SettingsFlags) =>
       set(name, Object.fromEntries(changes), flags, io),
     )
-  group
-    .command('mode <group>')
-    .description('switch a group between POP and PULL consumption for a topic')
-    .addOption(namesrvOption())
+  clientCommand(group, 'mode <group>', 'switch a group between POP and PULL consumption for a topic')
     .requiredOption('-t, --topic <topic>', 'topic name')
     .addOption(new Option('--mode <mode>', 'consumption mode').choices(['pop', 'pull']).makeOptionMandatory())
     .option(
@@ -388,7 +343,6 @@ function addGroupSettings(group: Command, io: ClientIo): void {
       0,
     )
     .option('--broker <name>', 'limit to this broker group')
-    .addOption(jsonOption())
     .action((name: string, flags: ModeFlags) => mode(name, flags, io))
 }
 
@@ -401,7 +355,7 @@ function showSettings(group: string, { broker, json = false, ...flags }: Setting
       key,
       value instanceof Map ? Object.fromEntries(value) : value,
     ])
-    if (json) return print(io, `${JSON.stringify(Object.fromEntries(rows))}\n`)
+    if (json) return printJson(io, Object.fromEntries(rows))
     const lines = rows.flatMap(([key, value]) => (value === undefined ? [] : [`${key}=${formatValue(value)}\n`]))
     await print(io, lines.join(''))
   })

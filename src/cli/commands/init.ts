@@ -13,7 +13,7 @@ import {
   NODE_CERTIFICATE_DAYS,
 } from '../../tools/init/host-files.ts'
 import { directoryArgument, integerArgument } from '../support/arguments.ts'
-import { type ClientIo, jsonOption, print, printStatus, processIo } from '../support/client-io.ts'
+import { type ClientIo, jsonOption, print, printJson, printStatus, processIo } from '../support/client-io.ts'
 
 interface InitFlags extends Omit<InitPlan, 'nowMs'> {
   readonly out: string
@@ -86,7 +86,7 @@ async function init({ out, json = false, ...plan }: InitFlags, io: ClientIo): Pr
       `warning: this group tolerates ${Math.floor((hosts.length - 1) / 2)} failed hosts; use 3, 5 or 7 hosts`,
     )
   }
-  if (json) return print(io, `${JSON.stringify({ out, files: [...files.keys()], environment: variables })}\n`)
+  if (json) return printJson(io, { out, files: [...files.keys()], environment: variables })
   const groups = groupNames(plan.groups)
   const lines = [
     `Wrote the configuration of ${hosts.join(', ')} to ${out}`,

@@ -7,17 +7,18 @@ import { confirmed } from '../../client/core/errors.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import {
-  pluralize,
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
-  formatTable,
-  reportChange,
+  clientCommand,
+  type ClientIo,
   findTopic,
+  formatTable,
+  jsonOption,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+  reportChange,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 import type { LostFile } from '../../store/index.ts'
 import { isInSystemTopic, originalDestination, messageToResend } from './lost-message.ts'
 
@@ -43,12 +44,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', directoryArgument)
     .addOption(jsonOption())
     .action((flags: LostFlags) => list(flags, io))
-  lost
-    .command('resend')
-    .description('resend lost messages and mark them as resent')
+  clientCommand(lost, 'resend', 'resend lost messages and mark them as resent')
     .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', directoryArgument)
-    .addOption(namesrvOption())
-    .addOption(jsonOption())
     .action((flags: ResendFlags) => resend(flags, io))
 }
 
@@ -65,7 +62,7 @@ async function list(flags: LostFlags, io: ClientIo): Promise<void> {
   const rows = warnOfCorruption(await lost.list(), flags, io).flatMap(({ messages, resent }) =>
     messages.map((message) => toRow(message, resent.has(message.offset))),
   )
-  if (flags.json === true) return print(io, `${JSON.stringify(rows)}\n`)
+  if (flags.json === true) return printJson(io, rows)
   if (rows.length === 0) return print(io, 'no lost messages\n')
   await print(
     io,

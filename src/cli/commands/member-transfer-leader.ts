@@ -1,23 +1,20 @@
 import type { Command } from 'commander'
-import { jsonOption, namesrvOption, reportChange, withAdmin } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, reportChange, withAdmin } from '../support/client-io.ts'
 
-interface TransferFlags {
-  readonly namesrv: string
+interface TransferFlags extends ClientFlags {
   readonly broker: string
   readonly to: string
-  readonly json?: boolean
 }
 
 export function addTransferLeaderCommand(parent: Command, io: ClientIo): void {
-  parent
-    .command('transfer-leader')
+  clientCommand(
+    parent,
+    'transfer-leader',
+    'Transfer the leadership of a broker group to another node without failing client requests.',
+  )
     .summary('transfer leadership to another node')
-    .description('Transfer the leadership of a broker group to another node without failing client requests.')
-    .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--to <node>', 'ID of the new leader, for example n1')
-    .addOption(jsonOption())
     .action((flags: TransferFlags) => transfer(flags, io))
 }
 

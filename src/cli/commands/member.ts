@@ -1,14 +1,21 @@
 import type { Command } from 'commander'
 import type { GroupChange, GroupMembers } from '../../client/admin/member-admin.ts'
 import { integerArgument } from '../support/arguments.ts'
-import { namesrvOption, printStatus, print, processIo, formatTable, withAdmin } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  namesrvOption,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+  withAdmin,
+} from '../support/client-io.ts'
 import { addTransferLeaderCommand } from './member-transfer-leader.ts'
 
-interface MemberFlags {
-  readonly namesrv: string
+interface MemberFlags extends ClientFlags {
   readonly broker: string
-  readonly json?: boolean
 }
 
 interface ChangeFlags extends MemberFlags {
@@ -96,7 +103,7 @@ function describeChange(change: GroupChange, { broker, members }: GroupMembers):
 }
 
 async function show(members: GroupMembers, { json = false }: MemberFlags, io: ClientIo): Promise<void> {
-  if (json) return print(io, `${JSON.stringify(members)}\n`)
+  if (json) return printJson(io, members)
   const rows = members.members.map((row) => [
     row.id,
     row.isLeader ? 'leader' : row.role,

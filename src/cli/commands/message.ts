@@ -5,23 +5,20 @@ import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import { integerArgument, usageError, timeArgument } from '../support/arguments.ts'
 import { bodyBytes, messageJson } from '../support/message-json.ts'
 import {
-  pluralize,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
   jsonOption,
   namesrvOption,
-  printStatus,
+  pluralize,
   print,
+  printJson,
+  printStatus,
   processIo,
-  formatTable,
   withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
-interface Flags {
-  readonly namesrv: string
-  readonly json?: boolean
-}
-
-interface TimeRangeFlags extends Flags {
+interface TimeRangeFlags extends ClientFlags {
   readonly topic: string
   readonly from?: Date
   readonly to?: Date
@@ -33,7 +30,7 @@ interface FindFlags extends TimeRangeFlags {
   readonly tag?: string
 }
 
-interface PositionFlags extends Flags {
+interface PositionFlags extends ClientFlags {
   readonly topic: string
   readonly broker: string
   readonly queue: number
@@ -49,7 +46,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   command('show <id>', 'show the properties and body of a message by ID')
     .option('-t, --topic <topic>', 'topic of the message; required for a producer-generated message ID')
     .addOption(jsonOption())
-    .action((id: string, flags: Flags & { readonly topic?: string }) => showById(id, flags, io))
+    .action((id: string, flags: ClientFlags & { readonly topic?: string }) => showById(id, flags, io))
   command('get', 'show the message at a queue offset')
     .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
@@ -59,7 +56,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((flags: PositionFlags) => showByOffset(flags, io))
   command('trace <id>', 'show the trace of a message; requires clients with trace: true')
     .addOption(jsonOption())
-    .action((id: string, flags: Flags) => trace(id, flags, io))
+    .action((id: string, flags: ClientFlags) => trace(id, flags, io))
   withTimeRange(command('find', 'find messages by key or tag'), 64)
     .option('-k, --key <key>', 'message key')
     .option('--tag <tag>', 'message tag')
@@ -78,7 +75,11 @@ function withTimeRange(command: Command, count: number): Command {
     .option('--json', 'print one JSON object per message')
 }
 
-function showById(id: string, { topic, ...flags }: Flags & { readonly topic?: string }, io: ClientIo): Promise<void> {
+function showById(
+  id: string,
+  { topic, ...flags }: ClientFlags & { readonly topic?: string },
+  io: ClientIo,
+): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const found = await new Messages(connection).byId(id, topic)
     if (found === undefined) {
@@ -127,11 +128,14 @@ function printAll({ topic, from, to, count, ...flags }: TimeRangeFlags, io: Clie
   })
 }
 
-function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Promise<void> {
+function trace(id: string, { json = false, ...flags }: ClientFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const events = await traceOf(connection, id)
     if (json)
-      return print(io, `${JSON.stringify(events.map(({ type: event, ...details }) => ({ event, ...details })))}\n`)
+      return printJson(
+        io,
+        events.map(({ type: event, ...details }) => ({ event, ...details })),
+      )
     if (events.length === 0)
       return printStatus(io, `no trace found for ${id}; only clients created with trace: true record traces`)
     const rows = events.map(({ type, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
@@ -146,7 +150,7 @@ function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Pro
   })
 }
 
-async function list(messages: readonly ReceivedMessage[], { json = false }: Flags, io: ClientIo): Promise<void> {
+async function list(messages: readonly ReceivedMessage[], { json = false }: ClientFlags, io: ClientIo): Promise<void> {
   if (json) return print(io, messages.map((message) => `${messageJson(message)}\n`).join(''))
   const rows = messages.map((message) => [
     message.messageId,
@@ -160,7 +164,7 @@ async function list(messages: readonly ReceivedMessage[], { json = false }: Flag
   await print(io, formatTable(['id', 'broker', 'queue', 'offset', 'tag', 'stored', 'bytes'], rows))
 }
 
-async function show(message: ReceivedMessage, { json = false }: Flags, io: ClientIo): Promise<void> {
+async function show(message: ReceivedMessage, { json = false }: ClientFlags, io: ClientIo): Promise<void> {
   if (json) return print(io, `${messageJson(message)}\n`)
   const rows = [
     ['id', message.messageId],

@@ -2,27 +2,31 @@ import { readFile } from 'node:fs/promises'
 import type { Command } from 'commander'
 import { TableImport } from '../../client/admin/table-import.ts'
 import type { ImportResult } from '../../client/admin/table-import.ts'
-import { jsonOption, namesrvOption, printStatus, print, formatTable, withConnection } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  print,
+  printJson,
+  printStatus,
+  withConnection,
+} from '../support/client-io.ts'
 
-interface ImportFlags {
-  readonly namesrv: string
+interface ImportFlags extends ClientFlags {
   readonly broker: string
-  readonly json?: boolean
 }
 
 export function addImportCommand(parent: Command, io: ClientIo): void {
-  parent
-    .command('import')
+  clientCommand(
+    parent,
+    'import',
+    'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x. ' +
+      'The import is idempotent and reports the result of every entry.',
+  )
     .summary('read the files into a broker group')
-    .description(
-      'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x. ' +
-        'The import is idempotent and reports the result of every entry.',
-    )
     .argument('<files...>', 'files from store/config; the type of each is detected from its content')
-    .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'destination broker group, for example broker-a')
-    .addOption(jsonOption())
     .action((paths: readonly string[], flags: ImportFlags) => importFiles(paths, flags, io))
 }
 
@@ -35,7 +39,7 @@ async function importFiles(
   await withConnection(flags, io, async (connection) => {
     const rows: ImportResult[] = []
     for await (const row of new TableImport(connection).into(broker, files)) rows.push(row)
-    if (json) await print(io, `${JSON.stringify(rows)}\n`)
+    if (json) await printJson(io, rows)
     else {
       const cells = rows.map(({ kind, name, result, detail }) => [kind, name, result, detail])
       if (rows.length > 0) await print(io, formatTable(['type', 'name', 'result', 'detail'], cells))

@@ -4,20 +4,19 @@ import type { Admin } from '../../client/admin/admin.ts'
 import { groupModes, setGroupMode, type GroupModeChange } from '../../client/admin/group-modes.ts'
 import { usageError } from '../support/arguments.ts'
 import {
-  jsonOption,
-  namesrvOption,
-  print,
-  processIo,
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
   formatTable,
+  print,
+  printJson,
+  processIo,
   reportChange,
   withAdmin,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
-interface ShowFlags {
-  readonly namesrv: string
+interface ShowFlags extends ClientFlags {
   readonly broker?: string
-  readonly json?: boolean
 }
 
 interface SetFlags extends GroupModeChange {
@@ -32,17 +31,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'The flush and replication modes of a broker group determine when a send is acknowledged (docs/concepts/durability.md).',
     )
-  mode
-    .command('show')
-    .description('show the modes of each broker group')
-    .addOption(namesrvOption())
+  clientCommand(mode, 'show', 'show the modes of each broker group')
     .option('--broker <name>', 'limit to this broker group')
-    .addOption(jsonOption())
     .action((flags: ShowFlags) => withAdmin(flags, io, (admin) => show(admin, flags, io)))
-  mode
-    .command('set')
-    .description('change the modes on all nodes of a broker group')
-    .addOption(namesrvOption())
+  clientCommand(mode, 'set', 'change the modes on all nodes of a broker group')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .addOption(
       new Option(
@@ -56,7 +48,6 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         'wait for a majority of the nodes (sync) or only for the leader (async)',
       ).choices(['sync', 'async']),
     )
-    .addOption(jsonOption())
     .action((flags: SetFlags, command: Command) => {
       if (flags.flush === undefined && flags.replication === undefined) {
         usageError(command, 'specify --flush, --replication or both')
@@ -67,7 +58,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
 async function show(admin: Admin, { broker, json = false }: ShowFlags, io: ClientIo): Promise<void> {
   const modes = await groupModes(admin, broker)
-  if (json) return print(io, `${JSON.stringify(modes)}\n`)
+  if (json) return printJson(io, modes)
   const rows = modes.map(({ brokerName, flush, replication, isFlushing }) => [
     brokerName,
     `${flush}${flush === 'async' && isFlushing ? ' (temporarily sync: the group cannot tolerate another node failure)' : ''}`,

@@ -7,24 +7,22 @@ import { Producer } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { integerArgument } from '../support/arguments.ts'
 import {
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
   formatTable,
+  print,
+  printStatus,
+  processIo,
   withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
-interface ProbeFlags {
-  readonly namesrv: string
+interface ProbeFlags extends ClientFlags {
   readonly topic?: string
   readonly broker?: string
   readonly cluster?: string
   readonly count: number
   readonly size: number
-  readonly json?: boolean
 }
 
 interface Attempt {
@@ -37,20 +35,18 @@ interface Attempt {
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  program
-    .command('probe')
-    .description(
-      'Send test messages one at a time and print the latency of each. Messages go round-robin to the queues of --topic or, by default, to ' +
-        'the system topic named after each broker group. Exits with code 1 if any send ' +
-        'fails, so --count 1 can serve as a health check.',
-    )
-    .addOption(namesrvOption())
+  clientCommand(
+    program,
+    'probe',
+    'Send test messages one at a time and print the latency of each. Messages go round-robin to the queues of --topic or, by default, to ' +
+      'the system topic named after each broker group. Exits with code 1 if any send ' +
+      'fails, so --count 1 can serve as a health check.',
+  )
     .option('-t, --topic <topic>', 'topic to send to; the test messages remain in it')
     .option('--broker <name>', 'limit to this broker group')
     .option('--cluster <name>', 'limit to this cluster')
     .option('--count <n>', 'messages per broker group', integerArgument(1, 100_000), 10)
     .option('--size <bytes>', 'message body size', integerArgument(1, 4_194_304), 128)
-    .addOption(jsonOption())
     .action((flags: ProbeFlags) => withConnection(flags, io, (connection) => probe(connection, flags, io)))
 }
 

@@ -3,11 +3,12 @@ import type { Quota } from '../../client/admin/quotas.ts'
 import { DEFAULT_QUOTA, parseQuotaLimit, QUOTA_TYPES, type QuotaLimitChanges, type QuotaType } from '../../lib/quota.ts'
 import { usageError } from '../support/arguments.ts'
 import {
+  clientCommand,
+  type ClientFlags,
   type ClientIo,
   formatTable,
-  jsonOption,
-  namesrvOption,
   print,
+  printJson,
   printStatus,
   processIo,
   reportChange,
@@ -16,10 +17,8 @@ import {
 
 type Limit = QuotaLimitChanges['connections']
 
-interface QuotaFlags {
-  readonly namesrv: string
+interface QuotaFlags extends ClientFlags {
   readonly broker?: string
-  readonly json?: boolean
   readonly default?: boolean
   readonly messagesPerSecond?: Limit
   readonly bytesPerSecond?: Limit
@@ -40,12 +39,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         'Each broker group enforces them separately.',
     )
   const command = (name: string, description: string): Command =>
-    quota
-      .command(name)
-      .description(description)
-      .addOption(namesrvOption())
-      .option('--broker <name>', 'only this broker group (default: all)')
-      .addOption(jsonOption())
+    clientCommand(quota, name, description).option('--broker <name>', 'only this broker group (default: all)')
   const change = (name: string, description: string): Command =>
     command(name, description)
       .addArgument(new Argument('<type>', 'what the quota applies to').choices(QUOTA_TYPES))
@@ -75,7 +69,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   command('list', 'list the quotas').action((flags: QuotaFlags) =>
     withAdmin(flags, io, async (admin) => {
       const quotas = await admin.quotas({ broker: flags.broker })
-      if (flags.json === true) return print(io, `${JSON.stringify({ quotas })}\n`)
+      if (flags.json === true) return printJson(io, { quotas })
       return quotas.length === 0 ? printStatus(io, 'no quota is set') : print(io, describe(quotas))
     }),
   )

@@ -3,36 +3,33 @@ import type { Admin, BrokerNode } from '../../client/admin/admin.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { usageError } from '../support/arguments.ts'
 import {
-  jsonOption,
-  namesrvOption,
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
   printStatus,
   processIo,
-  formatTable,
   reportChange,
   withAdmin,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
-interface RecoverFlags {
-  readonly namesrv: string
+interface RecoverFlags extends ClientFlags {
   readonly broker?: string
   readonly forceSingleNode?: boolean
   readonly configFile?: string
   readonly unsafe?: boolean
   readonly confirm?: boolean
-  readonly json?: boolean
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  program
-    .command('recover')
-    .description(
-      '--broker: after a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this option lets ' +
-        'the remaining majority elect the node with the most complete log. Entries that only the lost voter had are lost ' +
-        '(docs/concepts/durability.md).\n\n--force-single-node: if a majority of the voters is permanently lost, this option makes one surviving node the only voter. ' +
-        "Run it on that node's machine while the node is stopped (docs/operations/membership.md).",
-    )
-    .addOption(namesrvOption())
+  clientCommand(
+    program,
+    'recover',
+    '--broker: after a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this option lets ' +
+      'the remaining majority elect the node with the most complete log. Entries that only the lost voter had are lost ' +
+      '(docs/concepts/durability.md).\n\n--force-single-node: if a majority of the voters is permanently lost, this option makes one surviving node the only voter. ' +
+      "Run it on that node's machine while the node is stopped (docs/operations/membership.md).",
+  )
     .option('--broker <name>', 'broker group to recover; a majority of its nodes must be running')
     .addOption(new Option('--force-single-node', 'rebuild the group from one stopped node').conflicts('broker'))
     .option('-c, --configFile <file>', "with --force-single-node: the node's .properties file")
@@ -41,7 +38,6 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'accept that acknowledged messages may be lost; always required with --broker, and with --force-single-node if the log is incomplete or other nodes are reachable',
     )
     .option('--confirm', 'perform the recovery (default: dry run)')
-    .addOption(jsonOption())
     .action((flags: RecoverFlags, command: Command) => {
       return flags.forceSingleNode === true ? forceSingleNode(flags, command, io) : recover(flags, command, io)
     })

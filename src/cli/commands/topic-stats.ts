@@ -4,14 +4,19 @@ import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import type { AdminConnection } from '../../client/admin/connection.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
 import { isUserTopic } from '../support/user-topics.ts'
-import { jsonOption, namesrvOption, print, formatTable, withConnection } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  print,
+  printJson,
+  withConnection,
+} from '../support/client-io.ts'
 
-interface StatsFlags {
-  readonly namesrv: string
+interface StatsFlags extends ClientFlags {
   readonly topic?: string
   readonly all?: boolean
-  readonly json?: boolean
 }
 
 interface Row {
@@ -26,16 +31,14 @@ interface Row {
 }
 
 export function addStatsCommand(parent: Command, io: ClientIo): void {
-  parent
-    .command('stats')
+  clientCommand(
+    parent,
+    'stats',
+    'Show message rates over the last minute, totals over the last 24 hours, and consumer lag for each topic and group.',
+  )
     .summary('show message rates and consumer lag')
-    .description(
-      'Show message rates over the last minute, totals over the last 24 hours, and consumer lag for each topic and group.',
-    )
-    .addOption(namesrvOption())
     .option('-t, --topic <topic>', 'limit to this topic')
     .option('--all', 'include system topics')
-    .addOption(jsonOption())
     .action((flags: StatsFlags) => withConnection(flags, io, (connection) => stats(connection, flags, io)))
 }
 
@@ -50,7 +53,7 @@ async function stats(
   const rows: Row[] = []
   for (const name of topics)
     if (all || topic !== undefined || isUserTopic(name, brokers)) rows.push(...(await topicRows(connection, name)))
-  if (json) return print(io, `${JSON.stringify(rows)}\n`)
+  if (json) return printJson(io, rows)
   const cells = rows.map((row) => [
     row.topic,
     row.group ?? '–',

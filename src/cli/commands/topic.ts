@@ -10,24 +10,23 @@ import { integerArgument, usageError } from '../support/arguments.ts'
 import { isUserTopic } from '../support/user-topics.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../client/consumer/allocate-queues.ts'
 import {
-  pluralize,
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
   formatTable,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
   reportChange,
   withAdmin,
   withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 import { addQueueCommand } from './topic-queue.ts'
 import { addStatsCommand } from './topic-stats.ts'
 
-interface TopicFlags {
-  readonly namesrv: string
-  readonly json?: boolean
+interface TopicFlags extends ClientFlags {
   readonly all?: boolean
 }
 
@@ -49,10 +48,7 @@ const DEFAULTS = { queues: 4, permission: 'rw' } as const
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const topic = program.command('topic').description('Manage topics.')
-  topic
-    .command('create <topic>')
-    .description('create a topic, or update the specified settings of an existing topic')
-    .addOption(namesrvOption())
+  clientCommand(topic, 'create <topic>', 'create a topic, or update the specified settings of an existing topic')
     .option('--queues <n>', `queues per broker group (default for a new topic: ${DEFAULTS.queues})`, queueCountArgument)
     .option('--read-queues <n>', 'number of read queues; overrides --queues', queueCountArgument)
     .option('--write-queues <n>', 'number of write queues; overrides --queues', queueCountArgument)
@@ -85,31 +81,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'store a message only once if it is sent again within this time; 0 turns it off (default for a new topic: 0)',
       integerArgument(0, DEDUPLICATION_WINDOW_MAX_MS),
     )
-    .addOption(jsonOption())
     .action((name: string, flags: CreateFlags) =>
       withConnection(flags, io, (connection) => create(connection, name, flags, io)),
     )
-  topic
-    .command('list')
-    .description('list topics')
-    .addOption(namesrvOption())
+  clientCommand(topic, 'list', 'list topics')
     .option('--all', 'include system topics')
-    .addOption(jsonOption())
     .action((flags: TopicFlags) => withAdmin(flags, io, (admin) => list(admin, flags, io)))
-  topic
-    .command('show <topic>')
-    .description('show the broker groups and queue offsets of a topic')
-    .addOption(namesrvOption())
-    .addOption(jsonOption())
-    .action((name: string, flags: TopicFlags) =>
-      withConnection(flags, io, (connection) => show(connection, name, flags, io)),
-    )
-  topic
-    .command('delete <topic>')
-    .description('delete a topic and its messages')
-    .addOption(namesrvOption())
-    .addOption(jsonOption())
-    .action((name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)))
+  clientCommand(topic, 'show <topic>', 'show the broker groups and queue offsets of a topic').action(
+    (name: string, flags: TopicFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
+  )
+  clientCommand(topic, 'delete <topic>', 'delete a topic and its messages').action((name: string, flags: TopicFlags) =>
+    withAdmin(flags, io, (admin) => remove(admin, name, flags, io)),
+  )
   addPlacementCommands(topic, io)
   addStatsCommand(topic, io)
   addQueueCommand(topic, io)
@@ -202,7 +185,7 @@ async function show(
       maxOffset,
       lastUpdateMs,
     }))
-    return print(io, `${JSON.stringify({ topic, brokers: leaders, queues, queueType, deduplicationWindowMs })}\n`)
+    return printJson(io, { topic, brokers: leaders, queues, queueType, deduplicationWindowMs })
   }
   const messages = stats.reduce((sum, row) => sum + row.maxOffset - row.minOffset, 0)
   const where = leaders.map(({ broker, leader }) => `${broker} (${leader ?? 'no leader'})`).join(', ')
@@ -225,38 +208,28 @@ async function remove(admin: Admin, topic: string, flags: TopicFlags, io: Client
   await reportChange(io, flags, `${topic}: deleted`, { command: 'topic delete', topic })
 }
 
-interface AllocateFlags {
-  readonly namesrv: string
+interface AllocateFlags extends ClientFlags {
   readonly clients: readonly string[]
   readonly strategy: string
-  readonly json?: boolean
 }
 
-interface OrderFlags {
-  readonly namesrv: string
+interface OrderFlags extends ClientFlags {
   readonly set?: string
   readonly delete?: boolean
-  readonly json?: boolean
 }
 
 function addPlacementCommands(topic: Command, io: ClientIo): void {
-  topic
-    .command('allocate <topic>')
-    .description('preview how the queues would be allocated to a set of consumers')
-    .addOption(namesrvOption())
+  clientCommand(topic, 'allocate <topic>', 'preview how the queues would be allocated to a set of consumers')
     .requiredOption('--clients <ids>', 'comma-separated client IDs', clientIdsArgument)
     .addOption(new Option('--strategy <name>', 'allocation strategy').choices(allocateStrategies).default('averagely'))
-    .addOption(jsonOption())
     .action((name: string, flags: AllocateFlags) => showAllocation(name, flags, io))
-  topic
-    .command('order <topic>')
-    .description(
-      'show or change the fixed queue layout of an ordered topic, which is kept while a broker group is down',
-    )
-    .addOption(namesrvOption())
+  clientCommand(
+    topic,
+    'order <topic>',
+    'show or change the fixed queue layout of an ordered topic, which is kept while a broker group is down',
+  )
     .option('--set <queues>', 'queues per broker group, e.g. "broker-a:4;broker-b:4"')
     .option('--delete', 'delete the layout and route to the available broker groups')
-    .addOption(jsonOption())
     .action((name: string, flags: OrderFlags, command: Command) => {
       if (flags.set !== undefined && flags.delete === true)
         usageError(command, '--set and --delete cannot be used together')
@@ -285,7 +258,7 @@ function showAllocation(
         queueId,
       })),
     }))
-    if (json) return print(io, `${JSON.stringify(allocations)}\n`)
+    if (json) return printJson(io, allocations)
     const rows = allocations.flatMap(({ clientId, queues }) =>
       queues.length === 0 ? [[clientId, '–', '–']] : queues.map((row) => [clientId, row.brokerName, row.queueId]),
     )
@@ -310,7 +283,7 @@ function order(topic: string, { set, delete: isDeleted, json = false, ...flags }
       return reportChange(io, { json }, noLayout, { command: 'topic order', topic, queues: null })
     }
     const queues = await ordered.get(topic)
-    if (json) return print(io, `${JSON.stringify({ topic, queues: queues ?? null })}\n`)
+    if (json) return printJson(io, { topic, queues: queues ?? null })
     if (queues === undefined) return printStatus(io, noLayout)
     await print(io, `${queues}\n`)
   })

@@ -3,6 +3,7 @@ import { tableBudgets } from '../../broker/common/budgets.ts'
 import { type BudgetReport, type Deletions, Usage } from '../../client/admin/usage.ts'
 import { integerArgument, usageError } from '../support/arguments.ts'
 import {
+  type ClientFlags,
   type ClientIo,
   formatBytes,
   formatTable,
@@ -16,10 +17,8 @@ import {
   withConnection,
 } from '../support/client-io.ts'
 
-interface UsageFlags {
-  readonly namesrv: string
+interface UsageFlags extends ClientFlags {
   readonly broker?: string
-  readonly json?: boolean
   readonly owner?: string
 }
 

@@ -5,18 +5,18 @@ import type { UserSettings } from '../../client/admin/access.ts'
 import type { BrokerSelector } from '../../client/admin/connection.ts'
 import { isTerminal, promptSecrets, readSecret } from '../support/secret-input.ts'
 import {
-  pluralize,
-  jsonOption,
-  namesrvOption,
-  printStatus,
-  print,
-  processIo,
+  clientCommand,
+  type ClientIo,
   formatTable,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
   reportChange,
-  withConnection,
   withBrokerFilter,
+  withConnection,
 } from '../support/client-io.ts'
-import type { ClientIo } from '../support/client-io.ts'
 
 interface UserFlags extends BrokerSelector {
   readonly namesrv: string
@@ -58,23 +58,21 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'Manage the users of brokers that have authentication enabled (docs/operations/security.md). Each broker group stores its users separately.',
     )
-  const command = (usage: string, description: string): Command =>
-    user.command(usage).description(description).addOption(namesrvOption()).addOption(jsonOption())
 
-  withBrokerFilter(command('list', 'list all users')).action(({ json = false, ...flags }: UserFlags) =>
+  withBrokerFilter(clientCommand(user, 'list', 'list all users')).action(({ json = false, ...flags }: UserFlags) =>
     withConnection(flags, io, async (connection) => {
       const users = (await new Access(connection).users(flags)).map(
         ({ username = '', userType = '', userStatus = '' }) => {
           return { username, userType, userStatus }
         },
       )
-      if (json) return print(io, `${JSON.stringify(users)}\n`)
+      if (json) return printJson(io, users)
       if (users.length === 0) return printStatus(io, 'no users found')
       const rows = users.map(({ username, userType, userStatus }) => [username, userType, userStatus])
       await print(io, formatTable(['user', 'type', 'status'], rows))
     }),
   )
-  withBrokerFilter(command('show <name>', 'show one user')).action(
+  withBrokerFilter(clientCommand(user, 'show <name>', 'show one user')).action(
     (name: string, { json = false, ...flags }: UserFlags) =>
       withConnection(flags, io, async (connection) => {
         const found = await new Access(connection).user(name, flags)
@@ -85,14 +83,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         await print(io, json ? `${JSON.stringify(found)}\n` : formatTable(['', ''], rows).trimStart())
       }),
   )
-  withUserSettings(command('create <name>', 'create a user')).action((name: string, flags: SettingFlags) =>
+  withUserSettings(clientCommand(user, 'create <name>', 'create a user')).action((name: string, flags: SettingFlags) =>
     withConnection(flags, io, async (connection) => {
       const password = await readPassword(name, { ...flags, askPassword: true }, io)
       await new Access(connection).createUser(name, settingsOf(flags, password), flags)
       await reportChange(io, flags, `created user ${name}`, { command: 'user create', user: name })
     }),
   )
-  withUserSettings(command('set <name>', 'update the specified settings of a user'))
+  withUserSettings(clientCommand(user, 'set <name>', 'update the specified settings of a user'))
     .option('--enable', 'enable the user')
     .addOption(new Option('--disable', 'disable the user').conflicts('enable'))
     .action((name: string, flags: SettingFlags) =>
@@ -101,14 +99,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         await reportChange(io, flags, `updated user ${name}`, { command: 'user set', user: name })
       }),
     )
-  withBrokerFilter(command('delete <name>', 'delete a user and its ACL rules')).action(
+  withBrokerFilter(clientCommand(user, 'delete <name>', 'delete a user and its ACL rules')).action(
     (name: string, flags: UserFlags) =>
       withConnection(flags, io, async (connection) => {
         await new Access(connection).deleteUser(name, flags)
         await reportChange(io, flags, `deleted user ${name}`, { command: 'user delete', user: name })
       }),
   )
-  command('copy [names...]', 'copy users from one broker group to another (default: all users)')
+  clientCommand(user, 'copy [names...]', 'copy users from one broker group to another (default: all users)')
     .requiredOption('--from <broker>', 'source broker group')
     .requiredOption('--to <broker>', 'destination broker group')
     .action((names: readonly string[], { from, to, ...flags }: CopyFlags) =>

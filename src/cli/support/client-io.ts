@@ -52,11 +52,26 @@ export async function print(io: ClientIo, text: string | Uint8Array): Promise<vo
   if (!io.output.write(text)) await once(io.output, 'drain')
 }
 
+export function printJson(io: ClientIo, value: unknown): Promise<void> {
+  return print(io, `${JSON.stringify(value)}\n`)
+}
+
 /** The `-n` option. Defaults to NAMESRV_ADDR, as RocketMQ's tools do. */
 export function namesrvOption(): Option {
   return new Option('-n, --namesrv <addresses>', 'name servers (host:port;host:port)')
     .env('NAMESRV_ADDR')
     .default('127.0.0.1:9876')
+}
+
+/** The flags of a `clientCommand`. */
+export interface ClientFlags {
+  readonly namesrv: string
+  readonly json?: boolean
+}
+
+/** Adds a command that connects to a cluster and can print its result as JSON. */
+export function clientCommand(parent: Command, usage: string, description: string): Command {
+  return parent.command(usage).description(description).addOption(namesrvOption()).addOption(jsonOption())
 }
 
 /** Runs `callback` with an admin connection and closes the connection afterwards. */
@@ -110,7 +125,7 @@ export async function reportChange(
   line: string,
   result: CommandResult,
 ) {
-  if (json) await print(io, `${JSON.stringify(result)}\n`)
+  if (json) await printJson(io, result)
   else printStatus(io, line)
 }
 
