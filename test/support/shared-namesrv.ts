@@ -36,7 +36,10 @@ export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
     routes: [],
     log: silentLog,
     intercept: (call) => {
-      void handle(call).then((reply) => call.respond(reply))
+      // A lookup may still be in flight when the test closes the client.
+      void handle(call)
+        .catch((error: unknown): Reply => ({ code: ResponseCode.SYSTEM_ERROR, remark: String(error) }))
+        .then((reply) => call.respond(reply))
       return true
     },
   })

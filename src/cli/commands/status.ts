@@ -279,7 +279,7 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
 }
 
 /** Any client can trigger a rejection, so these lines alone do not fail the command. */
-function namesrvReportText({ rejected, authFailures: authFailures }: NamesrvReport): string {
+function namesrvReportText({ rejected, authFailures }: NamesrvReport): string {
   const lines = rejected.map(
     ({ brokerName, address, reason, isConflictingMaster }) =>
       `${brokerName}: ${isConflictingMaster ? 'CONFLICTING MASTER' : 'the name server rejected'} ${address}: ${reason}\n`,
