@@ -1,15 +1,13 @@
 /** Runs a scenario's feature workloads together and checks them once all their messages are finished. */
-import { Admin } from '../src/client/index.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { seededRandom } from '../src/lib/prng.ts'
 import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
 import { waitForCount } from '../src/tools/load/load-record.ts'
-import { retryUntilSuccess } from '../src/tools/load/retry-until.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
-import { checkStoredOnce } from '../testkit/checkers/stored-once.ts'
 import { Violation } from '../testkit/checkers/violation.ts'
-import type { Feature } from './features/feature.ts'
-import { type FeatureName, features } from './features/index.ts'
+import { WorkloadRun } from '../testkit/workloads/workload.ts'
+import { type RealDriver, realDriver } from './features/driver.ts'
+import { type FeatureName, workloadOf } from './features/index.ts'
 
 export interface FeatureLoadRequest {
   readonly names: readonly FeatureName[]
@@ -23,13 +21,12 @@ export interface FeatureLoadRequest {
 
 interface Running {
   readonly name: FeatureName
-  readonly feature: Feature
-  readonly guard: (check: () => void) => void
+  readonly driver: RealDriver
+  readonly run: WorkloadRun
   /** The first violations. */
   readonly violations: readonly string[]
 }
 
-const QUEUES = 2
 const POLL_INTERVAL_MS = 50
 /** Further violations appear only in the history. */
 const MAX_VIOLATIONS = 2
@@ -39,12 +36,16 @@ export class FeatureLoad {
   readonly #history: HistoryWriter
   readonly #running: readonly Running[]
   #closed: Promise<void> | undefined
+  /** A request that was in flight can still complete after the clients are closed. */
+  #isHistoryOpen = true
 
   constructor(request: FeatureLoadRequest) {
     const { names, namesrv, brokerName, gatewayPorts, seed, historyPath } = request
     this.#request = request
     this.#history = historyWriter(historyPath)
-    const note = (text: string): void => this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
+    const note = (text: string): void => {
+      if (this.#isHistoryOpen) this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
+    }
     this.#running = names.map((name, at) => {
       const violations: string[] = []
       const guard = (check: () => void): void => {
@@ -56,13 +57,8 @@ export class FeatureLoad {
           if (violations.length < MAX_VIOLATIONS) violations.push(`${name}: ${error.message}`)
         }
       }
-      const random = seededRandom(seed + at)
-      return {
-        name,
-        guard,
-        violations,
-        feature: features[name].create({ namesrv, brokerName, gatewayPorts, random, note, guard }),
-      }
+      const driver = realDriver({ namesrv, brokerName, random: seededRandom(seed + at), note, guard })
+      return { name, driver, violations, run: new WorkloadRun(workloadOf(name, gatewayPorts), driver) }
     })
   }
 
@@ -72,30 +68,25 @@ export class FeatureLoad {
   }
 
   async start(): Promise<void> {
-    const admin = new Admin({ namesrv: this.#request.namesrv })
-    try {
-      const started = this.#running.map(async ({ feature }) => {
-        await retryUntilSuccess(systemClock, () =>
-          admin.createTopic({ topic: feature.topic, queues: feature.queues ?? QUEUES }),
-        )
-        await feature.start()
-        feature.sends.start()
-      })
-      await Promise.all(started)
-    } finally {
-      admin.close()
-    }
+    const started = this.#running.map(async ({ driver, run }) => {
+      await driver.start()
+      await run.prepare()
+      run.start()
+    })
+    // Otherwise a failure would let the caller close while other workloads are still creating clients.
+    await Promise.allSettled(started)
+    await Promise.all(started)
   }
 
   /** Resolves once each feature has finished `count` more messages. */
   async waitForFinished(count: number, withinMs: number): Promise<void> {
-    const enough = this.#running.map(({ name, feature: { sends } }) =>
+    const enough = this.#running.map(({ name, run }) =>
       waitForCount({
         clock: systemClock,
         count,
         timeoutMs: withinMs,
         label: `finished (${name})`,
-        current: () => sends.finishedCount,
+        current: () => run.finishedCount,
       }),
     )
     await Promise.all(enough)
@@ -103,9 +94,9 @@ export class FeatureLoad {
 
   /** Stops sending, waits for all messages to finish, runs the final checks and closes. */
   async stop(withinMs: number): Promise<void> {
-    await Promise.all(this.#running.map(({ feature }) => feature.sends.stop()))
+    await Promise.all(this.#running.map(({ run }) => run.stop()))
     const endMs = systemClock.monotonicMs() + withinMs
-    const isWaiting = (): boolean => this.#running.some(({ feature }) => feature.sends.waiting.length > 0)
+    const isWaiting = (): boolean => this.#running.some(({ run }) => run.unfinished.length > 0)
     while (isWaiting() && systemClock.monotonicMs() < endMs) await sleep(systemClock, POLL_INTERVAL_MS)
     await Promise.all(this.#running.map((one) => this.#verify(one)))
     await this.close()
@@ -118,32 +109,34 @@ export class FeatureLoad {
   }
 
   async #close(): Promise<void> {
-    await Promise.all(this.#running.map(({ feature }) => feature.sends.stop()))
-    await Promise.all(this.#running.map(({ feature }) => feature.close()))
+    await Promise.all(this.#running.map(({ run }) => run.stop()))
+    await Promise.all(this.#running.map(({ run, driver }) => run.close().finally(() => driver.close())))
+    this.#isHistoryOpen = false
     this.#history.close()
   }
 
-  async #verify({ name, feature, guard }: Running): Promise<void> {
-    const { topic, sends } = feature
-    const { waiting } = sends
-    guard(() => {
-      if (waiting.length > 0)
-        throw new Violation(
-          'progress',
-          `${waiting.length} acknowledged messages were never consumed, starting with ${waiting[0]}`,
-        )
+  async #verify({ name, run, driver }: Running): Promise<void> {
+    const { unfinished } = run
+    driver.guard(() => {
+      if (unfinished.length === 0) return
+      const message = `${unfinished.length} acknowledged messages were never consumed, starting with ${unfinished[0]}`
+      throw new Violation('progress', message)
     })
-    const stored: string[] = []
-    await readTopic({
-      clock: systemClock,
-      namesrv: this.#request.namesrv,
-      topic,
-      group: `${name}_readers`,
-      onMessage: ({ body }) => void stored.push(body.toString()),
-    })
-    const isExpected = (id: string): boolean => feature.isExpected?.(id) ?? true
-    const copies = feature.allowsDuplicates === true ? [...new Set(stored)] : stored
-    guard(() => checkStoredOnce({ where: topic, stored: copies, sent: sends.all, isExpected }))
-    guard(() => feature.check?.())
+    for (const topic of run.workload.topics) {
+      const bodies: Buffer[] = []
+      await readTopic({
+        clock: systemClock,
+        namesrv: this.#request.namesrv,
+        topic,
+        group: `${name}_readers`,
+        onMessage: ({ body }) => void bodies.push(body),
+      })
+      driver.guard(() => run.checkStored(topic, bodies, true))
+    }
+    await run.check().catch((error: unknown) =>
+      driver.guard(() => {
+        throw error
+      }),
+    )
   }
 }

@@ -1,12 +1,11 @@
 /**
- * AMQP clients that send to and compete for one queue, and reconnect to the next node. Checks that every acknowledged
- * message is stored once and delivered, including those that a client of the killed node held.
+ * The clients of the JMS workload: AMQP clients that send to and compete for one queue, and reconnect to the next node.
+ * They hold messages before accepting them, so that a kill forces redeliveries.
  */
 import rhea, { type Connection, type Delivery, type EventContext, type Sender } from 'rhea'
-import type { Feature, FeatureDeps } from './feature.ts'
-import { Sends } from './sends.ts'
+import { type GatewayClients, type GatewayConnection, JMS_QUEUE } from '../../testkit/workloads/gateways.ts'
+import type { Driver } from '../../testkit/workloads/driver.ts'
 
-const LANES = 12
 const RECONNECT_MS = 100
 /** How long a consumer holds a message before it accepts it. */
 const HOLD_MS = 100
@@ -17,48 +16,49 @@ interface Client {
   readonly outcomes: Map<Delivery | undefined, (isAccepted: boolean) => void>
 }
 
-export class Amqp implements Feature {
-  readonly topic = 'chaos_amqp'
-  readonly sends: Sends
-  readonly #deps: FeatureDeps
+export const amqpClients = (ports: readonly number[]): GatewayClients<Buffer> => ({
+  senders: 12,
+  subscriptions: 1,
+  connect: (run, onDelivery) => Promise.resolve(run.own(new Clients(run.driver, ports, (body) => onDelivery(body, 0)))),
+})
+
+class Clients implements GatewayConnection<Buffer> {
+  readonly #driver: Driver
+  readonly #ports: readonly number[]
+  readonly #onAccepted: (body: Buffer) => void
   readonly #clients: Client[] = []
   #isClosed = false
 
-  constructor(deps: FeatureDeps) {
-    this.#deps = deps
-    this.sends = new Sends({ ...deps, idPrefix: 'amqp-', lanes: LANES, send: (id, lane) => this.#send(id, lane) })
-  }
-
   /** Every node starts with a client, so the first kill moves one. */
-  start(): Promise<void> {
-    for (const at of this.#deps.gatewayPorts.keys()) this.#connect(at, at)
-    return Promise.resolve()
+  constructor(driver: Driver, ports: readonly number[], onAccepted: (body: Buffer) => void) {
+    this.#driver = driver
+    this.#ports = ports
+    this.#onAccepted = onAccepted
+    for (const at of ports.keys()) this.#connect(at, at)
   }
 
-  close(): Promise<void> {
+  close(): void {
     this.#isClosed = true
     for (const { connection } of this.#clients) connection.close()
-    return Promise.resolve()
   }
 
-  #send(id: string, lane: number): Promise<void> {
+  send(body: Buffer, sender: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      const client = this.#clients[lane % this.#clients.length]
+      const client = this.#clients[sender % this.#clients.length]
       if (client?.sender.sendable() !== true || !client.connection.is_open()) return reject(new Error('not connected'))
-      const delivery = client.sender.send({ body: id, durable: true })
+      const delivery = client.sender.send({ body: body.toString(), durable: true })
       client.outcomes.set(delivery, (isAccepted) => (isAccepted ? resolve() : reject(new Error('not accepted'))))
     })
   }
 
   #connect(at: number, node: number): void {
     if (this.#isClosed) return
-    const { gatewayPorts, note } = this.#deps
-    const port = gatewayPorts[node % gatewayPorts.length] ?? 0
+    const port = this.#ports[node % this.#ports.length] ?? 0
     const container = rhea.create_container()
     const connection = container.connect({ host: '127.0.0.1', port, reconnect: false })
     const outcomes: Client['outcomes'] = new Map()
-    this.#clients[at] = { connection, outcomes, sender: connection.open_sender(this.topic) }
-    connection.open_receiver({ source: this.topic, autoaccept: false, credit_window: 50 })
+    this.#clients[at] = { connection, outcomes, sender: connection.open_sender(JMS_QUEUE) }
+    connection.open_receiver({ source: JMS_QUEUE, autoaccept: false, credit_window: 50 })
     let isLost = false
     for (const event of ['accepted', 'rejected']) {
       container.on(event, ({ delivery }: EventContext) => {
@@ -67,19 +67,19 @@ export class Amqp implements Feature {
       })
     }
     container.on('message', ({ message, delivery }: EventContext) => {
-      const id = String(message?.body)
-      note(`${id} was delivered to client ${at}`)
+      const body = String(message?.body)
+      this.#driver.note(`client ${at} holds ${body.split(' ')[0]}`)
       setTimeout(() => {
         if (isLost) return
         delivery?.accept()
-        this.sends.markFinished(id)
+        this.#onAccepted(Buffer.from(body))
       }, HOLD_MS)
     })
     for (const event of ['disconnected', 'connection_close', 'sender_close', 'receiver_close', 'error']) {
       container.on(event, () => {
         if (isLost || this.#isClosed) return
         isLost = true
-        note(`client ${at} left port ${port}: ${event}`)
+        this.#driver.note(`client ${at} left port ${port}: ${event}`)
         connection.close()
         for (const settle of outcomes.values()) settle(false)
         setTimeout(() => this.#connect(at, node + 1), RECONNECT_MS)

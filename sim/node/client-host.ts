@@ -1,5 +1,6 @@
 /** A simulated client host: provides a clock, connections, client options and raw requests to any node. */
 import { Admin } from '../../src/client/admin/admin.ts'
+import type { PushConsumerOptions } from '../../src/client/consumer/consumer-options.ts'
 import type { Invoke } from '../../src/client/core/broker-client.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
 import { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
@@ -21,6 +22,7 @@ export class ClientHost {
   readonly #cluster: Cluster
   readonly #endpoint: Endpoint
   readonly #remoting: RemotingClient
+  readonly #neighbors: ClientHost[] = []
 
   constructor(cluster: Cluster, address = CLIENT_HOST) {
     this.#cluster = cluster
@@ -56,10 +58,20 @@ export class ClientHost {
     return { ...this.options(), group, sendTimeoutMs: 3000, attemptTimeoutMs: 800 }
   }
 
+  consumerOptions(): Omit<PushConsumerOptions, 'group'> {
+    return { ...this.options(), commitIntervalMs: 300, rebalanceIntervalMs: 1000, suspendTimeoutMs: 1000 }
+  }
+
   /** Creates a consumer that reads `topic` from the first message. */
   consumer(group: string, topic: string): PushConsumer {
-    const intervals = { commitIntervalMs: 300, rebalanceIntervalMs: 1000, suspendTimeoutMs: 1000 }
-    return new PushConsumer({ ...this.options(), group, from: 'first', ...intervals }).subscribe(topic)
+    return new PushConsumer({ ...this.consumerOptions(), group, from: 'first' }).subscribe(topic)
+  }
+
+  /** Creates a host with another address, which is closed with this one. */
+  neighbor(address: string): ClientHost {
+    const host = new ClientHost(this.#cluster, address)
+    this.#neighbors.push(host)
+    return host
   }
 
   get nowMs(): number {
@@ -86,6 +98,7 @@ export class ClientHost {
 
   /** Call after closing all clients on this host. */
   close(): void {
+    for (const neighbor of this.#neighbors) neighbor.close()
     this.admin.close()
     this.#remoting.close()
     this.#endpoint.clock.die()

@@ -1,5 +1,6 @@
 /** The cluster, clients and workloads of one node-scope run. */
 import { ClientHost } from './client-host.ts'
+import { simulatedDriver } from './driver.ts'
 import type { Feature, FeatureFactory } from './features/feature.ts'
 import { Cluster, type ClusterDeps } from './cluster.ts'
 import type { Machine } from './machine.ts'
@@ -36,7 +37,10 @@ export function createHarness(deps: HarnessDeps): Harness {
     messages: new BaseWorkload(cluster, host),
     tables: new MetadataWorkload(cluster, host),
     operator: new Operator(cluster, host),
-    features: deps.features.map((make) => make({ cluster, host: new ClientHost(cluster) })),
+    features: deps.features.map((make) => {
+      const own = new ClientHost(cluster)
+      return make({ cluster, host: own, driver: simulatedDriver(cluster, own) })
+    }),
     victim,
   }
 }

@@ -102,12 +102,16 @@ export async function waitForWrites({ host, messages, tables }: Harness): Promis
 /** Waits until all delayed and unconsumed messages are delivered. */
 async function expectDelivered({ cluster, features }: Harness): Promise<void> {
   cluster.wallClocks.catchUp()
-  const endMs = cluster.scheduler.nowMs + SETTLE_MS
+  const startMs = cluster.scheduler.nowMs
   for (;;) {
-    const waiting = features.flatMap((feature) => feature.undelivered())
     const { nowMs } = cluster.scheduler
+    const waiting = features.filter((feature) => feature.undelivered().length > 0)
     if (waiting.length === 0) return
-    if (nowMs >= endMs) throw new Violation('liveness', `not delivered within ${SETTLE_MS} ms: ${waiting.join(', ')}`)
+    for (const late of waiting) {
+      const timeMs = SETTLE_MS + (late.stallMs ?? 0)
+      if (nowMs >= startMs + timeMs)
+        throw new Violation('liveness', `not delivered within ${timeMs} ms: ${late.undelivered().join(', ')}`)
+    }
     await cluster.run(nowMs + RETRY_MS)
   }
 }

@@ -2,7 +2,7 @@
  * Records every CommitLog write of one machine and when it became durable, in simulation time. The history survives
  * crashes and disk replacement, so that each acknowledgement can be checked against it.
  */
-import { bytesOf } from './bodies.ts'
+import { bytesOf } from '../../testkit/workloads/bodies.ts'
 import type { Sync } from '../../testkit/disk/inode.ts'
 import type { Disk } from './disk.ts'
 

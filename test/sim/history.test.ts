@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { bodyOf } from '../../sim/node/bodies.ts'
+import { bodyOf } from '../../testkit/workloads/bodies.ts'
 import { noLoss } from '../../sim/node/declared-loss.ts'
 import { History } from '../../sim/node/history.ts'
 import { ModeTracker } from '../../sim/node/mode-tracker.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { encodeOffsetMessageId } from '../../src/message/message-id.ts'
-import { bodyOf } from '../../sim/node/bodies.ts'
+import { bodyOf } from '../../testkit/workloads/bodies.ts'
 import { ReplicaCountChecker } from '../../sim/node/replica-count-checker.ts'
 import { Disk } from '../../sim/node/disk.ts'
 import { Inode } from '../../testkit/disk/inode.ts'

@@ -17,7 +17,6 @@ interface History {
   readonly holds: InvisiblePeriod[]
   /** When an acknowledgement succeeded within the invisibility period. */
   acknowledgedMs: number | undefined
-  isAckAttempted: boolean
 }
 
 /** Broker timestamps have millisecond resolution. */
@@ -48,16 +47,6 @@ export class PopChecker {
     if (nowMs < period.untilMs) this.#historyFor(id).acknowledgedMs ??= nowMs
   }
 
-  /** Records an acknowledgement attempt, which may take effect even if its response is lost. */
-  acknowledging(id: string): void {
-    this.#historyFor(id).isAckAttempted = true
-  }
-
-  /** Whether the message may have been acknowledged. */
-  mayBeAcknowledged(id: string): boolean {
-    return this.#histories.get(id)?.isAckAttempted === true
-  }
-
   /** Checks the messages that are known to be stored exactly once. */
   check(isStoredOnce: (id: string) => boolean): void {
     for (const [id, { pops, holds: periods, acknowledgedMs }] of this.#histories) {
@@ -78,7 +67,7 @@ export class PopChecker {
   }
 
   #historyFor(id: string): History {
-    const history = this.#histories.get(id) ?? { pops: [], holds: [], acknowledgedMs: undefined, isAckAttempted: false }
+    const history = this.#histories.get(id) ?? { pops: [], holds: [], acknowledgedMs: undefined }
     this.#histories.set(id, history)
     return history
   }

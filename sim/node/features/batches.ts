@@ -5,7 +5,7 @@
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { present } from '../../../src/lib/assert.ts'
-import { bodyOf, idFor } from '../bodies.ts'
+import { bodyOf, idFor } from '../../../testkit/workloads/bodies.ts'
 import { History } from '../history.ts'
 import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'

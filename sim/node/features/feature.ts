@@ -1,4 +1,5 @@
 /** An optional workload that runs alongside the base workload and checks additional guarantees. */
+import type { Driver } from '../../../testkit/workloads/driver.ts'
 import type { ClientHost } from '../client-host.ts'
 import type { Cluster } from '../cluster.ts'
 import type { DeclaredLoss } from '../declared-loss.ts'
@@ -14,9 +15,11 @@ export interface AuditContext {
 }
 
 export interface Feature {
-  readonly fixture: WorkloadFixture
+  readonly fixture: Pick<WorkloadFixture, 'prepare' | 'close'>
   /** If present, the recovery phase also checks that its consumer group receives everything. */
   readonly history?: History
+  /** See `Workload.stallMs`. */
+  readonly stallMs?: number
   start(): void
   /** Stops sending. */
   stop(): void
@@ -32,6 +35,8 @@ export interface FeatureDeps {
   readonly cluster: Cluster
   /** Dedicated to this workload, which closes it. */
   readonly host: ClientHost
+  /** Acts through `host`. */
+  readonly driver: Driver
 }
 
 export type FeatureFactory = (deps: FeatureDeps) => Feature

@@ -1,21 +1,17 @@
 /** The optional workloads. The seed determines which ones a run includes. */
 import type { Random } from '../../../src/lib/prng.ts'
+import { type WorkloadName, workloadNames, workloads } from '../../../testkit/workloads/index.ts'
 import { stepRandom } from '../../runtime/steps.ts'
 import { RESERVED_HOURS } from '../node-options.ts'
 import { OverloadWorkload } from './overload.ts'
 import { BatchWorkload } from './batches.ts'
-import { DelayedWorkload } from './delayed.ts'
-import type { FeatureFactory } from './feature.ts'
-import { JmsWorkload } from './jms.ts'
-import { MqttWorkload } from './mqtt.ts'
+import type { FeatureDeps, FeatureFactory } from './feature.ts'
+import { jms } from './jms.ts'
+import { mqtt } from './mqtt.ts'
 import { OrderedPopWorkload } from './ordered-pops.ts'
-import { PopWorkload } from './pops.ts'
-import { QuotaWorkload } from './quotas.ts'
 import { RecallWorkload } from './recalls.ts'
-import { ScriptFilterWorkload } from './script-filters.ts'
+import { sharedWorkload } from './shared-workload.ts'
 import { TopicRecreationWorkload } from './topic-recreation.ts'
-import { OrderedWorkload } from './ordered.ts'
-import { TransactionWorkload } from './transactions.ts'
 import { NoWaitWorkload } from './no-wait.ts'
 
 const OVERLOAD = 0
@@ -27,6 +23,18 @@ const MQTT = 7140
 const JMS = 8034
 const RESENDS = 9714
 const QUOTAS = 11_822
+const ORDERED = 12_000
+
+/** The step number of each workload that the simulator shares with the chaos suite. */
+const sharedSteps: Readonly<Record<WorkloadName, number>> = {
+  delayed: 3,
+  transactions: TRANSACTIONS,
+  pops: 5,
+  retries: 6,
+  ordered: ORDERED,
+  filters: SCRIPT_FILTERS,
+  quotas: QUOTAS,
+}
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -34,21 +42,18 @@ const QUOTAS = 11_822
  * (docs/internals/testing.md).
  */
 const features: Readonly<Record<number, FeatureFactory>> = {
+  ...Object.fromEntries(
+    workloadNames.map((name) => [sharedSteps[name], (deps: FeatureDeps) => sharedWorkload(workloads[name], deps)]),
+  ),
   [OVERLOAD]: (deps) => new OverloadWorkload(deps),
-  3: (deps) => new DelayedWorkload(deps),
-  [TRANSACTIONS]: (deps) => new TransactionWorkload(deps),
-  5: (deps) => new PopWorkload(deps),
-  6: (deps) => new OrderedWorkload(deps),
   7: (deps) => new NoWaitWorkload(deps),
   8: (deps) => new RecallWorkload(deps),
   9: (deps) => new OrderedPopWorkload(deps),
   [TOPIC_RECREATION]: (deps) => new TopicRecreationWorkload(deps),
   [BATCHES]: (deps) => new BatchWorkload(deps),
-  [SCRIPT_FILTERS]: (deps) => new ScriptFilterWorkload(deps),
-  [MQTT]: (deps) => new MqttWorkload(deps),
-  [JMS]: (deps) => new JmsWorkload(deps),
+  [MQTT]: (deps) => sharedWorkload(mqtt(deps), deps),
+  [JMS]: (deps) => sharedWorkload(jms(deps), deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
-  [QUOTAS]: (deps) => new QuotaWorkload(deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
@@ -61,6 +66,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [JMS]: 0.04,
   [RESENDS]: 0.08,
   [QUOTAS]: 0.08,
+  [ORDERED]: 0.06,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {

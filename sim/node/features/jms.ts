@@ -1,21 +1,18 @@
 /**
- * JMS workload: acts as a gateway with one transacted connection, which moves between nodes. It fills one queue and moves
- * the messages to another, repeating commits and losing responses. Checks that each message arrives exactly once. The
- * audit compares the `destinations` table between replicas.
+ * The client of the JMS workload: acts as a gateway with one transacted connection, which moves between nodes. It fills
+ * one queue and moves the messages to another, repeating commits and losing responses. The audit compares the
+ * `destinations` table between replicas.
  */
 import type { Settlement, TransactionRequest } from '../../../src/broker/api/destination-shapes.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../../src/broker/api/operations.ts'
+import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
-import { checkStoredOnce, type SentMessage } from '../../../testkit/checkers/stored-once.ts'
-import { bodyOf, idFor, idOf } from '../bodies.ts'
-import type { Machine } from '../machine.ts'
-import { readQueue } from '../read-queue.ts'
-import type { AuditContext, Feature, FeatureDeps } from './feature.ts'
+import { type GatewayConnection, JMS_QUEUE, jmsWorkload } from '../../../testkit/workloads/gateways.ts'
+import type { Workload, WorkloadContext } from '../../../testkit/workloads/workload.ts'
+import type { FeatureDeps } from './feature.ts'
 import { callAsGateway } from './gateway-call.ts'
-import { WorkloadFixture } from './workload-fixture.ts'
 
-const [SOURCE, TARGET] = ['jms-source', 'jms-target']
-const BODY_BYTES = 100
+const TARGET = 'jms-target'
 const LEASE_MS = 4_000
 const ATTEMPTS_MAX = 5
 
@@ -27,63 +24,48 @@ interface Connection {
   received: number
 }
 
-export class JmsWorkload implements Feature {
-  readonly fixture: WorkloadFixture
+export const jms = (deps: FeatureDeps): Workload =>
+  jmsWorkload(
+    { senders: 1, pauseFactor: 0, subscriptions: 0, connect: (run) => Promise.resolve(new Mover(deps, run)) },
+    { queues: 1, target: TARGET },
+  )
+
+class Mover implements GatewayConnection<Buffer> {
   readonly #deps: FeatureDeps
-  readonly #sent = new Map<string, SentMessage>()
+  readonly #run: WorkloadContext
+  /** The send that waits for its turn on the connection. */
+  #next: { readonly body: Buffer; readonly committed: Deferred<void> } | undefined
   #connections = 0
-  #isStopped = false
   #isDrained = false
 
-  constructor(deps: FeatureDeps) {
+  constructor(deps: FeatureDeps, run: WorkloadContext) {
     this.#deps = deps
-    const { host } = deps
-    const producer = {
-      start: async () => void (await host.retryForever(() => host.admin.createTopic({ topic: TARGET, queues: 1 }))),
-      close: () => Promise.resolve(),
-    }
-    this.fixture = new WorkloadFixture({ host, topic: SOURCE, queues: 1, producer })
+    this.#run = run
+    void this.#work()
   }
 
-  start(): void {
-    void this.#run()
+  readonly isBusy = (): boolean => !this.#isDrained
+
+  send(body: Buffer): Promise<void> {
+    this.#next = { body, committed: deferred() }
+    return this.#next.committed.promise
   }
 
-  stop(): void {
-    this.#isStopped = true
-  }
-
-  undelivered(): readonly string[] {
-    return this.#isDrained ? [] : [SOURCE]
-  }
-
-  async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
-    const { cluster, host } = this.#deps
-    for (const topic of [SOURCE, TARGET]) {
-      const { messages } = await readQueue(host, machine, { topic, queueId: 0 })
-      checkStoredOnce({
-        where: `${topic} on ${machine.id}`,
-        stored: messages.map(({ body }) => idOf(body)),
-        sent: this.#sent,
-        isOptional: (id) => !isSettled || cluster.expired.has(id),
-      })
-    }
-  }
-
-  async #run(): Promise<void> {
+  async #work(): Promise<void> {
     const { host } = this.#deps
     while (!this.#isDrained) {
       // Only a connection that opens after the faults is sure to see all that is left.
-      const isLast = this.#isStopped
+      const isLast = this.#run.isStopped
       try {
         const connection = await this.#connect()
-        while (!this.#isStopped && host.random.next() < 0.9) {
+        while (!this.#run.isStopped && host.random.next() < 0.9) {
           await this.#produce(connection)
           await this.#move(connection)
           await this.#call('renewLease', { lease: connection.id })
           await host.sleep(host.random.next() * 100)
         }
         if (!isLast) continue
+        await this.#produce(connection)
         while (await this.#move(connection)) await this.#call('renewLease', { lease: connection.id })
         await this.#call('closeLease', { lease: connection.id })
         this.#isDrained = true
@@ -98,8 +80,8 @@ export class JmsWorkload implements Feature {
     const id = `connection-${++this.#connections}`.padEnd(24, '_')
     await this.#call('openLease', { lease: id, clientId: 'mover', replaces: true, durationMs: LEASE_MS, waitedMs: 0 })
     const definition = {
-      topic: SOURCE,
-      address: SOURCE,
+      topic: JMS_QUEUE,
+      address: JMS_QUEUE,
       kind: 'queue',
       name: '',
       isShared: true,
@@ -111,19 +93,19 @@ export class JmsWorkload implements Feature {
   }
 
   async #produce(connection: Connection): Promise<void> {
-    const { modes } = this.#deps.cluster
-    const id = idFor('j', this.#sent.size + 1, BODY_BYTES)
-    const epoch = modes.strictEpoch
-    this.#sent.set(id, { isDurable: false })
-    await this.#commit(connection, [sendOf(SOURCE, bodyOf(id))], [])
-    this.#sent.set(id, { isDurable: epoch !== undefined && epoch === modes.strictEpoch })
+    const next = this.#next
+    if (next === undefined) return
+    this.#next = undefined
+    const committed = this.#commit(connection, [sendOf(JMS_QUEUE, next.body)], [])
+    committed.then(next.committed.resolve, next.committed.reject)
+    await committed
   }
 
   /** Returns false if the source is empty. */
   async #move(connection: Connection): Promise<boolean> {
     const { id: consumer, received } = connection
     const attempt = ++connection.attempt
-    const request = { consumer, topic: SOURCE, attempt, received, maxCount: 3 }
+    const request = { consumer, topic: JMS_QUEUE, attempt, received, maxCount: 3 }
     const { messages, hasMore } = await this.#call('takeDeliveries', request)
     if (messages.length === 0) return hasMore
     const fate = this.#deps.host.random.next()
@@ -135,7 +117,7 @@ export class JmsWorkload implements Feature {
       stored.map(({ topic, queueId, queueOffset }) => ({ consumer, topic, queueId, queueOffset, attempt, outcome }))
     const sends = stored.map(({ body }) => sendOf(TARGET, body))
     if (fate < 0.3) {
-      const outcome = fate < 0.2 ? 'release' : fate < 0.27 || this.#isStopped ? 'interrupt' : 'refuse'
+      const outcome = fate < 0.2 ? 'release' : fate < 0.27 || this.#run.isStopped ? 'interrupt' : 'refuse'
       await this.#call('settleDeliveries', { settlements: settlements(outcome) })
     } else await this.#commit(connection, sends, settlements('accept'))
     return true

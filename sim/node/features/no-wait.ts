@@ -8,7 +8,7 @@
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
-import { bodyOf, idFor } from '../bodies.ts'
+import { bodyOf, idFor } from '../../../testkit/workloads/bodies.ts'
 import { History } from '../history.ts'
 import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'

@@ -5,20 +5,19 @@
  * - a message acknowledged within its invisible time is never redelivered;
  * - any other message is redelivered until it is acknowledged.
  *
- * The exemptions in `pops.ts` apply. Out-of-order acks, which redeliver everything after the first gap, are not
+ * The exemptions in `testkit/workloads/pops.ts` apply. Out-of-order acks, which redeliver everything after the first gap, are not
  * covered.
  */
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
-import type { PopClient } from '../../../testkit/pop-client.ts'
+import { PopClient } from '../../../testkit/workloads/pop-client.ts'
 import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
-import { bodyOf, idFor, idOf } from '../bodies.ts'
+import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { OrderedPopChecker, type Delivery } from './ordered-pop-checker.ts'
-import { popClient } from './pop-client.ts'
-import { SendHistory } from './send-history.ts'
+import { SendHistory } from '../../../testkit/workloads/send-history.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'turns'
@@ -49,9 +48,14 @@ export class OrderedPopWorkload implements Feature {
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
-    const { cluster, host } = deps
-    this.#sends = new SendHistory(cluster)
-    this.#client = popClient(deps, { group: GROUP, topic: TOPIC, isOrdered: true, invisibleMs: INVISIBLE_MS })
+    const { host } = deps
+    this.#sends = new SendHistory(deps.driver)
+    this.#client = new PopClient(deps.driver, {
+      group: GROUP,
+      topic: TOPIC,
+      isOrdered: true,
+      invisibleMs: INVISIBLE_MS,
+    })
     this.#producer = new Producer(host.producerOptions('ushers'))
     this.fixture = new WorkloadFixture({
       host,

@@ -9,11 +9,12 @@
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { DEDUPLICATION_WINDOW_MAX_MS } from '../../../src/lib/topic-flags.ts'
-import { bodyOf, idFor } from '../bodies.ts'
+import { bodyOf, idFor } from '../../../testkit/workloads/bodies.ts'
+import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { expectStoredOnce } from './stored-once.ts'
-import { type SendRecord, SendHistory } from './send-history.ts'
+import { type SendRecord, SendHistory } from '../../../testkit/workloads/send-history.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
 const QUEUES = 2
@@ -40,8 +41,8 @@ export class RecallWorkload implements Feature {
     this.#deps = deps
     this.#resends = resends
     this.#topic = resends ? 'rescheduled' : 'reminders'
-    const { cluster, host } = deps
-    this.#sends = new SendHistory(cluster)
+    const { host } = deps
+    this.#sends = new SendHistory(deps.driver)
     this.#producer = new Producer(host.producerOptions('planners'))
     this.fixture = new WorkloadFixture({
       host,
@@ -64,7 +65,9 @@ export class RecallWorkload implements Feature {
   undelivered(): readonly string[] {
     const { scheduler, wallClocks } = this.#deps.cluster
     const isPending = ({ startedMs }: SendRecord): boolean => {
-      return Math.max(startedMs + MAX_WAIT_MS, wallClocks.dueSinceMs + DELIVERED_WITHIN_MS) > scheduler.nowMs
+      return (
+        Math.max(startedMs - WALL_START_MS + MAX_WAIT_MS, wallClocks.dueSinceMs + DELIVERED_WITHIN_MS) > scheduler.nowMs
+      )
     }
     return this.#sends.expected.filter(isPending).map(({ id }) => id)
   }
@@ -93,6 +96,7 @@ export class RecallWorkload implements Feature {
     const { host } = this.#deps
     const delayMs = host.random.integer(500, DELAY_MAX_MS)
     const message = { topic: this.#topic, body: bodyOf(id), delayMs, idempotencyKey: this.#resends ? id : undefined }
+    const epoch = this.#deps.cluster.modes.strictEpoch
     let recallHandle: string | undefined
     const sent = await this.#sends.send(id, async () => {
       const result = await this.#producer.send(message)
@@ -101,7 +105,7 @@ export class RecallWorkload implements Feature {
     })
     if (recallHandle === undefined || host.random.next() < 0.4) return
     await host.sleep(host.random.next() * delayMs)
-    await this.#recall({ id, recallHandle, isKnown: sent.isDurable, epoch: sent.epoch })
+    await this.#recall({ id, recallHandle, isKnown: sent.isDurable, epoch })
     if (!this.#resends || this.#isStopped || this.#recalls.get(id) !== 'confirmed' || this.#deps.cluster.isTimeShifted)
       return
     this.#recalls.delete(id)

@@ -1,10 +1,10 @@
 /** Checks that every durable message is stored in its topic exactly once. */
 import { checkStoredOnce } from '../../../testkit/checkers/stored-once.ts'
-import { idOf } from '../bodies.ts'
+import { idOf } from '../../../testkit/workloads/bodies.ts'
 import type { ClientHost } from '../client-host.ts'
 import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'
-import type { SendHistory } from './send-history.ts'
+import type { SendHistory } from '../../../testkit/workloads/send-history.ts'
 
 export interface StoredOnceOptions {
   readonly topic: string

@@ -14,13 +14,13 @@ import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
-import { bodyOf, idFor, idOf } from '../bodies.ts'
+import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
 import type { Machine } from '../machine.ts'
 import { MinOffsetChecker } from '../min-offset-checker.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { TopicGenerations } from './topic-generations.ts'
 import { expectStoredOnce } from './stored-once.ts'
-import { SendHistory } from './send-history.ts'
+import { SendHistory } from '../../../testkit/workloads/send-history.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
 const GROUP = 'gardeners'
@@ -60,8 +60,8 @@ export class TopicRecreationWorkload implements Feature {
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
-    const { cluster, host } = deps
-    this.#sends = new SendHistory(cluster)
+    const { host } = deps
+    this.#sends = new SendHistory(deps.driver)
     this.#producer = new Producer(host.producerOptions('sowers'))
     this.#consumers = [0, 1].map(() => host.consumer(GROUP, this.#name))
     this.fixture = new WorkloadFixture({

@@ -1,5 +1,5 @@
 /** Self-verifying message bodies: the whole body is derived from the message id, which includes the body length. */
-import { Violation } from '../../testkit/checkers/violation.ts'
+import { Violation } from '../checkers/violation.ts'
 
 /** For example, `m12x200` is message 12 of workload `m`, with a 200-byte body. */
 export function idFor(workload: string, number: number, bytes: number): string {

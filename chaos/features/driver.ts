@@ -1,0 +1,58 @@
+/** The chaos suite's side of the workloads in `testkit/workloads`: real clients in real time. */
+import { Admin, AdminConnection } from '../../src/client/index.ts'
+import { present } from '../../src/lib/assert.ts'
+import { sleep, systemClock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { retryUntilSuccess } from '../../src/tools/load/retry-until.ts'
+import type { Driver } from '../../testkit/workloads/driver.ts'
+
+export interface RealDriver extends Driver {
+  /** Resolves when the nodes' addresses are known. */
+  start(): Promise<void>
+  close(): void
+}
+
+export interface RealDriverDeps extends Pick<Driver, 'brokerName' | 'random' | 'note' | 'guard'> {
+  readonly namesrv: string
+}
+
+export function realDriver({ namesrv, ...deps }: RealDriverDeps): RealDriver {
+  const options = { namesrv, log: silentLog }
+  const connection = new AdminConnection(options)
+  let addresses: readonly string[] = []
+  const lookUpNodes = async (): Promise<void> => {
+    const broker = await connection.brokerOf(deps.brokerName)
+    if (broker.addresses.size > 0) addresses = [...broker.addresses.values()]
+  }
+  return {
+    ...deps,
+    pauseMs: 100,
+    // Features run only in scenarios and modes that keep every guarantee.
+    exemptions: {
+      isTimeShifted: false,
+      wasAsync: false,
+      wasReplicationAsync: false,
+      mayHaveLostCommitted: false,
+      isExpired: () => false,
+    },
+    admin: new Admin(connection),
+    invoke: connection.invoke,
+    nowMs: () => systemClock.nowMs(),
+    sleep: (delayMs) => sleep(systemClock, delayMs),
+    retry: (work) => retryUntilSuccess(systemClock, work),
+    nodeAddress() {
+      // The result serves the next request. If the lookup fails, the previous addresses remain.
+      lookUpNodes().catch(() => undefined)
+      return present(addresses[deps.random.integer(0, addresses.length - 1)], 'a node address')
+    },
+    clientOptions: () => options,
+    producerOptions: () => options,
+    consumerOptions: () => options,
+    beginSend() {
+      const send = { isDurable: false, acknowledged: (): void => void (send.isDurable = true) }
+      return send
+    },
+    start: () => retryUntilSuccess(systemClock, lookUpNodes),
+    close: () => connection.close(),
+  }
+}

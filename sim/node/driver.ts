@@ -1,0 +1,73 @@
+/** The simulator's side of the workloads in `testkit/workloads`. */
+import { present } from '../../src/lib/assert.ts'
+import type { Driver, PendingSend } from '../../testkit/workloads/driver.ts'
+import { WALL_START_MS } from '../runtime/process-clock.ts'
+import type { ClientHost } from './client-host.ts'
+import type { Cluster } from './cluster.ts'
+import { addressOf, BROKER } from './machine.ts'
+import { mayHaveLostCommitted } from './untrusted-logs.ts'
+
+const TENANT_HOST = '10.0.2.2'
+
+export function simulatedDriver(cluster: Cluster, host: ClientHost): Driver {
+  const { random } = host
+  return {
+    brokerName: BROKER,
+    random,
+    pauseMs: 400,
+    exemptions: {
+      get isTimeShifted() {
+        return cluster.isTimeShifted
+      },
+      get wasAsync() {
+        return cluster.modes.wasAsync.flush || cluster.modes.wasAsync.replication
+      },
+      get wasReplicationAsync() {
+        return cluster.modes.wasAsync.replication
+      },
+      get mayHaveLostCommitted() {
+        return mayHaveLostCommitted(cluster)
+      },
+      isExpired: (id) => cluster.expired.has(id),
+    },
+    admin: host.admin,
+    invoke: host.invoke,
+    nowMs: () => WALL_START_MS + cluster.scheduler.nowMs,
+    sleep: (delayMs) => host.sleep(delayMs),
+    retry: (work) => host.retryForever(work),
+    // Nodes are often down, so most requests go to the leader.
+    nodeAddress() {
+      const { machines } = cluster
+      const leader = random.next() < 0.7 ? cluster.leader : undefined
+      return addressOf(leader ?? present(machines[random.integer(0, machines.length - 1)], 'a machine'))
+    },
+    clientOptions: () => host.options(),
+    producerOptions: () => host.producerOptions('workload'),
+    consumerOptions: () => host.consumerOptions(),
+    addTenant: () => ({ address: TENANT_HOST, producerOptions: host.neighbor(TENANT_HOST).producerOptions('tenant') }),
+    beginSend: (id) => beginSend(cluster, id),
+    note: (text) => cluster.log(text),
+    guard: (check) => cluster.guard(check),
+  }
+}
+
+/**
+ * A message must survive if it was acknowledged under sync flush and sync replication, or under async flush while too
+ * few logs were untrusted to lose it.
+ */
+function beginSend(cluster: Cluster, id: string): PendingSend {
+  const { modes, copies } = cluster
+  const [pending, epoch] = [copies.begin(id), modes.strictEpoch]
+  let isStrict = false
+  let isAcknowledged = false
+  return {
+    acknowledged(stored) {
+      isAcknowledged = true
+      isStrict = epoch !== undefined && epoch === modes.strictEpoch
+      if (stored !== undefined) copies.acknowledged(pending, stored)
+    },
+    get isDurable() {
+      return isStrict || (isAcknowledged && !modes.wasAsync.replication && !mayHaveLostCommitted(cluster))
+    },
+  }
+}

@@ -1,0 +1,63 @@
+/**
+ * What a workload needs from the harness that runs it. The chaos suite implements this with real processes and time,
+ * and the simulator with its own. A workload must take all time and randomness from here.
+ */
+import type { Admin } from '../../src/client/admin/admin.ts'
+import type { Invoke } from '../../src/client/core/broker-client.ts'
+import type { ClientOptions } from '../../src/client/core/options.ts'
+import type { PushConsumerOptions } from '../../src/client/consumer/consumer-options.ts'
+import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
+import type { Random } from '../../src/lib/prng.ts'
+
+/** The faults so far that suspend a guarantee. A flag never becomes false again. */
+export interface Exemptions {
+  /** The wall clock of a node has jumped, so due times cannot be judged by `Driver.nowMs`. */
+  readonly isTimeShifted: boolean
+  /** The group may have used async flush or async replication. */
+  readonly wasAsync: boolean
+  /** The group may have used async replication, in which a failover can lose an acknowledged write. */
+  readonly wasReplicationAsync: boolean
+  /** An election may have relied on untrusted logs. */
+  readonly mayHaveLostCommitted: boolean
+  /** Whether retention deleted the message after it reached its topic. */
+  isExpired(id: string): boolean
+}
+
+/** The part of a send result that locates the record. */
+export interface Stored {
+  readonly offsetMessageId: string
+}
+
+export interface PendingSend {
+  /** `stored` is undefined if the protocol does not reveal the location. */
+  acknowledged(stored: Stored | void): void
+  /** The send was acknowledged, and neither the mode nor the faults so far allow its loss. */
+  readonly isDurable: boolean
+}
+
+export interface Driver {
+  readonly brokerName: string
+  readonly random: Random
+  /** The longest pause between two sends of a sender. */
+  readonly pauseMs: number
+  readonly exemptions: Exemptions
+  readonly admin: Admin
+  readonly invoke: Invoke
+  /** The true wall-clock time. */
+  nowMs(): number
+  sleep(delayMs: number): Promise<void>
+  /** Repeats `work` through an election. */
+  retry<T>(work: () => Promise<T>): Promise<T>
+  /** The client address of a random node. */
+  nodeAddress(): string
+  clientOptions(): ClientOptions
+  producerOptions(): ProducerOptions
+  consumerOptions(): Omit<PushConsumerOptions, 'group'>
+  /** Adds a client host that the broker treats as another owner. Absent if all clients share an address. */
+  addTenant?(): { readonly address: string; readonly producerOptions: ProducerOptions }
+  beginSend(id: string): PendingSend
+  /** Appends a line to the history or the trace. */
+  note(text: string): void
+  /** Runs a check and records its `Violation`, if any, without interrupting the caller. */
+  guard(check: () => void): void
+}

@@ -1,0 +1,184 @@
+/**
+ * A feature workload, and its execution on a `Driver`. Every workload gets these checks: bodies arrive unchanged, and
+ * each acknowledged message is stored exactly once and is eventually finished.
+ */
+import type { PushConsumerOptions } from '../../src/client/consumer/consumer-options.ts'
+import { type MessageContext, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
+import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
+import { present } from '../../src/lib/assert.ts'
+import { checkStoredOnce } from '../checkers/stored-once.ts'
+import { idFor, idOf } from './bodies.ts'
+import type { Driver, Stored } from './driver.ts'
+import { SendHistory } from './send-history.ts'
+
+export interface Workload {
+  /** Created before `start`. Every message must be stored in each of them. */
+  readonly topics: readonly string[]
+  /** Default: 2. */
+  readonly queues?: number
+  /** Lowercase letters that no other workload uses. */
+  readonly idPrefix: string
+  /** The number of concurrent senders. Each sends one message after the other. */
+  readonly senders: number
+  /** Multiplies `Driver.pauseMs`. Default: 1. */
+  readonly pauseFactor?: number
+  /** Whether a message may be stored more than once. */
+  readonly allowsDuplicates?: boolean
+  /** How long consumers may legitimately stall after the faults have ended. Default: 0. */
+  readonly stallMs?: number
+  /** Starts the clients. */
+  start(run: WorkloadContext): Promise<StartedWorkload>
+}
+
+export interface StartedWorkload {
+  /** Sends `bodyOf(id)`, and resolves when that is acknowledged. */
+  send(id: string, sender: number): Promise<Stored | void>
+  /** False for a message that must not be stored. Default: true. */
+  readonly isExpected?: (id: string) => boolean
+  /** Whether work other than the delivery of messages remains after sending has stopped. */
+  readonly isBusy?: () => boolean
+  /** Checks the final state. Throws a `Violation`. */
+  check?(): Promise<void> | void
+}
+
+export type WorkloadContext = Pick<
+  WorkloadRun,
+  'driver' | 'sends' | 'isStopped' | 'finish' | 'idOf' | 'own' | 'producer' | 'consume'
+>
+
+interface Closeable {
+  close(): unknown
+}
+
+export const BODY_BYTES = 100
+
+export class WorkloadRun {
+  readonly workload: Workload
+  readonly driver: Driver
+  readonly sends: SendHistory
+  readonly #finished = new Set<string>()
+  readonly #clients: Closeable[] = []
+  #started: StartedWorkload | undefined
+  #senders: readonly Promise<void>[] = []
+  #count = 0
+  #isStopped = false
+
+  constructor(workload: Workload, driver: Driver) {
+    this.workload = workload
+    this.driver = driver
+    this.sends = new SendHistory(driver)
+  }
+
+  get queues(): number {
+    return this.workload.queues ?? 2
+  }
+
+  /** True once sending has stopped. Consumers should then let the run drain. */
+  get isStopped(): boolean {
+    return this.#isStopped
+  }
+
+  get finishedCount(): number {
+    return this.#finished.size
+  }
+
+  /** What must still finish before the audit. */
+  get unfinished(): readonly string[] {
+    const ids = this.sends.expected.map(({ id }) => id).filter((id) => !this.#finished.has(id))
+    return this.#started?.isBusy?.() === true ? [...ids, `the work on ${this.workload.topics.join(' and ')}`] : ids
+  }
+
+  /** Creates the topics and starts the clients. */
+  async prepare(): Promise<void> {
+    const { driver, queues } = this
+    for (const topic of this.workload.topics) await driver.retry(() => driver.admin.createTopic({ topic, queues }))
+    this.#started = await this.workload.start(this)
+  }
+
+  /** Starts sending. */
+  start(): void {
+    const started = present(this.#started, 'a prepared workload')
+    this.#senders = Array.from({ length: this.workload.senders }, (_, sender) => this.#sendAll(started, sender))
+  }
+
+  /** Resolves when the last send has completed. */
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    await Promise.all(this.#senders)
+  }
+
+  /**
+   * Checks the bodies that one replica holds in one of the topics. Throws a `Violation`.
+   * @param isSettled false if missing messages may still arrive, or may have been lost legitimately.
+   */
+  checkStored(where: string, bodies: readonly Buffer[], isSettled: boolean): void {
+    const ids = bodies.map(idOf)
+    checkStoredOnce({
+      where,
+      stored: this.workload.allowsDuplicates === true ? [...new Set(ids)] : ids,
+      sent: this.sends.all,
+      isExpected: this.#started?.isExpected,
+      isOptional: (id) => !isSettled || this.sends.isExpired(id),
+    })
+  }
+
+  /** Runs the workload's own final checks. Throws a `Violation`. */
+  async check(): Promise<void> {
+    await this.#started?.check?.()
+  }
+
+  /** Closes all clients, even if one of them fails to close. */
+  async close(): Promise<void> {
+    const closing = this.#clients.map(async (client) => client.close())
+    await Promise.allSettled(closing)
+    await Promise.all(closing)
+  }
+
+  /** Records that a message needs no further delivery: it was consumed, filtered out, rolled back or dead-lettered. */
+  finish(id: string): void {
+    this.#finished.add(id)
+  }
+
+  /** The id of a delivered message. Undefined, with a violation recorded, if the body was changed. */
+  idOf(body: Buffer): string | undefined {
+    let id: string | undefined
+    this.driver.guard(() => (id = idOf(body)))
+    return id
+  }
+
+  /** Closes `client` with the run. */
+  own<Client extends Closeable>(client: Client): Client {
+    this.#clients.push(client)
+    return client
+  }
+
+  async producer(group: string, options: ProducerOptions = this.driver.producerOptions()): Promise<Producer> {
+    const producer = this.own(new Producer({ ...options, group }))
+    await producer.start()
+    return producer
+  }
+
+  /** Starts a consumer that reads `topic` from its first message. */
+  async consume(
+    { topic, ...options }: Omit<PushConsumerOptions, 'namesrv'> & { readonly topic: string },
+    handle: (id: string, message: ReceivedMessage, context: MessageContext) => Promise<void> | void,
+  ): Promise<void> {
+    const consumer = this.own(new PushConsumer({ ...this.driver.consumerOptions(), from: 'first', ...options }))
+    await consumer.subscribe(topic).run((message, context) => {
+      const id = this.idOf(message.body)
+      if (id === undefined) return undefined
+      this.driver.note(`${id} is delivered to ${options.group} after ${message.reconsumeTimes} retries`)
+      return handle(id, message, context)
+    })
+  }
+
+  async #sendAll(started: StartedWorkload, sender: number): Promise<void> {
+    const { driver } = this
+    const { idPrefix, pauseFactor = 1 } = this.workload
+    while (!this.#isStopped) {
+      const id = idFor(idPrefix, ++this.#count, BODY_BYTES)
+      await this.sends.send(id, () => started.send(id, sender))
+      await driver.sleep(driver.random.next() * driver.pauseMs * pauseFactor)
+    }
+  }
+}
