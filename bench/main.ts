@@ -7,7 +7,7 @@ import { Children } from './children.ts'
 import { checkout } from '../testkit/paths.ts'
 import { endToEnd } from './end-to-end/scenario.ts'
 import { environmentOf } from './environment.ts'
-import { readOptions, USAGE } from './options.ts'
+import { command, readOptions } from './options.ts'
 import { peerScenarios } from './peers/compare.ts'
 import { grpcProxies } from './peers/grpc-proxies.ts'
 import { mqttPeers } from './peers/mqtt.ts'
@@ -18,12 +18,12 @@ import { scenarios } from './scenarios/index.ts'
 import { startStealTimeMeter } from './stolen-time.ts'
 
 async function main(available: readonly Scenario[], args: readonly string[]): Promise<number> {
-  const options = readOptions(
-    args,
-    available.map(({ name }) => name),
-  )
+  const names = available.map(({ name }) => name)
+  const options = readOptions(args, names)
   if (options === 'help') {
-    console.log(`${USAGE}\n\nScenarios:\n${twoColumns(available.map(({ name, title }) => [name, title]))}`)
+    console.log(
+      `${command(names).helpInformation()}\nScenarios:\n${twoColumns(available.map(({ name, title }) => [name, title]))}`,
+    )
     return 0
   }
   const baseline = options.compare === undefined ? [] : parseResults(readFileSync(options.compare, 'utf8'))

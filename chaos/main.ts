@@ -4,7 +4,7 @@ import { errorMessage } from '../src/lib/errors.ts'
 import { isBusy } from './cpu-load.ts'
 import { withFeatures } from './features/index.ts'
 import { gapText } from './gap-text.ts'
-import { type Options, readOptions, USAGE } from './options.ts'
+import { command, type Options, readOptions } from './options.ts'
 import { page } from './report.ts'
 import { runScenario, type Result, type RunRequest } from './run-scenario.ts'
 import { runIsolated } from './run-isolated.ts'
@@ -79,7 +79,7 @@ async function run(options: Options): Promise<readonly Result[]> {
 async function main(args: readonly string[]): Promise<number> {
   const options = readOptions(args)
   if (options === 'help') {
-    console.log(USAGE)
+    console.log(command().helpInformation())
     return 0
   }
   if (options.list) {

@@ -4,13 +4,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
-import { parseArgs } from 'node:util'
 import { build, install, main, npm, root } from './steps.mjs'
-
-const USAGE = `npm run test:deploy -- [options] [file filter]
-  --quick         only validate the files and run the Compose services; skips the image, systemd and Kubernetes
-  --previous REF  the Git revision to upgrade from (default: the latest tag before HEAD, or the parent of HEAD)
-Running services needs root on Linux, and installs missing tools with apt-get and micromamba.`
 
 const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'raftmq-deploy')
 /** Private namespaces: fixed ports cannot collide, and no process, mount or interface outlives the run. */
@@ -30,12 +24,21 @@ const output = (command, ...args) =>
   execFileSync(command, args, { cwd: root, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim()
 
 await main(async (args) => {
-  const options = { quick: { type: 'boolean' }, previous: { type: 'string' }, help: { type: 'boolean' } }
-  const { values, positionals } = parseArgs({ args, options, allowPositionals: true })
-  if (values.help) return console.log(USAGE)
   await install()
+  // Imported lazily because the scripts load before dependencies are installed.
+  const { Command } = await import('commander')
+  const commandLine = new Command('npm run test:deploy --')
+    .description('Running services needs root on Linux, and installs missing tools with apt-get and micromamba.')
+    .argument('[filter...]', 'run only the matching files')
+    .option('--quick', 'only validate the files and run the Compose services; skips the image, systemd and Kubernetes')
+    .option(
+      '--previous <ref>',
+      'the Git revision to upgrade from (default: the latest tag before HEAD, or the parent of HEAD)',
+    )
+    .parse(args, { from: 'user' })
+  const { quick, previous } = commandLine.opts()
   await build()
-  const isFull = values.quick !== true
+  const isFull = quick !== true
   const canIsolate = succeeds('unshare', ...ISOLATE, 'true')
   installTools(isFull, canIsolate)
   const canRun = canIsolate && succeeds('unshare', ...ISOLATE, 'sh', '-c', SANDBOX_PROBE)
@@ -45,10 +48,10 @@ await main(async (args) => {
       canRun,
       isFull,
       image: isFull && canRun ? buildImage(storage) : undefined,
-      previous: isFull && canRun ? buildPrevious(values.previous) : undefined,
+      previous: isFull && canRun ? buildPrevious(previous) : undefined,
     }
     const all = isFull ? ['test/deploy'] : ['files.deploy', 'compose.deploy']
-    const filters = positionals.length > 0 ? positionals : all
+    const filters = commandLine.args.length > 0 ? commandLine.args : all
     const test = [process.execPath, 'scripts/test.mjs', '--config=test/deploy/vitest.config.ts', ...filters]
     const [command, ...rest] = canRun ? ['unshare', ...ISOLATE, ...test] : test
     const env = { ...process.env, DEPLOY_TEST_PLAN: JSON.stringify(plan) }

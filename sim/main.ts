@@ -7,7 +7,7 @@ import { runCampaign } from './campaign.ts'
 import { addReports, emptyReport, type ChunkReport } from './chunk.ts'
 import { ChunksInOrder } from './chunks-in-order.ts'
 import { addRegressionSeed, readRegressionSeeds } from './regression-seeds.ts'
-import { readOptions, seedOptions, USAGE, type Options } from './options.ts'
+import { command, readOptions, seedOptions, type Options } from './options.ts'
 import { Progress } from './progress.ts'
 import { scopes, type Scope } from './scopes.ts'
 import { shrink } from './shrink.ts'
@@ -31,7 +31,7 @@ const TRACE_LINES_SHOWN = 60
 async function main(args: readonly string[]): Promise<number> {
   const options = readOptions(args)
   if (options === 'help') {
-    console.log(USAGE)
+    console.log(command().helpInformation())
     return 0
   }
   if (options.seed !== undefined) return (await runOne(options, options.seed)) ? 0 : 1

@@ -3,8 +3,9 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { parseArgs } from 'node:util'
 import { errorMessage } from '../src/lib/errors.ts'
+import { integer } from '../src/lib/value-types.ts'
+import { argument, harnessCommand, readFlags } from '../testkit/command-line.ts'
 import { replaceBetween } from './generated-section.ts'
 import { markdownTable } from '../src/tools/report/text.ts'
 import { runCampaign } from './campaign.ts'
@@ -13,13 +14,16 @@ import { applyMutant } from './mutants/apply-mutant.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
 
-const USAGE = `npm run sim:mutants -- [options]
-  --only TEXT      run only mutants whose name contains TEXT
-  --scope NAME     run only mutants of this scope (core or node)
-  --survey N       run N seeds per mutant and report how many detect it
-  --write-page     record the detecting seeds in docs/internals/testing.md
-Each mutant first runs with the seed recorded in docs/internals/testing.md. If that seed no longer detects it,
-seeds are tried in order, which can take minutes.`
+type Flags = { readonly only?: string; readonly scope?: string; readonly survey?: number; readonly writePage?: true }
+
+const command = harnessCommand(
+  'sim:mutants',
+  'Each mutant first runs with the seed recorded in docs/internals/testing.md. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
+)
+  .option('--only <text>', 'run only mutants whose name contains the text')
+  .option('--scope <core|node>', 'run only mutants of this scope')
+  .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
+  .option('--write-page', 'record the detecting seeds in docs/internals/testing.md')
 
 const tree = fileURLToPath(new URL('../', import.meta.url))
 const root = fileURLToPath(new URL('../../', import.meta.url))
@@ -33,32 +37,20 @@ interface MutantResult {
 }
 
 async function main(args: readonly string[]): Promise<number> {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      only: { type: 'string', default: '' },
-      scope: { type: 'string', default: '' },
-      survey: { type: 'string' },
-      'write-page': { type: 'boolean', default: false },
-      help: { type: 'boolean', default: false },
-    },
-  })
-  if (values.help) {
-    console.log(USAGE)
+  const flags = readFlags<Flags>(command, args)
+  if (flags === 'help') {
+    console.log(command.helpInformation())
     return 0
   }
-  const chosen = mutants.filter(({ name, scope }) => name.includes(values.only) && scope.startsWith(values.scope))
+  const { only = '', scope = '', survey } = flags
+  const chosen = mutants.filter((mutant) => mutant.name.includes(only) && mutant.scope.startsWith(scope))
   if (chosen.length === 0) throw new TypeError('no mutant matches --only and --scope')
-  const survey = values.survey === undefined ? undefined : Number(values.survey)
-  if (survey !== undefined && !(Number.isSafeInteger(survey) && survey > 0)) {
-    throw new TypeError(`--survey must be a positive integer, got ${values.survey}`)
-  }
   const recorded = survey === undefined ? recordedSeeds() : new Map<string, number>()
   const results = await inParallel(chosen, (mutant) => detect(mutant, { survey, recorded: recorded.get(mutant.name) }))
-  if (values['write-page']) writePage(results)
+  if (flags.writePage === true) writePage(results)
   const caught = results.filter(({ failures }) => failures.length > 0)
   const moved = caught.filter(({ mutant, failures: [first] }) => first?.seed !== recorded.get(mutant.name))
-  if (survey === undefined && !values['write-page'] && moved.length > 0) {
+  if (survey === undefined && flags.writePage !== true && moved.length > 0) {
     console.log(
       `${moved.length} mutants were detected by a seed other than the recorded one; run with --write-page to update docs/internals/testing.md`,
     )
@@ -118,18 +110,35 @@ async function detect(mutant: Mutant, { survey, recorded }: DetectOptions): Prom
 
 function writePage(results: readonly MutantResult[]): void {
   if (!existsSync(page)) throw new Error('docs/internals/testing.md does not exist')
-  const rows = results.map(({ mutant, failures: [first], seeds }) => [
+  const text = readFileSync(page, 'utf8')
+  const rows = mutants.flatMap((mutant) => {
+    const result = results.find((each) => each.mutant === mutant)
+    if (result !== undefined) return [rowOf(result)]
+    // A mutant that did not run keeps its row.
+    const line = text.split('\n').find((each) => each.startsWith(`| ${mutant.name} |`))
+    return line === undefined
+      ? []
+      : [
+          line
+            .split('|')
+            .slice(1, -1)
+            .map((cell) => cell.trim()),
+        ]
+  })
+  const head = ['mutant', 'reference', 'scope', 'detected by', 'violation', 'Raft script']
+  writeFileSync(page, replaceBetween(text, 'mutants', markdownTable([head, ...rows])))
+}
+
+function rowOf({ mutant, failures: [first], seeds }: MutantResult): string[] {
+  const modes = mutant.modes === undefined ? [] : [`in ${Object.values(mutant.modes).join(' × ')}`]
+  return [
     mutant.name,
     mutant.reference,
     mutant.scope,
     first === undefined ? `survived ${seeds} seeds` : `seed ${first.seed}`,
-    [first?.rule ?? '', ...(mutant.modes === undefined ? [] : [`in ${Object.values(mutant.modes).join(' × ')}`])].join(
-      ' ',
-    ),
+    [first?.rule ?? '', ...modes].join(' '),
     mutant.script === undefined ? '' : `\`${mutant.script}\``,
-  ])
-  const head = ['mutant', 'reference', 'scope', 'detected by', 'violation', 'Raft script']
-  writeFileSync(page, replaceBetween(readFileSync(page, 'utf8'), 'mutants', markdownTable([head, ...rows])))
+  ]
 }
 
 /** Maps `items` with one task per CPU, preserving their order. */

@@ -1,8 +1,10 @@
 /** Options of `npm run sim`, also used by the lines of `seeds.txt`. */
-import { parseArgs } from 'node:util'
+import type { Command } from 'commander'
+import { integer, oneOf } from '../src/lib/value-types.ts'
+import { argument, harnessCommand, readFlags } from '../testkit/command-line.ts'
 import type { RunSettings } from './chunk.ts'
 import { scopeNames, type Scope } from './scopes.ts'
-import type { Mode, NodeCount } from './seed-run.ts'
+import type { Mode } from './seed-run.ts'
 import { formatNumbers, parseNumbers } from './runtime/step-numbers.ts'
 
 export interface Options {
@@ -18,55 +20,51 @@ export interface Options {
   readonly isCampaign: boolean
 }
 
-export const USAGE = `npm run sim -- [options]
-  --scope core|node         simulate the Raft core or complete nodes (default: core)
-  --seeds N                 number of seeds to run (default: 1000)
-  --from N                  first seed (default: 1)
-  --seed N                  run one seed in this process and shrink it if it fails
-  --without 12,20-40        skip these steps of the seed
-  --trace                   print every event of the seed
-  --nodes 3|5               group size (default: drawn from the seed)
-  --flush sync|async        flush mode (default: drawn from the seed)
-  --replication sync|async  replication mode, node scope only (default: drawn from the seed)
-  --jobs N                  number of worker processes (default: one per CPU)
-  --campaign                resume after the last recorded seed; update sim/tally.json and docs/internals/testing.md`
+type Flags = {
+  readonly scope: Scope
+  readonly seeds?: number
+  readonly from?: number
+  readonly seed?: number
+  readonly without?: ReadonlySet<number>
+  readonly trace?: true
+  readonly nodes?: '3' | '5'
+  readonly flush?: Mode
+  readonly replication?: Mode
+  readonly jobs?: number
+  readonly campaign?: true
+}
+
+const mode = argument(oneOf(['sync', 'async']))
+
+export const command = (): Command =>
+  harnessCommand('sim')
+    .option('--scope <core|node>', 'simulate the Raft core or complete nodes', argument(oneOf(scopeNames)), 'core')
+    .option('--seeds <n>', 'number of seeds to run (default: 1000)', argument(integer(1)))
+    .option('--from <n>', 'first seed (default: 1)', argument(integer(0)))
+    .option('--seed <n>', 'run one seed in this process and shrink it if it fails', argument(integer(0)))
+    .option('--without <steps>', 'skip these steps of the seed, such as 12,20-40', parseNumbers)
+    .option('--trace', 'print every event of the seed')
+    .option('--nodes <3|5>', 'group size (default: drawn from the seed)', argument(oneOf(['3', '5'])))
+    .option('--flush <sync|async>', 'flush mode (default: drawn from the seed)', mode)
+    .option('--replication <sync|async>', 'replication mode, node scope only (default: drawn from the seed)', mode)
+    .option('--jobs <n>', 'number of worker processes (default: one per CPU)', argument(integer(1)))
+    .option('--campaign', 'resume after the last recorded seed; update sim/tally.json and docs/internals/testing.md')
 
 /** Throws if an option is invalid or conflicts with another. */
 export function readOptions(args: readonly string[]): Options | 'help' {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      scope: { type: 'string' },
-      seeds: { type: 'string' },
-      from: { type: 'string' },
-      seed: { type: 'string' },
-      without: { type: 'string' },
-      trace: { type: 'boolean' },
-      nodes: { type: 'string' },
-      flush: { type: 'string' },
-      replication: { type: 'string' },
-      jobs: { type: 'string' },
-      campaign: { type: 'boolean' },
-      help: { type: 'boolean' },
-    },
-  })
-  if (values.help === true) return 'help'
-  const scope = oneOf<Scope>('scope', values.scope ?? 'core', scopeNames)
-  rejectConflicts({ ...values, scope })
+  const flags = readFlags<Flags>(command(), args)
+  if (flags === 'help') return flags
+  rejectConflicts(flags)
+  const { scope, nodes, flush, replication, seed, without = new Set(), seeds = 1000, from = 1, jobs } = flags
   return {
-    settings: {
-      scope,
-      nodes: nodesOf(values.nodes),
-      flush: modeOf('flush', values.flush),
-      replication: modeOf('replication', values.replication),
-    },
-    seed: values.seed === undefined ? undefined : parseInteger('seed', values.seed),
-    without: values.without === undefined ? new Set() : parseNumbers(values.without),
-    showsTrace: values.trace === true,
-    seeds: parseInteger('seeds', values.seeds ?? '1000', 1),
-    from: parseInteger('from', values.from ?? '1'),
-    jobs: values.jobs === undefined ? undefined : parseInteger('jobs', values.jobs, 1),
-    isCampaign: values.campaign === true,
+    settings: { scope, nodes: nodes && ({ 3: 3, 5: 5 } as const)[nodes], flush, replication },
+    seed,
+    without,
+    showsTrace: flags.trace === true,
+    seeds,
+    from,
+    jobs,
+    isCampaign: flags.campaign === true,
   }
 }
 
@@ -109,25 +107,4 @@ export function seedOptions(settings: RunSettings, seed: number, without: Readon
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `--${name} ${value}`)
     .join(' ')
-}
-
-function oneOf<T extends string>(name: string, value: string, allowed: readonly T[]): T {
-  const found = allowed.find((each) => each === value)
-  if (found === undefined) throw new TypeError(`--${name} must be one of ${allowed.join(', ')}, got ${value}`)
-  return found
-}
-
-function modeOf(name: string, value: string | undefined): Mode | undefined {
-  return value === undefined ? undefined : oneOf<Mode>(name, value, ['sync', 'async'])
-}
-
-function nodesOf(value: string | undefined): NodeCount | undefined {
-  if (value === undefined) return undefined
-  return oneOf('nodes', value, ['3', '5']) === '3' ? 3 : 5
-}
-
-function parseInteger(name: string, value: string, min = 0): number {
-  const number = Number(value)
-  if (/^\d+$/.test(value) && Number.isSafeInteger(number) && number >= min) return number
-  throw new TypeError(`--${name} must be an integer of at least ${min}, got ${value}`)
 }

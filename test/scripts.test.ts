@@ -105,14 +105,14 @@ test('every interop subcommand accepts --help', () => {
 })
 
 test.each([
-  [['--nope'], "Unknown option '--nope'"],
-  [['nope'], "Unexpected argument 'nope'"],
-  [['--only', 'nope'], 'no scenario has nope in its name'],
-  [['--target', 'nope'], '--target must be one of raftmq, stock, mixed, dledger, got nope'],
-  [['--lanes', '0'], '--lanes must be an integer from 1 to 1000, got 0'],
-  [['--fill', 'abc'], '--fill must be a number from 0 to 999, got abc'],
-  [['serve', 'abc'], 'a port must be an integer from 1 to 65535, got abc'],
-  [['record', '--nope'], "Unknown option '--nope'"],
+  [['--nope'], "unknown option '--nope'"],
+  [['nope'], 'too many arguments'],
+  [['--only', 'nope'], "'nope' is invalid. It must be part of a scenario's name."],
+  [['--target', 'nope'], "'nope' is invalid. It must be raftmq, stock, mixed or dledger."],
+  [['--lanes', '0'], "'0' is invalid. It must be an integer from 1 to 1000."],
+  [['--fill', 'abc'], "'abc' is invalid. It must be a number from 0 to 999."],
+  [['serve', 'abc'], 'It must be an integer from 1 to 65535.'],
+  [['record', '--nope'], "unknown option '--nope'"],
 ])('interop rejects %j with a one-line error', (args, line) => {
   const rejected = (): unknown => readOptions(args, ['a'])
   expect(rejected).toThrow(line)

@@ -6,7 +6,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
+import { integer, positive, string } from '../../src/lib/value-types.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -14,6 +14,7 @@ import { systemClock, withKeepAlive } from '../../src/lib/clock.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import type { Credentials } from '../../src/net/signing-key.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
+import { argument, flagsOrExit, harnessCommand, repeated } from '../../testkit/command-line.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { signedFuzz } from '../fuzz/attacks.ts'
 import { HONEST_NAME, HonestClients } from '../fuzz/honest-clients.ts'
@@ -39,29 +40,17 @@ import { createUsers, honest, nobody, shop, visitor } from './users.ts'
 const RSS_MB_MAX = 500
 /** With every table and cache full at once, while the input of earlier floods is still being stored. */
 const FULL_RSS_MB_MAX = 650
-const USAGE = `npm run abuse -- [options]
-  --brief        for CI: small budgets, a sample of the floods, and long timeouts for busy machines
-  --only TEXT    only the attacks whose names contain the text; repeatable
-  --seconds N    of each flood (default 10, or 1 with --brief)
-  --seed N       of the fuzzed input and the sample of floods (default: random)
-  --keep         keep logs and data even if everything passes`
 
-const { values } = parseArgs({
-  options: {
-    brief: { type: 'boolean', default: false },
-    only: { type: 'string', multiple: true },
-    seconds: { type: 'string' },
-    seed: { type: 'string', default: `${systemRandom.integer(1, 1e6)}` },
-    keep: { type: 'boolean', default: false },
-    help: { type: 'boolean', default: false },
-  },
-})
-const { brief } = values
-const [durationMs, seed] = [1_000 * Number(values.seconds ?? (brief ? 1 : 10)), Number(values.seed)]
-if (values.help || !(durationMs > 0 && seed > 0)) {
-  console.log(USAGE)
-  process.exit(values.help ? 0 : 2)
-}
+const flags = flagsOrExit<{ brief?: true; only?: string[]; seconds?: number; seed?: number; keep?: true }>(
+  harnessCommand('abuse')
+    .option('--brief', 'for CI: small budgets, a sample of the floods, and long timeouts for busy machines')
+    .option('--only <text>', 'only the attacks whose names contain the text; repeatable', repeated(string))
+    .option('--seconds <n>', 'of each flood (default: 10, or 1 with --brief)', argument(positive))
+    .option('--seed <n>', 'of the fuzzed input and the sample of floods (default: random)', argument(integer(1)))
+    .option('--keep', 'keep logs and data even if everything passes'),
+)
+const { brief = false, seed = systemRandom.integer(1, 1e6) } = flags
+const durationMs = 1_000 * (flags.seconds ?? (brief ? 1 : 10))
 
 /** With `--brief`, one flood in this many runs. */
 const FLOOD_SAMPLING = 6
@@ -117,7 +106,7 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     return consumeAll()
   }
   const attack = async (name: string, run: (signal: AbortSignal) => Promise<string>, ms = 0): Promise<void> => {
-    if (values.only?.every((text) => !name.includes(text)) === true || exitedProcesses(target).length > 0) return
+    if (flags.only?.every((text) => !name.includes(text)) === true || exitedProcesses(target).length > 0) return
     await trial.step(name, () => withstand(run, { target, clients, durationMs: ms, rssMbMax }))
   }
 
@@ -175,7 +164,7 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   await asTenant(shop, deleteState)
 
   for (const [at, flood] of floods.entries()) {
-    if (brief && values.only === undefined && (at + seed) % FLOOD_SAMPLING !== 0) continue
+    if (brief && flags.only === undefined && (at + seed) % FLOOD_SAMPLING !== 0) continue
     await attack(
       `flood ${flood.name}`,
       (signal) => flood.run(floodTargetOf(target), signal).then(() => 'ended'),
@@ -247,4 +236,4 @@ await withKeepAlive(systemClock, async () => {
     await target.kill()
   }
 })
-process.exit(trial.finish(values.keep))
+process.exit(trial.finish(flags.keep === true))

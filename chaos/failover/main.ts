@@ -6,8 +6,9 @@ import { availableParallelism, cpus } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
-import { parseArgs } from 'node:util'
 import { errorMessage } from '../../src/lib/errors.ts'
+import { integer, oneOf } from '../../src/lib/value-types.ts'
+import { argument, harnessCommand, readFlags, repeated } from '../../testkit/command-line.ts'
 import { hasHaproxy } from '../../testkit/haproxy.ts'
 import { missingTool } from '../../testkit/java/maven.ts'
 import { parseJson } from '../../testkit/json.ts'
@@ -17,27 +18,44 @@ import { missingNamespaces } from './hosts.ts'
 import { CLIENTS, FAULTS, type Lane, planStages, type Sample } from './plan.ts'
 import { matrixTable } from './table.ts'
 
-const USAGE = `npm run chaos:failover -- [options]: measures clients × faults, and fails if a message is lost or reordered
-
-  --rounds N     rounds per cell (default: 10)
-  --client NAME  ${Object.keys(CLIENTS).join(', ')}; repeatable (default: all)
-  --fault NAME   ${Object.keys(FAULTS).join(', ')}; repeatable (default: all)
-  --target NAME  leader, or connected: the client's node or proxy; repeatable (default: both)
-  --smoke        a killed and a silent leader, with our client and stock Java behind HAProxy, as in CI
-  --record       write the table to docs/operations/failover.md
-  --keep         keep the logs, as after a failure`
-
 const PAGE = join(checkout, 'docs/operations/failover.md')
 const TABLE_IN_PAGE = /(?<=<!-- matrix -->\n)[^]*?(?=<!-- \/matrix -->)/
 
-function choose<Name extends string>(option: string, names: readonly Name[], given: readonly string[] | undefined) {
-  const unknown = given?.find((value) => !names.some((name) => name === value))
-  if (unknown !== undefined) throw new Error(`--${option} must be one of ${names.join(', ')}, got ${unknown}`)
-  return names.filter((name) => given?.includes(name) ?? true)
-}
+/** The `given` names in their declared order; by default, all. */
+const choose = <Name extends string>(names: readonly Name[], given: readonly string[] | undefined): Name[] =>
+  names.filter((name) => given?.includes(name) ?? true)
 
 const keysOf = <Name extends string>(table: Readonly<Record<Name, unknown>>): readonly Name[] =>
   Object.keys(table).filter((key): key is Name => key in table)
+
+type Flags = {
+  readonly rounds?: number
+  readonly client?: readonly string[]
+  readonly fault?: readonly string[]
+  readonly target?: readonly string[]
+  readonly smoke?: true
+  readonly record?: true
+  readonly keep?: true
+}
+
+const TARGETS = ['leader', 'connected'] as const
+const [clientName, faultName] = [oneOf(keysOf(CLIENTS)), oneOf(keysOf(FAULTS))]
+
+const commandLine = harnessCommand(
+  'chaos:failover',
+  'Measures clients × faults, and fails if a message is lost or reordered.',
+)
+  .option('--rounds <n>', 'rounds per cell (default: 10)', argument(integer(1)))
+  .option('--client <name>', `${clientName.allowed}; repeatable (default: all)`, repeated(clientName))
+  .option('--fault <name>', `${faultName.allowed}; repeatable (default: all)`, repeated(faultName))
+  .option(
+    '--target <name>',
+    "leader, or connected: the client's node or proxy; repeatable (default: both)",
+    repeated(oneOf(TARGETS)),
+  )
+  .option('--smoke', 'a killed and a silent leader, with our client and stock Java behind HAProxy, as in CI')
+  .option('--record', 'write the table to docs/operations/failover.md')
+  .option('--keep', 'keep the logs, as after a failure')
 
 /** Undefined after a failure, whose reason the lane has printed. Its PID namespace ends every process that it started. */
 async function runLane(lane: Lane, keep: boolean): Promise<readonly Sample[] | undefined> {
@@ -56,39 +74,19 @@ const isCorrect = (samples: readonly Sample[] | undefined): boolean =>
   samples?.every(({ lost, reordered }) => lost + reordered === 0) === true
 
 async function main(args: string[]): Promise<number> {
-  const [flag, list] = [{ type: 'boolean' }, { type: 'string', multiple: true }] as const
-  const options = {
-    rounds: { type: 'string' },
-    client: list,
-    fault: list,
-    target: list,
-    smoke: flag,
-    record: flag,
-    keep: flag,
-    help: flag,
-  } as const
-  const { values } = parseArgs({ args, options })
-  if (values.help === true) {
-    console.log(USAGE)
+  const flags = readFlags<Flags>(commandLine, args)
+  if (flags === 'help') {
+    console.log(commandLine.helpInformation())
     return 0
   }
-  const smoke = {
-    rounds: '1',
-    client: ['own', 'java-stable'],
-    fault: ['kill', 'drop'],
-    target: ['leader'],
-  }
-  const chosen = { ...(values.smoke === true ? smoke : {}), ...values }
-  const rounds = Number(chosen.rounds ?? 10)
-  if (!Number.isInteger(rounds) || rounds < 1)
-    throw new Error(`--rounds must be a positive integer, got ${chosen.rounds}`)
-  const clients = choose('client', keysOf(CLIENTS), chosen.client)
-  const faults = choose('fault', keysOf(FAULTS), chosen.fault)
+  const smoke = { rounds: 1, client: ['own', 'java-stable'], fault: ['kill', 'drop'], target: ['leader'] }
+  const { rounds = 10, client, fault, target } = { ...(flags.smoke === true ? smoke : {}), ...flags }
+  const clients = choose(keysOf(CLIENTS), client)
   const stages = planStages({
     clients,
-    faults,
+    faults: choose(keysOf(FAULTS), fault),
     rounds,
-    targets: choose('target', ['leader', 'connected'], chosen.target),
+    targets: choose(TARGETS, target),
   })
 
   const tool = hasHaproxy() ? await missingTool() : 'haproxy'
@@ -97,14 +95,14 @@ async function main(args: string[]): Promise<number> {
     console.log(`skipped: the failover matrix ${skipReason}\n0 passed, 0 failed, 1 skipped`)
     return 0
   }
-  for (const client of clients) if (client !== 'own') await classPathOf(client)
+  for (const name of clients) if (name !== 'own') await classPathOf(name)
 
   const results: (readonly Sample[] | undefined)[] = []
   for (const lanes of stages)
-    results.push(...(await Promise.all(lanes.map((lane) => runLane(lane, values.keep === true)))))
+    results.push(...(await Promise.all(lanes.map((lane) => runLane(lane, flags.keep === true)))))
   const table = matrixTable(results.flatMap((samples) => samples ?? []))
   const failed = results.filter((samples) => !isCorrect(samples)).length
-  if (values.record === true && failed === 0) {
+  if (flags.record === true && failed === 0) {
     const machine = `${availableParallelism()} cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`
     const command = ['npm run chaos:failover --', ...args].join(' ')
     writeFileSync(

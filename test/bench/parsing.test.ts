@@ -61,13 +61,16 @@ describe('options', () => {
 
   test('default to three rounds of every scenario', () => {
     expect(options()).toMatchObject({ only: names, rounds: 3, minutes: 30 })
+    expect(options('--messages', '1e8', '--sizes', '16,32')).toMatchObject({
+      settings: { messages: 1e8, sizes: [16, 32] },
+    })
     expect(options('--quick')).toMatchObject({ rounds: 1 })
     expect(options('--only', 'start, micro', '--only=send')).toMatchObject({ only: ['start', 'micro', 'send'] })
   })
 
   test('reject invalid values', () => {
-    expect(() => options('--only', 'sned')).toThrow('unknown scenario sned; choose from send, start, micro')
-    expect(() => options('--rounds', '0')).toThrow('--rounds must be a positive integer, got 0')
-    expect(() => options('--minutes', 'long')).toThrow('--minutes must be positive, got long')
+    expect(() => options('--only', 'sned')).toThrow("'sned' is invalid. It must be a list of send, start, micro.")
+    expect(() => options('--rounds', '0')).toThrow("'0' is invalid. It must be an integer of at least 1.")
+    expect(() => options('--minutes', 'long')).toThrow("'long' is invalid. It must be a positive number.")
   })
 })

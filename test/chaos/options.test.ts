@@ -17,15 +17,15 @@ test('by default every scenario runs once in sync mode with the RaftMQ client', 
 })
 
 test.each([
-  [['--nope'], "Unknown option '--nope'"],
-  [['nope'], "Unexpected argument 'nope'"],
-  [['--scenario', 'nope'], 'unknown scenario nope; use --list to see all'],
-  [['--family', 'nope'], '--family must be one of kill, pause,'],
-  [['--rounds', 'abc'], '--rounds must be an integer of at least 1, got abc'],
-  [['--rounds', '0'], '--rounds must be an integer of at least 1, got 0'],
-  [['--minutes', '0'], '--minutes must be positive, got 0'],
-  [['--flush', 'never'], '--flush must be one of sync, async, got never'],
-  [['--workload', 'nope'], '--workload must be one of own, java, java-quick-pulls, java-from-follower, got nope'],
+  [['--nope'], "unknown option '--nope'"],
+  [['nope'], 'too many arguments'],
+  [['--scenario', 'nope'], "'nope' is invalid. It must be a name that --list shows."],
+  [['--family', 'nope'], "'nope' is invalid. It must be kill, pause,"],
+  [['--rounds', 'abc'], "'--rounds <n>' argument 'abc' is invalid. It must be an integer of at least 1."],
+  [['--rounds', '0'], "'0' is invalid. It must be an integer of at least 1."],
+  [['--minutes', '0'], "'0' is invalid. It must be a positive number."],
+  [['--flush', 'never'], "'never' is invalid. It must be sync or async."],
+  [['--workload', 'nope'], 'It must be own, java, java-quick-pulls or java-from-follower.'],
 ])('rejects %j with a one-line error', (args, line) => {
   const rejected = (): unknown => readOptions(args)
   expect(rejected).toThrow(line)

@@ -1,4 +1,4 @@
-import { type Options, readOptions, type RunOptions, type ServeOptions, type TargetName, USAGE } from './options.ts'
+import { type Options, readOptions, type RunOptions, type ServeOptions, type TargetName, usage } from './options.ts'
 import { all, exclusive, measured, concurrent } from './scenarios/index.ts'
 import { missingTool } from '../../testkit/java/maven.ts'
 import { startDledger } from './support/dledger.ts'
@@ -78,7 +78,7 @@ async function serve({ namesrvPort, brokerPort }: ServeOptions): Promise<boolean
 /** True when nothing failed. */
 async function runCommand(options: Options): Promise<boolean> {
   if (options === 'help') {
-    console.log(USAGE)
+    console.log(usage())
     return true
   }
   if (options.verb === 'run') return run(options)

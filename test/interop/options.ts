@@ -1,16 +1,7 @@
+import type { Command } from 'commander'
+import { decimal, integer, oneOf, port } from '../../src/lib/value-types.ts'
+import { argument, harnessCommand, repeated } from '../../testkit/command-line.ts'
 /** Command-line options of the interop suite. */
-import { parseArgs } from 'node:util'
-
-export const USAGE = `npm run test:interop -- [options]
-npm run test:interop -- serve [namesrv port] [broker port]   a stock name server and broker until Ctrl-C
-npm run test:interop -- record                               record the golden frames again
-
-  --target NAME   system under test: raftmq, stock, mixed, dledger (raftmq)
-  --only TEXT     run scenarios whose name contains TEXT; repeatable (default: all)
-  --quick         skip the long scenarios
-  --lanes N       concurrent scenarios; at most two that stop nodes, in separate clusters (3)
-  --repeat N      repetitions on the same cluster (1)
-  --fill N        gigabytes to write to every node first (0)`
 
 const targetNames = ['raftmq', 'stock', 'mixed', 'dledger'] as const
 export type TargetName = (typeof targetNames)[number]
@@ -33,51 +24,58 @@ export interface ServeOptions {
 
 export type Options = RunOptions | ServeOptions | { readonly verb: 'record' } | 'help'
 
+type RunFlags = Pick<RunOptions, 'target' | 'lanes' | 'repeat'> & { only?: string[]; quick?: true; fill: number }
+
+function command(names: readonly string[], onParsed: (options: Options) => void): Command {
+  const count = argument(integer(1, 1_000))
+  const partOfName = {
+    allowed: "part of a scenario's name",
+    fromText: (text: string) => (names.some((name) => name.includes(text)) ? text : undefined),
+  }
+  const program = harnessCommand('test:interop').helpCommand(false)
+  program
+    .command('run', { isDefault: true })
+    .description('run the scenarios (default)')
+    .option('--target <name>', `system under test: ${targetNames.join(', ')}`, argument(oneOf(targetNames)), 'raftmq')
+    .option(
+      '--only <text>',
+      'run scenarios whose name contains the text; repeatable (default: all)',
+      repeated(partOfName),
+    )
+    .option('--quick', 'skip the long scenarios')
+    .option('--lanes <n>', 'concurrent scenarios; at most two that stop nodes, in separate clusters', count, 3)
+    .option('--repeat <n>', 'repetitions on the same cluster', count, 1)
+    .option('--fill <n>', 'gigabytes to write to every node first', argument(decimal(0, 999)), 0)
+    .action(({ only = [], quick, fill, ...rest }: RunFlags) =>
+      onParsed({ verb: 'run', only, quick: quick === true, fillGigabytes: fill, ...rest }),
+    )
+  program
+    .command('serve')
+    .description('run a stock name server and broker until Ctrl-C')
+    .argument('[namesrv-port]', 'default: a free port', argument(port))
+    .argument('[broker-port]', 'default: a free port', argument(port))
+    .action((namesrvPort?: number, brokerPort?: number) =>
+      onParsed({
+        verb: 'serve',
+        ...(namesrvPort === undefined ? {} : { namesrvPort }),
+        ...(brokerPort === undefined ? {} : { brokerPort }),
+      }),
+    )
+  program
+    .command('record')
+    .description('record the golden frames again')
+    .action(() => onParsed({ verb: 'record' }))
+  return program
+}
+
+export const usage = (): string =>
+  command([], () => {})
+    .commands.map((verb) => verb.helpInformation())
+    .join('\n')
+
 /** Throws a one-line error for invalid arguments. `names` are the scenario names. */
 export function readOptions(args: readonly string[], names: readonly string[]): Options {
-  const [first, ...rest] = args
-  if (args.includes('--help')) return 'help'
-  if (first === 'serve') return serveOptions(rest)
-  if (first !== 'record') return runOptions(first === 'run' ? rest : args, names)
-  parseArgs({ args: rest, options: {} })
-  return { verb: 'record' }
-}
-
-function runOptions(args: readonly string[], names: readonly string[]): RunOptions {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      target: { type: 'string', default: 'raftmq' },
-      only: { type: 'string', multiple: true, default: [] },
-      quick: { type: 'boolean', default: false },
-      lanes: { type: 'string', default: '3' },
-      repeat: { type: 'string', default: '1' },
-      fill: { type: 'string', default: '0' },
-    },
-  })
-  const target = targetNames.find((name) => name === values.target)
-  if (target === undefined) throw new Error(`--target must be one of ${targetNames.join(', ')}, got ${values.target}`)
-  const unknown = values.only.find((text) => !names.some((name) => name.includes(text)))
-  if (unknown !== undefined) throw new Error(`no scenario has ${unknown} in its name`)
-  const fillGigabytes = Number(values.fill)
-  if (!(fillGigabytes >= 0 && fillGigabytes < 1_000))
-    throw new Error(`--fill must be a number from 0 to 999, got ${values.fill}`)
-  const [lanes, repeat] = [parseInteger('--lanes', values.lanes), parseInteger('--repeat', values.repeat)]
-  return { verb: 'run', target, only: values.only, quick: values.quick, lanes, repeat, fillGigabytes }
-}
-
-function serveOptions(args: readonly string[]): ServeOptions {
-  const { positionals } = parseArgs({ args: [...args], options: {}, allowPositionals: true })
-  const [namesrvPort, brokerPort] = positionals.map((text) => parseInteger('a port', text, 65_535))
-  return {
-    verb: 'serve',
-    ...(namesrvPort === undefined ? {} : { namesrvPort }),
-    ...(brokerPort === undefined ? {} : { brokerPort }),
-  }
-}
-
-function parseInteger(name: string, text: string, max = 1_000): number {
-  const value = Number(text)
-  if (Number.isInteger(value) && value >= 1 && value <= max) return value
-  throw new Error(`${name} must be an integer from 1 to ${max}, got ${text}`)
+  let options: Options = 'help'
+  if (!args.includes('--help')) command(names, (parsed) => (options = parsed)).parse(args, { from: 'user' })
+  return options
 }

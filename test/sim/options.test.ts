@@ -9,10 +9,10 @@ test('parses the options that it prints to reproduce a seed', () => {
 })
 
 test.each([
-  ['--seeds 0', '--seeds must be an integer of at least 1, got 0'],
-  ['--seeds 1e3', 'got 1e3'],
-  ['--jobs 0', '--jobs must be an integer of at least 1'],
-  ['--nodes 4', '--nodes must be one of 3, 5, got 4'],
+  ['--seeds 0', "'--seeds <n>' argument '0' is invalid. It must be an integer of at least 1."],
+  ['--seeds 1e3', "'1e3' is invalid"],
+  ['--jobs 0', "'--jobs <n>' argument '0' is invalid"],
+  ['--nodes 4', "'4' is invalid. It must be 3 or 5."],
   ['--trace', '--trace requires --seed'],
   ['--without 3 --seeds 5', '--without requires --seed'],
   ['--seed 3 --seeds 5', '--seeds cannot be combined with --seed'],
