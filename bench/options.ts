@@ -6,7 +6,7 @@ import { argument, harnessCommand, readFlags, repeated } from '../testkit/comman
 /** The options that scenarios read. */
 export interface Settings {
   readonly publishes: boolean
-  /** Undefined: all. */
+  /** Undefined: all that are not optional. */
   readonly systems: readonly string[] | undefined
   readonly sizes: readonly number[]
   readonly seconds: number
@@ -66,8 +66,10 @@ export function command(names: readonly string[]): Command {
     .option('--compare <file>', 'compare with an earlier --json file; exit with 1 on a regression')
     .optionsGroup('end-to-end and backlog:')
     .option('--publish', 'write the results into bench/README.md, and the chart into docs/images')
-    .option('--systems <names>', 'raftmq, raftmq-pop, kafka, nats or dledger, comma-separated (default: all)', (text) =>
-      text.split(','),
+    .option(
+      '--systems <names>',
+      'comma-separated; also nats-always, controller, pair or single (default: raftmq,raftmq-pop,kafka,nats,dledger)',
+      (text) => text.split(','),
     )
     .option('--sizes <bytes>', 'body sizes, comma-separated (default: 128,1024)', sizes)
     .option('--seconds <n>', 'measure each fixed rate for n seconds, and saturation for 2n (default: 3)', atLeast(0.1))

@@ -49,7 +49,7 @@ export const endToEnd: Scenario = {
 /** Downloads and compiles everything before the first measurement. */
 async function prepare({ settings, log }: Bench): Promise<{ available: System[]; notes: string[] }> {
   const all = systems.map(({ name }) => name)
-  const names = settings.systems ?? all
+  const names = settings.systems ?? systems.filter(({ isOptional }) => isOptional !== true).map(({ name }) => name)
   const unknown = names.find((name) => !all.includes(name))
   if (unknown !== undefined) throw new Error(`unknown system ${unknown}; choose from ${all.join(', ')}`)
   const available: System[] = []

@@ -12,6 +12,9 @@ import org.apache.rocketmq.common.message.MessageExt;
 
 /** End-to-end load for the stock RocketMQ client. */
 public final class StockEndToEnd extends EndToEnd {
+    private static final long READY_WITHIN_MS = 120_000;
+    private static final int SEND_TIMEOUT_MS = 10_000;
+
     private final DefaultMQProducer producer;
     private DefaultMQPushConsumer consumer;
     private String topic;
@@ -21,13 +24,17 @@ public final class StockEndToEnd extends EndToEnd {
     }
 
     private StockEndToEnd(String namesrv) throws Exception {
-        producer = StockLoad.startProducer(namesrv);
+        producer = new DefaultMQProducer("stock_load");
+        producer.setNamesrvAddr(namesrv);
+        producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
+        producer.setSendMsgTimeout(SEND_TIMEOUT_MS);
+        producer.start();
     }
 
     @Override void open(String name, String mode) throws Exception {
         if (consumer != null) consumer.shutdown();
         topic = name;
-        StockLoad.makeTopic(producer, topic);
+        makeTopic();
         awaitRoute();
         consumer = new DefaultMQPushConsumer(topic);
         consumer.setNamesrvAddr(producer.getNamesrvAddr());
@@ -39,6 +46,20 @@ public final class StockEndToEnd extends EndToEnd {
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.start();
+    }
+
+    /** The first send creates the topic. A broker that has just started may reject a few attempts. */
+    private void makeTopic() throws Exception {
+        long end = System.currentTimeMillis() + READY_WITHIN_MS;
+        for (;;) {
+            try {
+                if (producer.send(new Message(topic, new byte[1])).getSendStatus() == SendStatus.SEND_OK) return;
+            } catch (Exception e) {
+                if (System.currentTimeMillis() > end) throw e;
+            }
+            if (System.currentTimeMillis() > end) throw new IllegalStateException("no send was acknowledged with SEND_OK");
+            Thread.sleep(200);
+        }
     }
 
     /** The route appears a moment after the send that creates the topic. A consumer that misses it waits for 30 s. */

@@ -2,8 +2,7 @@
 import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { errorMessage } from '../../src/lib/errors.ts'
-import { type LoadResult, readLoadLine, type Workload, workloadArgument } from './workload.ts'
+import { type LoadResult, readLoadLine, type Workload } from './workload.ts'
 
 /** The command line of a load generator. The address, topic and workloads are appended. */
 export interface LoadCommand {
@@ -26,8 +25,6 @@ export interface LoadRun {
   readonly address: string
   readonly topic: string
   readonly workloads: readonly Workload[]
-  /** Extends the warm-up until the promise resolves. A rejection kills the generator. Must enforce its own timeout. */
-  readonly untilWarm?: (name: string, pid: number) => Promise<void>
   /** Called when the measured phase of a workload begins. */
   readonly onBegin?: (name: string, pid: number) => void
   readonly onEnd?: (name: string, stats: LoadResult, pid: number) => void
@@ -42,33 +39,19 @@ const STDERR_TAIL_CHARS = 4_096
  */
 export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadResult>> {
   const { program, address, topic, workloads } = run
-  const args = [...program.args, address, topic, ...workloads.map(workloadArgument)]
-  const child = run.spawn(program.command, args, { stdio: ['pipe', 'pipe', 'pipe'] })
+  const args = [...program.args, address, topic, ...workloads.map((workload) => JSON.stringify(workload))]
+  const child = run.spawn(program.command, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   const results = new Map<string, LoadResult>()
   const longestMs = Math.max(0, ...workloads.map(({ seconds, warmSeconds }) => (seconds + warmSeconds) * 1_000))
   const watch = (): NodeJS.Timeout => setTimeout(() => child.kill('SIGKILL'), HANG_TIMEOUT_MS + longestMs).unref()
   let timer = watch()
   let stderr = ''
   child.stderr?.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)))
-  // The exit handler reports why the generator stopped reading.
-  child.stdin?.on('error', () => undefined)
-  const beginWhenWarm = async (name: string): Promise<void> => {
-    clearTimeout(timer)
-    try {
-      await run.untilWarm?.(name, child.pid ?? 0)
-      timer = watch()
-      child.stdin?.write('\n')
-    } catch (error) {
-      stderr += errorMessage(error)
-      child.kill('SIGKILL')
-    }
-  }
   if (child.stdout === null) throw new Error('the load generator has no stdout')
   createInterface({ input: child.stdout }).on('line', (text) => {
     clearTimeout(timer)
     timer = watch()
     const line = readLoadLine(text)
-    if (line?.event === 'warmed') void beginWhenWarm(line.name)
     if (line?.event === 'begin') run.onBegin?.(line.name, child.pid ?? 0)
     if (line?.event !== 'end') return
     results.set(line.name, line.stats)

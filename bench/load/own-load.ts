@@ -1,13 +1,14 @@
 /**
- * Load generator for the RaftMQ client, with the protocol of `workload.ts`. Arguments: NAMESRV TOPIC WORKLOAD… The
- * topic `NAME*N` stands for `NAME-0` to `NAME-(N-1)`, used round-robin.
+ * Load generator for the RaftMQ client, with the protocol of `workload.ts`. Arguments: NAMESRV TOPIC WORKLOAD…, each
+ * workload as JSON. The topic `NAME*N` stands for `NAME-0` to `NAME-(N-1)`, used round-robin.
  */
 import { Producer } from '../../src/client/index.ts'
 import { environmentCredentials } from '../../src/process/environment-credentials.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
 import { SendLoad } from '../../src/tools/load/send-load.ts'
+import { parseJson } from '../../testkit/json.ts'
 import { topicNames } from './topic-names.ts'
-import { readWorkloadArgument, type Workload } from './workload.ts'
+import type { Workload } from './workload.ts'
 
 /** Producers that are started concurrently. */
 const START_CONCURRENCY = 50
@@ -17,23 +18,11 @@ const messages = topicNames(topic)
 let producers: readonly Producer[] = []
 let inFlightEach = 0
 
-for (const text of workloads) await measure(readWorkloadArgument(text))
+for (const text of workloads) await measure(parseJson<Workload>(text))
 await closeAll()
 
-async function measure({
-  name,
-  clients,
-  connections = clients,
-  inFlight: inFlightOfClient,
-  bodyBytes,
-  ratePerSecond,
-  consume,
-  ...time
-}: Workload): Promise<void> {
-  if (consume !== undefined) throw new Error(`${name}: this program only sends`)
-  // Clients that share a connection share a producer, so their in-flight limits add up.
-  const inFlight = Math.ceil((inFlightOfClient * clients) / connections)
-  await ensureProducers(connections, inFlight)
+async function measure({ name, clients, inFlight, bodyBytes, ratePerSecond, ...time }: Workload): Promise<void> {
+  await ensureProducers(clients, inFlight)
   const body = Buffer.alloc(bodyBytes, 'x')
   const all = messages.map((one) => ({ topic: one, body }))
   const [first = { topic, body }] = all

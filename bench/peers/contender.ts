@@ -20,7 +20,6 @@ export interface RunContext {
 }
 
 export interface Contender {
-  readonly title: string
   /** Resolves when the system is ready. On failure, stops everything and rejects with the servers' output. */
   start(run: RunContext): Promise<Running>
   /** Downloads and compiles the load generator. Rejects if it is unavailable. */

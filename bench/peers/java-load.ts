@@ -7,9 +7,6 @@ import { QUIET_SLF4J } from './java-server.ts'
 
 const source = (name: string): string => join(checkout, `bench/java/${name}.java`)
 
-/** The send and consume generator for the stock Java client. */
-export const javaLoad = (): Promise<LoadCommand> => javaProgram('client-5.5', 'StockLoad', 'Meter')
-
 /** Rejects if a JDK or Maven is missing or the dependencies cannot be downloaded. */
 export async function javaProgram(release: Release, main: string, ...shared: string[]): Promise<LoadCommand> {
   const missing = await missingTool()

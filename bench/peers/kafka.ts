@@ -12,7 +12,6 @@ const NODES = [0, 1, 2]
 const HEAP_MEGABYTES = 1_024
 
 export const kafka: Contender = {
-  title: 'Kafka 4.4, 3 nodes',
   load: () => javaProgram('kafka-4.4', 'KafkaEndToEnd', 'EndToEnd', 'Meter'),
   start,
 }

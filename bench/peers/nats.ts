@@ -23,9 +23,7 @@ let built: Promise<string> | undefined
 
 /** `syncInterval` sets JetStream's `sync_interval`. The default is two minutes. */
 export function natsJetStream(syncInterval: 'always' | undefined): Contender {
-  const mode = syncInterval === undefined ? 'default sync' : `sync_interval: ${syncInterval}`
   return {
-    title: `NATS JetStream R3, file storage, ${mode}`,
     load: async (): Promise<LoadCommand> => ({ command: await (built ??= buildLoad()), args: [] }),
     start: (turn) => startNats(turn, syncInterval),
   }

@@ -1,28 +1,14 @@
-/** RaftMQ as a contender: three nodes started by `raftmq up`. */
+/** RaftMQ as a contender: three nodes with sync flush and sync replication, started by `raftmq up`. */
 import { raftmqUp } from '../../testkit/raftmq-up.ts'
-import { ownLoad } from '../load/load-process.ts'
-import type { Contender } from './contender.ts'
-import { javaLoad } from './java-load.ts'
+import type { RunContext, Running } from './contender.ts'
 
-type Flush = 'sync' | 'async'
-
-export const raftmqUnderJava = (flush: Flush): Contender => raftmq(flush, javaLoad)
-
-export const raftmqUnderOwnClient = (flush: Flush): Contender => raftmq(flush, () => Promise.resolve(ownLoad))
-
-function raftmq(flush: Flush, load: Contender['load']): Contender {
+export async function startRaftmq({ dir, children }: RunContext): Promise<Running> {
+  const cluster = await raftmqUp({ dir, flush: 'sync', spawn: (...args) => children.start(...args) })
   return {
-    title: `RaftMQ, 3 nodes, ${flush} flush, sync replication`,
-    load,
-    async start({ dir, children }) {
-      const cluster = await raftmqUp({ dir, flush, spawn: (...args) => children.start(...args) })
-      return {
-        address: cluster.namesrv,
-        nodes: async () =>
-          (await cluster.status()).flatMap(({ pid, role = '' }) => (typeof pid === 'number' ? [{ pid, role }] : [])),
-        output: () => cluster.stderr(),
-        close: () => cluster.stop(),
-      }
-    },
+    address: cluster.namesrv,
+    nodes: async () =>
+      (await cluster.status()).flatMap(({ pid, role = '' }) => (typeof pid === 'number' ? [{ pid, role }] : [])),
+    output: () => cluster.stderr(),
+    close: () => cluster.stop(),
   }
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { sendRaw } from '../../testkit/raw-request.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import type { Contender, RunContext } from './contender.ts'
-import { javaLoad } from './java-load.ts'
+import { javaProgram } from './java-load.ts'
 import { type JavaServer, startJavaServer, acceptsConnections, waitUntilReady } from './java-server.ts'
 
 const HEAP_MEGABYTES = 1_024
@@ -26,7 +26,6 @@ interface Ports {
 
 /** The configuration of one topology. */
 interface Kind {
-  readonly title: string
   readonly brokers: number
   readonly namesrv?: (ports: Ports, dir: string) => Properties
   readonly broker: (n: number, ports: Ports) => Properties
@@ -34,13 +33,11 @@ interface Kind {
 
 const kinds = {
   single: {
-    title: 'RocketMQ 5.5, one broker, SYNC_FLUSH',
     brokers: 1,
     broker: () => ({ brokerId: 0, brokerRole: 'ASYNC_MASTER', flushDiskType: 'SYNC_FLUSH' }),
   },
   // Without `totalReplicas` the master rejects sends, and without `inSyncReplicas` it does not wait for the slave.
   pair: {
-    title: 'RocketMQ 5.5, SYNC_MASTER and slave, SYNC_FLUSH, inSyncReplicas=2',
     brokers: 2,
     broker: (n, ports) => ({
       brokerId: n,
@@ -52,7 +49,6 @@ const kinds = {
     }),
   },
   dledger: {
-    title: 'RocketMQ 5.5, DLedger, 3 nodes',
     brokers: 3,
     broker: (n, ports) => ({
       enableDLegerCommitLog: 'true',
@@ -62,7 +58,6 @@ const kinds = {
     }),
   },
   controller: {
-    title: 'RocketMQ 5.5, controller mode, 3 brokers, SYNC_FLUSH, inSyncReplicas=2',
     brokers: 3,
     namesrv: (ports, dir) => ({
       enableControllerInNamesrv: 'true',
@@ -86,7 +81,10 @@ const kinds = {
 
 export function rocketmq(name: keyof typeof kinds): Contender {
   const kind: Kind = kinds[name]
-  return { title: kind.title, load: javaLoad, start: (turn) => start(turn, kind) }
+  return {
+    load: () => javaProgram('client-5.5', 'StockEndToEnd', 'EndToEnd', 'Meter'),
+    start: (turn) => start(turn, kind),
+  }
 }
 
 async function start(turn: RunContext, kind: Kind): Promise<Awaited<ReturnType<Contender['start']>>> {
