@@ -33,10 +33,13 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
   const messages: ReceivedMessage[] = []
   let minimum = 0
   const label = `${queue.topic}/${queue.queueId} on ${machine.id}`
+  let suspendTimeoutMs = 50
   for (let hasMore = true; hasMore; ) {
     const next = minimum + messages.length
-    const response = await pullFrom(host, machine, queue, next)
+    const response = await pullFrom(host, machine, queue, { queueOffset: next, suspendTimeoutMs })
     if (response === undefined) {
+      // The workloads' consumers may have taken all of `maxHeldPulls`.
+      suspendTimeoutMs = 0
       await host.sleep(REPAIR_MS)
       continue
     }
@@ -68,14 +71,14 @@ async function pullFrom(
   host: ClientHost,
   machine: Machine,
   { topic, queueId }: Queue,
-  queueOffset: number,
+  { queueOffset, suspendTimeoutMs }: { readonly queueOffset: number; readonly suspendTimeoutMs: number },
 ): Promise<PullResponse | undefined> {
   const request = {
     group: 'auditors',
     queue: { topic, brokerName: BROKER, queueId },
     queueOffset,
     maxMessages: 64,
-    suspendTimeoutMs: 50,
+    suspendTimeoutMs,
     subscription: subscriptionOf(topic, '*', 0),
   }
   try {

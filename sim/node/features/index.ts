@@ -23,7 +23,7 @@ const MQTT = 7140
 const JMS = 8034
 const RESENDS = 9714
 const QUOTAS = 11_822
-const ORDERED = 12_000
+const ORDERED = 12_003
 
 /** The step number of each workload that the simulator shares with the chaos suite. */
 const sharedSteps: Readonly<Record<WorkloadName, number>> = {
