@@ -11,6 +11,7 @@ import type { Workload } from './workload.ts'
 
 const topic = 'screened'
 const group = 'screeners'
+const LONGEST_VERSION_MS = 1_000
 
 /** A message's tag is its verdict. The simulator's sandbox returns it without running the script. */
 const VERDICTS = [Verdict.rejected, Verdict.rejected, Verdict.accepted, Verdict.exception, Verdict.timeout] as const
@@ -40,9 +41,13 @@ export const scriptFilters: Workload = {
           throw new Violation('phantom', `${id} was delivered although the filter rejects it`)
       })
     })
+    let replaceAtMs = 0
     return {
       send(id) {
-        if (random.next() < 0.1) setFilter(id).catch(() => undefined)
+        if (driver.nowMs() >= replaceAtMs) {
+          replaceAtMs = driver.nowMs() + random.next() * LONGEST_VERSION_MS
+          setFilter(id).catch(() => undefined)
+        }
         const verdict = VERDICTS[random.integer(0, VERDICTS.length - 1)]
         if (verdict === Verdict.rejected) run.finish(id)
         return producer.send({ topic, body: bodyOf(id), tag: String(verdict) })
