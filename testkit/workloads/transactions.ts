@@ -33,7 +33,10 @@ export const transactions: Workload = {
       driver.guard(() => {
         const outcome = checker.outcomeOf(id)
         const earlier = unknownAnswers.get(id) ?? 0
-        if (earlier < MAX_UNKNOWN_ANSWERS && driver.random.next() < 0.4) return void unknownAnswers.set(id, earlier + 1)
+        if (earlier < MAX_UNKNOWN_ANSWERS && driver.random.next() < 0.4) {
+          unknownAnswers.set(id, earlier + 1)
+          return
+        }
         state = checker.resolve(id)
         if (outcome === 'rollback') run.finish(id)
       })

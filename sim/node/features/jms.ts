@@ -6,6 +6,7 @@
 import type { Settlement, TransactionRequest } from '../../../src/broker/api/destination-shapes.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../../src/broker/api/operations.ts'
 import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
+import { toError } from '../../../src/lib/errors.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
 import { type GatewayConnection, JMS_QUEUE, jmsWorkload } from '../../../testkit/workloads/gateways.ts'
 import type { Workload, WorkloadContext } from '../../../testkit/workloads/workload.ts'
@@ -97,7 +98,10 @@ class Mover implements GatewayConnection<Buffer> {
     if (next === undefined) return
     this.#next = undefined
     const committed = this.#commit(connection, [sendOf(JMS_QUEUE, next.body)], [])
-    committed.then(next.committed.resolve, next.committed.reject)
+    committed.then(
+      () => next.committed.resolve(),
+      (error: unknown) => next.committed.reject(toError(error)),
+    )
     await committed
   }
 
