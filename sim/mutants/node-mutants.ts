@@ -250,7 +250,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'consumers keep their offsets when a topic is recreated',
     file: 'broker/consume/pull-resets',
-    find: 'this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true }, owner)',
+    find: 'this.#add({ topic, group, queueId, to: 0, from: undefined, isRestart: true }, owner)',
     replace: 'void 0',
     scope: 'node',
     reference: 'RocketMQ: the first messages of a recreated topic are skipped',
