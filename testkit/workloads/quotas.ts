@@ -2,7 +2,7 @@
  * Sends faster than the quota of a topic allows, to a group whose quota is as low, while another quota changes
  * repeatedly. Checks that:
  * - a send that was rejected as not stored is never delivered;
- * - every leader enforces the quota of the topic;
+ * - every leader enforces the quota of the topic (only the chaos suite sends fast enough to exceed the bound);
  * - the changing quota is the last acknowledged one, or one whose outcome was unknown.
  * An async mode may lose quotas, so then only the first applies.
  */
