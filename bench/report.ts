@@ -1,6 +1,6 @@
 /** Renders the results of a run as a self-contained HTML page. */
-import { renderFigure, page, escapeHtml } from '../src/tools/report/page.ts'
-import { spreadText } from '../src/tools/report/text.ts'
+import { renderFigure, page } from '../src/tools/report/page.ts'
+import { escapeHtml, spreadText } from '../src/tools/report/text.ts'
 import { environmentText, type Result } from './results.ts'
 
 export function reportPage(results: readonly Result[]): string {

@@ -1,5 +1,6 @@
 /** Renders the results of a run as a self-contained HTML page. */
-import { renderFigure, page as pageOf, escapeHtml } from '../src/tools/report/page.ts'
+import { renderFigure, page as pageOf } from '../src/tools/report/page.ts'
+import { escapeHtml } from '../src/tools/report/text.ts'
 import type { Chart } from '../src/tools/report/chart.ts'
 import { gapText } from './gap-text.ts'
 import type { Result } from './run-scenario.ts'

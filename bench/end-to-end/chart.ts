@@ -1,26 +1,27 @@
 /** The README's chart. For each body size: the delivered rate at saturation, and p99 latency against the offered rate. */
-import { barX, dot, line, plot, type PlotOptions, text } from '@observablehq/plot'
-import { parseHTML } from 'linkedom'
 import { seriesColor } from '../../src/tools/report/chart.ts'
+import { Plot } from '../../src/tools/report/plot.ts'
+import { categoryScale, compact, linearScale, logScale } from '../../src/tools/report/scale.ts'
 import type { Point } from './measure.ts'
 import { distinct, sizeText } from './tables.ts'
 
 const [BARS_WIDTH, LINES_WIDTH, ROW_HEIGHT, HEADER_HEIGHT, TITLE_HEIGHT] = [450, 400, 244, 64, 22]
-const compactFormat = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
-const compact = (value: number): string => compactFormat.format(value)
+const PLOT = { height: ROW_HEIGHT - 14, fontSize: 12 }
+
+type ColorOf = (variant: string) => string
 
 /** Returns a standalone SVG document. */
 export function chartOf(all: readonly Point[]): string {
   const points = all.filter(({ delivered }) => delivered > 0)
   const variants = distinct(all, 'variant')
-  const color = { domain: variants, range: variants.map((_, at) => seriesColor(at)) }
+  const colorOf: ColorOf = (variant) => seriesColor(variants.indexOf(variant))
   const sizes = distinct(points, 'bodyBytes')
   const rows = sizes.flatMap((size, row) => {
     const top = HEADER_HEIGHT + row * (TITLE_HEIGHT + ROW_HEIGHT)
     const ofSize = points.filter(({ bodyBytes }) => bodyBytes === size)
     return [
-      panel(0, top, `${sizeText(size)}: messages delivered per second at saturation`, { color, ...bars(ofSize) }),
-      panel(BARS_WIDTH, top, `${sizeText(size)}: p99 latency from publish to handler`, { color, ...lines(ofSize) }),
+      panel(0, top, `${sizeText(size)}: messages delivered per second at saturation`, bars(ofSize, colorOf)),
+      panel(BARS_WIDTH, top, `${sizeText(size)}: p99 latency from publish to handler`, lines(ofSize, colorOf)),
     ]
   })
   const [width, height] = [BARS_WIDTH + LINES_WIDTH, HEADER_HEIGHT + sizes.length * (TITLE_HEIGHT + ROW_HEIGHT)]
@@ -34,63 +35,48 @@ ${rows.join('\n')}
 `
 }
 
-function panel(left: number, top: number, title: string, options: PlotOptions): string {
-  const { document } = parseHTML('<html></html>')
-  const svg: unknown = plot({ document, height: ROW_HEIGHT - 14, style: { fontSize: '12px' }, ...options })
+function panel(left: number, top: number, title: string, svg: string): string {
   const heading = `<text x="16" y="14" font-weight="600">${title}</text>`
-  return `<g transform="translate(${left} ${top})">${heading}<g transform="translate(0 ${TITLE_HEIGHT})">${String(svg)}</g></g>`
+  return `<g transform="translate(${left} ${top})">${heading}<g transform="translate(0 ${TITLE_HEIGHT})">${svg}</g></g>`
 }
 
-function bars(points: readonly Point[]): PlotOptions {
-  const peaks = points.filter(({ offered }) => offered === 0)
-  const position = { x: 'delivered', y: 'variant' }
-  return {
+function bars(points: readonly Point[], colorOf: ColorOf): string {
+  // The y axis points up, and the first variant goes on top.
+  const peaks = points.filter(({ offered }) => offered === 0).toReversed()
+  const plot = new Plot({
+    ...PLOT,
+    title: 'Throughput',
     width: BARS_WIDTH,
-    marginLeft: 200,
-    marginRight: 50,
-    marginBottom: 30,
-    x: { axis: null },
-    y: { domain: distinct(peaks, 'variant'), label: null, tickSize: 0, padding: 0.25 },
-    marks: [
-      barX(peaks, { ...position, fill: 'variant' }),
-      text(peaks, { ...position, text: ({ delivered }: Point) => compact(delivered), textAnchor: 'start', dx: 5 }),
-    ],
+    margins: [20, 50, 30, 200],
+    x: { ...linearScale(peaks.map(({ delivered }) => delivered)), ticks: [], label: '' },
+    y: { ...categoryScale(peaks.map(({ variant }) => variant)), label: '' },
+  })
+  for (const [row, { variant, delivered }] of peaks.entries()) {
+    plot.rectangle([0, row - 0.375], [delivered, row + 0.375], { fill: colorOf(variant) })
+    plot.text([delivered, row], compact(delivered), { 'text-anchor': 'start', dx: 5 })
   }
+  return plot.render()
 }
 
-const x = ({ offered, acknowledged }: Point): number => (offered === 0 ? acknowledged : offered)
+const rate = ({ offered, acknowledged }: Point): number => (offered === 0 ? acknowledged : offered)
+const position = (point: Point): readonly [number, number] => [rate(point), point.p99]
 
-const scale = (label: string, values: readonly number[]): NonNullable<PlotOptions['x']> => {
-  const [min, max] = [Math.min(...values) / 1.3, Math.max(...values) * 1.3]
-  const ticks = [-1, 0, 1, 2, 3, 4, 5, 6].flatMap((power) => [10 ** power, 3 * 10 ** power])
-  const visible = ticks.filter((tick) => tick >= min && tick <= max)
-  const style = { labelAnchor: 'center', labelArrow: 'none', grid: true, tickFormat: compact } as const
-  return { type: 'log', label, domain: [min, max], ticks: visible, ...style }
-}
-
-function lines(points: readonly Point[]): PlotOptions {
-  const sorted = points.toSorted((a, b) => x(a) - x(b))
-  const position = { x, y: 'p99', stroke: 'variant' }
-  return {
+function lines(points: readonly Point[], colorOf: ColorOf): string {
+  const sorted = points.filter((point) => rate(point) > 0 && point.p99 > 0).toSorted((a, b) => rate(a) - rate(b))
+  const plot = new Plot({
+    ...PLOT,
+    title: 'Latency',
     width: LINES_WIDTH,
-    marginLeft: 56,
-    marginTop: 8,
-    marginBottom: 44,
-    x: scale('offered messages per second', sorted.map(x)),
-    y: scale(
-      'ms',
-      sorted.map(({ p99 }) => p99),
-    ),
-    marks: [
-      line(sorted, { ...position, z: 'variant', strokeWidth: 2 }),
-      dot(
-        sorted.filter(({ offered }) => offered > 0),
-        { ...position, fill: 'variant', r: 2 },
-      ),
-      dot(
-        sorted.filter(({ offered }) => offered === 0),
-        { ...position, fill: '#fff', r: 4.5, strokeWidth: 2 },
-      ),
-    ],
+    margins: [8, 20, 44, 56],
+    x: { ...logScale(sorted.map(rate)), label: 'offered messages per second' },
+    y: { ...logScale(sorted.map(({ p99 }) => p99)), label: 'ms' },
+  })
+  for (const variant of distinct(points, 'variant')) {
+    plot.line(sorted.filter((point) => point.variant === variant).map(position), { stroke: colorOf(variant) })
   }
+  for (const point of sorted) {
+    const color = colorOf(point.variant)
+    plot.dot(position(point), point.offered === 0 ? { r: 4.5, stroke: color, fill: '#fff' } : { fill: color })
+  }
+  return plot.render()
 }

@@ -91,7 +91,7 @@ async function compare(flags: CompareFlags, io: ClientIo, version: string): Prom
     const total = planSteps(parameters).length
     if (existing !== undefined) printStatus(io, resumeText(existing, flags.out))
     const initial = existing ?? newComparison(dir, { parameters, version, clock: io.clock })
-    const write = await comparisonWriter(dir)
+    const write = comparisonWriter(dir)
     write(initial)
     const comparison = await run(initial, dir, write, io)
     if (comparison.results.length < total) return exitInterrupted(comparison, flags.out, io)

@@ -2,6 +2,7 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { nodeFileSystem } from '../../store/index.ts'
+import { verificationPage } from '../../tools/verify/page.ts'
 import { MAX_MESSAGES, verifyCluster } from '../../tools/verify/run.ts'
 import { checkRows, sendsText, verdictText } from '../../tools/verify/verification.ts'
 import { directoryArgument, integerArgument } from '../support/arguments.ts'
@@ -74,8 +75,6 @@ async function verify(flags: VerifyFlags, io: ClientIo): Promise<void> {
       signal: io.interrupted(),
       print: (line) => printStatus(io, line),
     })
-    // Loaded lazily because of the charting library.
-    const { verificationPage } = await import('../../tools/verify/page.ts')
     const json = `${JSON.stringify(result)}\n`
     writeFileSync(jsonPath, json)
     writeFileSync(htmlPath, verificationPage(result))

@@ -1,6 +1,7 @@
 /** The output directory of `raftmq compare`: the results in `compare.json` and the reports generated from them. */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { page } from '../../tools/compare/page.ts'
 import { parametersText, sameParameters, type Parameters } from '../../tools/compare/plan.ts'
 import { type Comparison, FORMAT } from '../../tools/compare/results.ts'
 import { markdown } from '../../tools/compare/tables.ts'
@@ -36,9 +37,7 @@ export function readComparison(
 }
 
 /** Returns a function that atomically replaces the results and each report in `dir`. */
-export async function comparisonWriter(dir: string): Promise<(comparison: Comparison) => void> {
-  // Loaded lazily because of the charting library.
-  const { page } = await import('../../tools/compare/page.ts')
+export function comparisonWriter(dir: string): (comparison: Comparison) => void {
   return (comparison) => {
     const files = {
       'compare.json': `${JSON.stringify(comparison)}\n`,

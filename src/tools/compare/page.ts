@@ -1,5 +1,6 @@
 /** Renders the comparison as a self-contained HTML page. */
-import { renderFigure, renderTable, page as pageOf, escapeHtml } from '../report/page.ts'
+import { renderFigure, renderTable, page as pageOf } from '../report/page.ts'
+import { escapeHtml } from '../report/text.ts'
 import { LOAD } from './plan.ts'
 import { comparisonCharts } from './charts.ts'
 import { conditionsText } from './profiles.ts'

@@ -1,7 +1,6 @@
-/** Renders charts as static SVG with Observable Plot. This module is slow to load, so the CLI imports it on demand. */
-import { barY, dot, lineY, plot, ruleX, ruleY, text } from '@observablehq/plot'
-import type { Markish, ScaleOptions } from '@observablehq/plot'
-import { parseHTML } from 'linkedom'
+/** Renders line and bar charts as static SVG. */
+import { Plot } from './plot.ts'
+import { categoryScale, compact, linearScale, logScale, type Scale } from './scale.ts'
 import type { Points } from './statistics.ts'
 import { formatNumber } from './text.ts'
 
@@ -42,99 +41,71 @@ const MAX_MARKED_POINTS = 20
 
 export const seriesColor = (index: number): string => PALETTE[index % PALETTE.length] ?? PALETTE[0]
 
-const compactFormat = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
-const compact = (value: number): string => compactFormat.format(value)
-
 /** Returns an `<svg>` element, or an empty string if the chart has no data. */
-export function renderChart(chart: Chart): string {
-  if (chart.series.every(({ points }) => points.length === 0)) return ''
-  const { categories = [], bar: reference } = chart
-  const { document } = parseHTML('<html></html>')
-  const scales =
-    chart.kind === 'bars'
-      ? {
-          fx: { domain: categories, label: axisLabel(chart.x), axis: 'bottom' as const, tickSize: 0 },
-          x: { type: 'band' as const, domain: chart.series.map((_, index) => index), axis: null },
-        }
-      : { x: scale(chart.x) }
-  const svg: unknown = plot({
-    document,
+export function renderChart(given: Chart): string {
+  const isDrawable = ([x, y]: Points[number]): boolean =>
+    (given.kind === 'bars' || fits(given.x, x)) && fits(given.y, y)
+  const chart = { ...given, series: given.series.map((one) => ({ ...one, points: one.points.filter(isDrawable) })) }
+  const { title, kind, categories = [], series, bar: reference } = chart
+  const points = series.flatMap((one) => one.points)
+  if (points.length === 0) return ''
+  const xValues = points.map(([x]) => x)
+  const yValues = [
+    ...points.map(([, y]) => y),
+    ...series.flatMap(({ ranges = [] }) => ranges.flatMap(([, low, high]) => [low, high])),
+    ...(reference === undefined ? [] : [reference.value]),
+  ]
+  // A log scale has no zero, so its bars start below the smallest value.
+  const baseline = kind === 'bars' && chart.y.isLog === true ? Math.min(...yValues) / 2 : 0
+  const plot = new Plot({
+    title,
     width: 520,
     height: 300,
-    marginLeft: 60,
-    marginBottom: 44,
-    ariaLabel: chart.title,
-    color: { type: 'identity' },
-    ...scales,
-    y: scale(chart.y),
-    marks: [
-      ...(chart.kind === 'bars' ? barMarks(chart) : lineMarks(chart)),
-      reference && ruleY([reference.value], { stroke: 'var(--bad)', strokeDasharray: '5 4' }),
-      reference &&
-        text([reference], {
-          y: 'value',
-          text: 'text',
-          fx: chart.kind === 'bars' ? () => categories.at(-1) : null,
-          frameAnchor: 'right',
-          dy: -7,
-          fill: 'var(--bad)',
-        }),
-    ],
+    fontSize: 10,
+    margins: [20, 20, 44, 60],
+    x: { label: axisLabel(chart.x), ...(kind === 'bars' ? categoryScale(categories) : scaleOf(chart.x, xValues)) },
+    y: { label: axisLabel(chart.y), ...scaleOf(chart.y, [baseline, ...yValues]) },
   })
-  return String(svg)
+  if (kind === 'bars') drawBars(plot, chart, baseline)
+  else drawLines(plot, chart)
+  if (reference !== undefined) plot.referenceLine(reference.value, reference.text, 'var(--bad)')
+  return plot.render()
 }
+
+const fits = ({ isLog }: Axis, value: number): boolean => Number.isFinite(value) && (isLog !== true || value > 0)
 
 const axisLabel = ({ label, unit }: Axis): string => (unit === '' ? label : `${label} (${unit})`)
 
-function scale(axis: Axis): ScaleOptions {
-  const common = { label: axisLabel(axis), labelAnchor: 'center', labelArrow: 'none', grid: true } as const
-  if (axis.isLog === true) return { ...common, type: 'log' }
-  const tickFormat = (value: number): string =>
-    axis.isInteger === true && !Number.isInteger(value) ? '' : compact(value)
-  return { ...common, type: 'linear', zero: true, nice: true, ticks: 5, tickFormat }
+function scaleOf(axis: Axis, all: readonly number[]): Scale {
+  const values = all.filter((value) => fits(axis, value))
+  return axis.isLog === true ? logScale(values) : linearScale(values, axis.isInteger)
 }
 
-function barMarks({ series, categories = [], y: axis }: Chart): Markish[] {
-  const bars = series.flatMap(({ name, points, ranges: spreads = [] }, index) =>
-    points.map(([x, value]) => {
-      const [, min, max] = spreads.find(([spreadX]) => spreadX === x) ?? []
-      const category = categories[x] ?? ''
-      const title = `${name === '' ? '' : `${name}, `}${category}: ${formatNumber(value)} ${axis.unit}`.trimEnd()
-      return {
-        index,
-        category,
-        value,
-        min,
-        max,
-        top: max ?? value,
-        label: compact(value),
-        color: seriesColor(index),
-        title,
-      }
-    }),
-  )
-  const position = { fx: 'category', x: 'index' }
-  // A log scale has no zero, so its bars start below the smallest value.
-  const baseline = axis.isLog === true ? Math.min(...bars.map(({ min, value }) => min ?? value)) / 2 : 0
-  const ranges = bars.filter(({ max }) => max !== undefined)
-  return [
-    barY(bars, { ...position, y1: baseline, y2: 'value', fill: 'color', title: 'title' }),
-    ruleX(ranges, { ...position, y1: 'min', y2: 'max', strokeWidth: 1.5 }),
-    bars.length <= MAX_LABELED_BARS ? text(bars, { ...position, y: 'top', text: 'label', dy: -8 }) : null,
-  ]
+function drawBars(plot: Plot, { series, categories = [], y: axis }: Chart, baseline: number): void {
+  const hasLabels = series.flatMap(({ points }) => points).length <= MAX_LABELED_BARS
+  // The bars of a category stand side by side in 80% of its band.
+  const step = 0.8 / series.length
+  for (const [index, { name, points, ranges = [] }] of series.entries()) {
+    for (const [category, value] of points) {
+      const x = category - 0.4 + (index + 0.5) * step
+      const title = `${name === '' ? '' : `${name}, `}${categories[category]}: ${formatNumber(value)} ${axis.unit}`
+      const style = { fill: seriesColor(index), title: title.trimEnd() }
+      plot.rectangle([x - 0.45 * step, baseline], [x + 0.45 * step, value], style)
+      const [, ...range] = ranges.find(([rangeCategory]) => rangeCategory === category) ?? []
+      const ends = range.map((y) => [x, y] as const)
+      if (ends.length > 0) plot.line(ends, { stroke: 'currentColor', 'stroke-width': 1.5 })
+      if (hasLabels) plot.text(ends.at(-1) ?? [x, value], compact(value), { dy: -8 })
+    }
+  }
 }
 
-function lineMarks({ series, x: xAxis, y: yAxis }: Chart): Markish[] {
-  return series.flatMap(({ name, points }, index) => {
-    const data = points.map(([x, y]) => ({
-      x,
-      y,
-      title: `${name}: ${formatNumber(y)} ${yAxis.unit} at ${formatNumber(x)} ${xAxis.unit}`.trim(),
-    }))
-    const color = seriesColor(index)
-    return [
-      lineY(data, { x: 'x', y: 'y', stroke: color, strokeWidth: 2 }),
-      data.length <= MAX_MARKED_POINTS ? dot(data, { x: 'x', y: 'y', fill: color, title: 'title' }) : null,
-    ]
-  })
+function drawLines(plot: Plot, { series, x: xAxis, y: yAxis }: Chart): void {
+  for (const [index, { name, points }] of series.entries()) {
+    plot.line(points, { stroke: seriesColor(index) })
+    if (points.length > MAX_MARKED_POINTS) continue
+    for (const [x, y] of points) {
+      const title = `${name}: ${formatNumber(y)} ${yAxis.unit} at ${formatNumber(x)} ${xAxis.unit}`.trim()
+      plot.dot([x, y], { fill: seriesColor(index), title })
+    }
+  }
 }

@@ -1,7 +1,7 @@
 /** Renders self-contained HTML reports: one file with no scripts or external resources, in light and dark themes. */
 import type { Chart } from './chart.ts'
 import { seriesColor, renderChart } from './chart.ts'
-import type { Rows } from './text.ts'
+import { escapeHtml, type Rows } from './text.ts'
 
 const STYLE = `
 :root { color-scheme: light dark; --ink: #1c1c1c; --page: #fff; --soft: #666; --line: #ddd; --good: #00734f; --bad: #b3261e }
@@ -68,6 +68,3 @@ export function renderTable([head, ...body]: Rows): string {
   const rows = body.map((row) => `<tr>${row.map(renderCell).join('')}</tr>`)
   return `<div class="wide"><table><thead><tr>${heads}</tr></thead><tbody>${rows.join('\n')}</tbody></table></div>`
 }
-
-export const escapeHtml = (content: string): string =>
-  content.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;').replaceAll('"', '&quot;')

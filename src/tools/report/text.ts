@@ -26,3 +26,6 @@ export function markdownTable(rows: readonly (readonly string[])[]): string {
     { alignDelimiters: false },
   )
 }
+
+export const escapeHtml = (content: string): string =>
+  content.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;').replaceAll('"', '&quot;')

@@ -1,7 +1,7 @@
 /** Renders the result of `raftmq verify` as a self-contained HTML page. */
 import type { Chart, Series } from '../report/chart.ts'
-import { escapeHtml, page, renderFigure, renderTable } from '../report/page.ts'
-import { formatNumber } from '../report/text.ts'
+import { page, renderFigure, renderTable } from '../report/page.ts'
+import { escapeHtml, formatNumber } from '../report/text.ts'
 import { checkName, checkRows, sendsText, verdictText, type Verification } from './verification.ts'
 
 export function verificationPage(result: Verification): string {
