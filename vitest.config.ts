@@ -3,7 +3,7 @@ import { defineConfig } from 'vitest/config'
 
 /** Tests that start clusters or child processes, or run simulations and crash campaigns: `npm run test:integration`. */
 const integration = [
-  'test/{bench,chaos,cli,cluster,docs,examples,nestjs,sim,tools}/**/*.test.ts',
+  'test/{bench,chaos,cli,cluster,docs,examples,nestjs,packages,sim,tools}/**/*.test.ts',
   'test/**/*crash*.test.ts',
   'test/gateway/{amqp,contract,grpc,mqtt}/**/*.test.ts',
   'test/scripts.test.ts',
@@ -11,11 +11,11 @@ const integration = [
 const interop = 'test/interop/**'
 
 export default defineConfig({
-  // The examples import the package by name; resolve it to the sources.
+  // The examples import the packages by name; resolve them to the sources.
   resolve: {
     alias: {
-      'raftmq/client': new URL('src/client/index.ts', import.meta.url).pathname,
-      'raftmq/nestjs': new URL('src/nestjs/index.ts', import.meta.url).pathname,
+      '@raftmq/client': new URL('src/client/index.ts', import.meta.url).pathname,
+      '@raftmq/nestjs': new URL('src/nestjs/index.ts', import.meta.url).pathname,
     },
   },
   test: {

@@ -7,7 +7,7 @@ WORKDIR /opt/raftmq
 COPY .npmrc package.json package-lock.json ./
 RUN npm ci --ignore-scripts
 COPY . .
-RUN npm run build && npm prune --omit=dev --ignore-scripts && chmod -R a+rX .
+RUN npm run build && npm prune --omit=dev --ignore-scripts && rm -r dist/packages && chmod -R a+rX .
 
 FROM ${BASE_IMAGE}
 LABEL org.opencontainers.image.title="RaftMQ" org.opencontainers.image.licenses="Apache-2.0"

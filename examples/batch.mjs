@@ -1,7 +1,7 @@
 // Sends a batch: the messages are stored atomically at consecutive offsets.
 // npm start; node examples/batch.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PullConsumer } from 'raftmq/client'
+import { Producer, PullConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleReceipts'

@@ -1,7 +1,7 @@
 // Manual commit: ordered messages are committed or rolled back together, like the rows of a database transaction.
 // npm start; node examples/commit.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PushConsumer } from 'raftmq/client'
+import { Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleEntries'

@@ -1,7 +1,7 @@
 // Schedules messages for later delivery and recalls one of them.
 // npm start; node examples/delay.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PushConsumer } from 'raftmq/client'
+import { Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleReminders'

@@ -1,7 +1,7 @@
 // Filters by tag and by SQL expression. SQL needs enablePropertyFilter, which the local cluster enables.
 // npm start; node examples/filter.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PushConsumer, sql, tag } from 'raftmq/client'
+import { Producer, PushConsumer, sql, tag } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleOffers'

@@ -1,7 +1,7 @@
 // Looks up a message by key, by ID and by queue offset, like `raftmq message`.
 // npm start; node examples/find.mjs [namesrv]
 import process from 'node:process'
-import { AdminConnection, Messages, Producer } from 'raftmq/client'
+import { AdminConnection, Messages, Producer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleLetters'

@@ -3,7 +3,7 @@
 import { once } from 'node:events'
 import process from 'node:process'
 import { connectAsync } from 'mqtt'
-import { Producer, PushConsumer } from 'raftmq/client'
+import { Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const device = await connectAsync(`mqtt://${process.argv[3] ?? '127.0.0.1:1883'}`, { protocolVersion: 5 })

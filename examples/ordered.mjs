@@ -1,7 +1,7 @@
 // Messages with the same sharding key are consumed in order.
 // npm start; node examples/ordered.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PushConsumer } from 'raftmq/client'
+import { Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleAccounts'

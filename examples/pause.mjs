@@ -1,7 +1,7 @@
 // Pauses consumption while a dependency is down, so that messages do not exhaust their retries.
 // npm start; node examples/pause.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PushConsumer } from 'raftmq/client'
+import { Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleStock'

@@ -1,7 +1,7 @@
 // POP consumption: the broker tracks each message, and consumers do not own queues.
 // npm start; node examples/pop.mjs [namesrv]
 import process from 'node:process'
-import { PopConsumer, Producer } from 'raftmq/client'
+import { PopConsumer, Producer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleJobs'

@@ -1,7 +1,7 @@
 // Priority messages: POP consumers receive the urgent part of a backlog first.
 // npm start; node examples/priority.mjs [namesrv]
 import process from 'node:process'
-import { Admin, AdminConnection, PopConsumer, Producer } from 'raftmq/client'
+import { Admin, AdminConnection, PopConsumer, Producer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleTickets'

@@ -1,7 +1,7 @@
 // Polls, seeks and commits with a pull consumer.
 // npm start; node examples/pull.mjs [namesrv]
 import process from 'node:process'
-import { Producer, PullConsumer } from 'raftmq/client'
+import { Producer, PullConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleReadings'

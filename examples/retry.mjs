@@ -1,7 +1,7 @@
 // A failing message is retried, moved to the dead-letter topic, and resent once the problem is fixed.
 // npm start; node examples/retry.mjs [namesrv]
 import process from 'node:process'
-import { AdminConnection, DeadLetters, Producer, PushConsumer } from 'raftmq/client'
+import { AdminConnection, DeadLetters, Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleInvoices'

@@ -1,7 +1,7 @@
 // Filters on the broker with a JavaScript function, which applies to every consumer of the group.
 // npm start -- --script-filters; node examples/script-filter.mjs [namesrv]
 import process from 'node:process'
-import { AdminConnection, Producer, PushConsumer, ScriptFilters } from 'raftmq/client'
+import { AdminConnection, Producer, PushConsumer, ScriptFilters } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleBaskets'

@@ -2,7 +2,7 @@
 // npm start; node examples/shutdown.mjs [namesrv]
 import process from 'node:process'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Producer, PushConsumer } from 'raftmq/client'
+import { Producer, PushConsumer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleBoxes'

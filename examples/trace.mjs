@@ -1,7 +1,7 @@
 // Reads a message's trace, like `raftmq message trace` and `mqadmin queryMsgTraceById`.
 // npm start; node examples/trace.mjs [namesrv]
 import process from 'node:process'
-import { AdminConnection, Producer, PushConsumer, traceOf } from 'raftmq/client'
+import { AdminConnection, Producer, PushConsumer, traceOf } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleParcels'

@@ -1,7 +1,7 @@
 // A transactional message is delivered only if the local transaction commits.
 // npm start; node examples/transaction.mjs [namesrv]
 import process from 'node:process'
-import { PushConsumer, TransactionProducer } from 'raftmq/client'
+import { PushConsumer, TransactionProducer } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExamplePayments'

@@ -1,7 +1,7 @@
 // Sends and receives typed JSON payloads, validated on receipt.
 // npm start; node examples/typed.mjs [namesrv]
 import process from 'node:process'
-import { json, Producer, PushConsumer, TypedTopic } from 'raftmq/client'
+import { json, Producer, PushConsumer, TypedTopic } from '@raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 

@@ -1,5 +1,5 @@
-import { dirname } from 'node:path'
-import { build, install, main, npm, root, runNode, summary, tool } from './steps.mjs'
+import { join } from 'node:path'
+import { build, install, main, pack, root, runNode, summary, tool } from './steps.mjs'
 
 const checks = [
   { name: 'format (biome)', command: () => [tool('@biomejs/biome', 'biome'), ['format', '.']] },
@@ -7,24 +7,32 @@ const checks = [
   { name: 'types (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', '.']] },
   { name: 'types of the web console (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', 'console']] },
   { name: 'unused files and exports (knip)', command: () => [tool('knip'), []] },
-  { name: 'package (publint)', command: () => [tool('publint'), ['--strict']] },
+]
+
+/** The server is an ES module only. The clients must also work with `require` and every module resolution. */
+const packageChecks = ([name, tarball]) => [
+  { name: `package ${name} (publint)`, command: () => [tool('publint'), ['--strict', tarball]] },
   {
-    name: 'types of the package (attw)',
-    command: () => [tool('@arethetypeswrong/cli', 'attw'), ['--pack', '.', '--profile', 'esm-only']],
+    name: `types of ${name} (attw)`,
+    command: () => [
+      tool('@arethetypeswrong/cli', 'attw'),
+      [tarball, '--profile', name === 'raftmq' ? 'esm-only' : 'strict'],
+    ],
   },
 ]
 
-const USAGE = 'npm run check: checks formatting, lint rules, types, unused code and the published package'
+const USAGE = 'npm run check: checks formatting, lint rules, types, unused code and the packed packages'
 
 await main(async () => {
   await install()
   await build()
+  const tarballs = await pack(join(root, 'node_modules/.cache/raftmq/release'))
   const counts = { passed: 0, failed: 0, skipped: 0 }
-  for (const { name, command } of checks) {
+  for (const { name, command } of [...checks, ...Object.entries(tarballs).flatMap(packageChecks)]) {
     const started = performance.now()
     const [script, args] = command()
     const output = []
-    const code = await runNode(script, args, { capture: output, quiet: true, env: withNpm() })
+    const code = await runNode(script, args, { capture: output, quiet: true })
     const seconds = ((performance.now() - started) / 1000).toFixed(1)
     console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name} (${seconds} s)`)
     if (code !== 0) process.stdout.write(Buffer.concat(output))
@@ -33,10 +41,3 @@ await main(async () => {
   console.log(summary(counts))
   return counts.failed === 0 ? 0 : 1
 }, USAGE)
-
-/** attw runs `npm` by name, so make sure it is on the PATH. */
-function withNpm() {
-  const separator = process.platform === 'win32' ? ';' : ':'
-  const directories = [dirname(process.execPath), dirname(npm()), process.env.PATH ?? '']
-  return { PATH: directories.join(separator), INIT_CWD: root }
-}

@@ -11,12 +11,14 @@ import {
   renameSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs'
 import { constants, setPriority } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { bundleModules } from './bundle-modules.mjs'
+import { PACKAGES } from './client-packages.mjs'
 
 export const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 
@@ -159,11 +161,18 @@ const CONSOLE_SOURCES = [
   'src/http-api/api',
 ]
 
-/** Builds `dist/` from `src/` and `console/` unless it is up to date. */
+const PACKAGE_SOURCES = [
+  'scripts/bundle-modules.mjs',
+  'scripts/client-packages.mjs',
+  'package.json',
+  ...PACKAGES.map((name) => `src/${name}/README.md`),
+]
+
+/** Builds `dist/` from `src/` and `console/` unless it is up to date. The client packages are in `dist/packages/`. */
 export async function build() {
   await buildCached({
     out: 'dist',
-    sources: ['src', 'tsconfig.json', 'tsconfig.build.json', 'scripts/bundle-modules.mjs', ...CONSOLE_SOURCES],
+    sources: ['src', 'tsconfig.json', 'tsconfig.build.json', ...PACKAGE_SOURCES, ...CONSOLE_SOURCES],
     entry: 'cli/main.js',
     async produce(directory) {
       await runBuildTool(tool('typescript', 'tsc'), ['-p', 'tsconfig.build.json', '--outDir', directory])
@@ -178,6 +187,33 @@ export async function build() {
     },
   })
   chmodSync(join(root, 'dist/cli/main.js'), 0o755)
+  for (const name of PACKAGES) linkPackage(name)
+}
+
+/** Lets the examples and tests import a client package by its name. */
+function linkPackage(name) {
+  const link = join(root, 'node_modules/@raftmq', name)
+  if (existsSync(link)) return
+  mkdirSync(dirname(link), { recursive: true })
+  try {
+    symlinkSync(join('../../dist/packages', name), link, 'junction')
+  } catch (error) {
+    // A concurrent build was first.
+    if (error.code !== 'EEXIST') throw error
+  }
+}
+
+/** Packs the built packages into the directory `out`. Resolves with the path of each tarball, by package name. */
+export async function pack(out) {
+  mkdirSync(out, { recursive: true })
+  const directories = ['.', ...PACKAGES.map((name) => `./dist/packages/${name}`)]
+  const options = ['--ignore-scripts', '--loglevel=error', `--pack-destination=${out}`]
+  const output = []
+  const code = await runNode(npm(), ['pack', ...options, ...directories], { capture: output, quiet: true })
+  if (code !== 0) throw new Error(`npm pack failed: ${Buffer.concat(output).toString()}`)
+  const manifests = directories.map((directory) => readJson(join(root, directory, 'package.json')))
+  const tarballOf = ({ name, version }) => join(out, `${name.replace('@', '').replace('/', '-')}-${version}.tgz`)
+  return Object.fromEntries(manifests.map((manifest) => [manifest.name, tarballOf(manifest)]))
 }
 
 function buildConsole() {

@@ -1,5 +1,5 @@
-# Pushing a tag such as v0.1.0 runs CI, packs the package and attaches it to a draft GitHub release.
-# Publishing to npm is a manual step: npm publish raftmq-VERSION.tgz
+# Pushing a tag such as v0.1.0 runs CI, packs the server and the clients and attaches them to a draft GitHub release.
+# Publishing to npm is a manual step: npm publish FILE for each tarball, raftmq-client before raftmq-nestjs.
 name: Release
 
 on:
@@ -29,16 +29,18 @@ jobs:
       - name: Check that the tag matches package.json
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
       - run: npm ci
-      - run: npm pack
-      - name: Install the tarball into an empty project
+      - run: npm run package
+      - name: Install the tarballs into an empty project
         working-directory: ${{ runner.temp }}
         run: |
           npm init --yes
-          npm install "$GITHUB_WORKSPACE"/raftmq-*.tgz
+          npm install "$GITHUB_WORKSPACE"/release/raftmq-*.tgz
           npx --no -- raftmq --help
+          node --eval 'require("@raftmq/client"); require("@raftmq/nestjs")'
       - name: Create the draft release
+        working-directory: release
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
           sha256sum raftmq-*.tgz > SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" raftmq-*.tgz SHA256SUMS --draft --verify-tag --notes-file CHANGELOG.md
+          gh release create "$GITHUB_REF_NAME" raftmq-*.tgz SHA256SUMS --draft --verify-tag --notes-file ../CHANGELOG.md

@@ -1,7 +1,7 @@
 /** The rows and columns of the failover matrix, and how they are divided among independent clusters. */
 
 export const CLIENTS = {
-  own: '`raftmq/client`',
+  own: '`@raftmq/client`',
   'java-direct': 'Stock Java, direct',
   'java-stable': 'Stock Java, stable address',
   'java-proxy': 'Stock Java, proxy',

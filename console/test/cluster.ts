@@ -7,7 +7,7 @@ import { requestOf, type Input, type Output, type RouteName } from '../../src/ht
 import { PackageProcesses, type Run } from '../../test/support/package-processes.ts'
 import { freePorts } from '../../testkit/ports.ts'
 
-export * as client from '../../dist/client/index.js'
+export * as client from '../../dist/packages/client/index.js'
 
 export const ADMIN = { username: 'admin', password: 'a-long-test-password' }
 

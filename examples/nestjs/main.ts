@@ -4,7 +4,7 @@ import process from 'node:process'
 import { Controller, Injectable, Module } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { Ctx, EventPattern, MessagePattern, Payload } from '@nestjs/microservices'
-import { RaftmqClient, RaftmqContext, RaftmqModule, RaftmqRecord, RaftmqServer } from 'raftmq/nestjs'
+import { RaftmqClient, RaftmqContext, RaftmqModule, RaftmqRecord, RaftmqServer } from '@raftmq/nestjs'
 import { firstValueFrom, ReplaySubject } from 'rxjs'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'

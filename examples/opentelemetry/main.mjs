@@ -3,7 +3,7 @@
 import process from 'node:process'
 import { SpanKind, trace } from '@opentelemetry/api'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
-import { Producer, PullConsumer, PushConsumer } from 'raftmq/client'
+import { Producer, PullConsumer, PushConsumer } from '@raftmq/client'
 
 // A real application would export to a collector.
 const exporter = new InMemorySpanExporter()

@@ -1,4 +1,4 @@
-/** The public client API: `import { Producer, PushConsumer } from 'raftmq/client'`. */
+/** The public client API: `import { Producer, PushConsumer } from '@raftmq/client'`. */
 export { Access } from './admin/access.ts'
 export type { AclRule, UserSettings } from './admin/access.ts'
 export { Admin } from './admin/admin.ts'

@@ -1,4 +1,4 @@
-/** The NestJS integration: `import { RaftmqModule, RaftmqServer } from 'raftmq/nestjs'`. */
+/** The NestJS integration: `import { RaftmqModule, RaftmqServer } from '@raftmq/nestjs'`. */
 export { RaftmqClient, RaftmqRecord } from './client.ts'
 export type { RaftmqClientOptions, RaftmqRecordOptions } from './client.ts'
 export type { RaftmqEvents, RaftmqStatus } from './connection.ts'

@@ -373,7 +373,7 @@ test('a command that retries eventually reports the unreachable name server', as
 
 test('the client loads native addons lazily', async () => {
   const program = join(dir, 'program.mjs')
-  const client = new URL('../../dist/client/index.js', import.meta.url).href
+  const client = new URL('../../dist/packages/client/index.js', import.meta.url).href
   const text = `
     import { createRequire } from 'node:module'
     import { Producer } from '${client}'

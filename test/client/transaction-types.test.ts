@@ -10,7 +10,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url))
 const typescript5 = join(root, 'node_modules/@arethetypeswrong/core/node_modules/typescript/bin/tsc')
 
 const sample = `
-import type { TransactionProducer } from 'raftmq/client'
+import type { TransactionProducer } from '@raftmq/client'
 declare const producer: TransactionProducer
 declare function pay(): Promise<void>
 const message = { topic: 'T', body: 'x' }
@@ -38,7 +38,7 @@ test('TypeScript 5 infers transaction states and rejects a misspelled one', () =
     allowImportingTsExtensions: true,
     types: ['node'],
     typeRoots: [join(root, 'node_modules/@types')],
-    paths: { 'raftmq/client': [join(root, 'src/client/index.ts')] },
+    paths: { '@raftmq/client': [join(root, 'src/client/index.ts')] },
   }
   writeFileSync(join(dir, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['*.mts'] }))
   writeFileSync(join(dir, 'sample.mts'), sample)

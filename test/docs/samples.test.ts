@@ -29,12 +29,18 @@ function compile(sources: readonly string[], ...flags: string[]): string {
 beforeAll(() => {
   project = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
   writeFileSync(join(project, 'package.json'), '{"type":"module"}')
-  // Install the package's manifest and fresh declarations, so that the test does not depend on a previous build.
+  // Install the packages with fresh declarations, so that the test does not depend on a previous build.
   const installed = join(project, 'node_modules/raftmq')
   expect(tsc('-p', inRepository('tsconfig.build.json'), '--emitDeclarationOnly', '--outDir', `${installed}/dist`)).toBe(
     '',
   )
   writeFileSync(join(installed, 'package.json'), readPage('package.json'))
+  for (const name of ['client', 'nestjs']) {
+    const directory = join(project, 'node_modules/@raftmq', name)
+    mkdirSync(directory, { recursive: true })
+    writeFileSync(join(directory, 'package.json'), '{"type":"module","types":"index.d.ts"}')
+    writeFileSync(join(directory, 'index.d.ts'), `export * from '../../raftmq/dist/${name}/index.js'`)
+  }
   symlinkSync(inRepository('node_modules'), join(installed, 'node_modules'), 'junction')
   for (const name of ['@nestjs', '@types', 'pino', 'rxjs']) {
     symlinkSync(inRepository(`node_modules/${name}`), join(project, 'node_modules', name), 'junction')
@@ -52,15 +58,14 @@ test('the README sample compiles with an unmodified tsconfig.json', () => {
 })
 
 test('the samples in the guides compile', () => {
-  const samples = ['docs/client/guide.md', 'docs/client/script-filters.md', 'docs/operations/security.md'].flatMap(
-    (page) => codeBlocks(page, 'ts'),
-  )
+  const guides = ['docs/client/guide.md', 'docs/client/script-filters.md', 'docs/operations/security.md']
+  const samples = [...guides, 'src/client/README.md'].flatMap((page) => codeBlocks(page, 'ts'))
   expect(samples.length).toBeGreaterThan(5)
   expect(compile(samples, '--types', 'node')).toBe('')
 })
 
 test('the NestJS samples compile', () => {
-  const samples = codeBlocks('docs/client/nestjs.md', 'ts')
+  const samples = ['docs/client/nestjs.md', 'src/nestjs/README.md'].flatMap((page) => codeBlocks(page, 'ts'))
   expect(compile(samples, '--types', 'node', '--experimentalDecorators', '--emitDecoratorMetadata')).toBe('')
 })
 
@@ -72,7 +77,7 @@ test('a sample with a type error does not compile', () => {
 test('optional options accept undefined under exactOptionalPropertyTypes', () => {
   const sample = `
     import type { StartClusterOptions } from 'raftmq'
-    import type * as client from 'raftmq/client'
+    import type * as client from '@raftmq/client'
     interface All {
       producer: client.ProducerOptions
       batch: client.BatchOptions

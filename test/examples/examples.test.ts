@@ -3,7 +3,7 @@ import process from 'node:process'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { startCluster, type Cluster } from '../../src/index.ts'
 
-/** The expected output of each example, sorted. vitest.config.ts maps `raftmq/client` to the sources. */
+/** The expected output of each example, sorted. vitest.config.ts maps `@raftmq/client` to the sources. */
 const printed: Readonly<Record<string, readonly string[]>> = {
   'batch.mjs': ['booked: bread, milk, salt', 'relative offsets: 0, 1, 2'],
   'broadcast.mjs': ['kitchen: language=de', 'office: language=de'],

@@ -1,8 +1,6 @@
 /** Real Nest applications against an in-process cluster. */
-import { execFile } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { Catch, Controller, Inject, Injectable, Module, ParseIntPipe, Scope } from '@nestjs/common'
 import { UseFilters, UseGuards, UseInterceptors } from '@nestjs/common'
 import type { CallHandler, ExecutionContext, INestMicroservice, ModuleMetadata } from '@nestjs/common'
@@ -37,7 +35,6 @@ import { silentLog } from '../../src/lib/log.ts'
 import { formatProperties } from '../../src/lib/properties.ts'
 import { RAFTMQ_TRANSPORT, RaftmqClient, RaftmqContext, RaftmqModule, RaftmqRecord } from '../../src/nestjs/index.ts'
 import { RaftmqServer, topicOf, type RaftmqServerOptions } from '../../src/nestjs/index.ts'
-import { checkout } from '../../testkit/paths.ts'
 import { clientAs, tlsProperties } from '../support/certificates.ts'
 import { buildPackage } from '../support/package-processes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -256,15 +253,6 @@ describe('@MessagePattern', () => {
     }
     expect(await ask('[4,5]')).toMatchObject({ sum: 9 })
     expect(await ask('[4,', { 'content-type': 'application/json' })).toMatchObject({ status: 'error' })
-  })
-
-  test('works in the CommonJS build', async () => {
-    const program = `
-      const { RaftmqClient } = require('raftmq/nestjs')
-      const client = new RaftmqClient({ namesrv: process.argv[1], compression: 'zstd', compressOverBytes: 0, replyTimeoutMs: 60000 })
-      client.send('scoped', {}).subscribe({ next: (count) => console.log('count ' + count), complete: () => client.close() })`
-    const args = ['--input-type=commonjs', '-e', program, cluster.namesrv]
-    expect((await promisify(execFile)(process.execPath, args, { cwd: checkout })).stdout).toBe('count 1\n')
   })
 })
 

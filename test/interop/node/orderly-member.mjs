@@ -1,5 +1,5 @@
 // Runs an ordered RaftMQ consumer and prints one JSON line per message. Arguments: name server, topic, group.
-import { PushConsumer } from '../../../dist/client/index.js'
+import { PushConsumer } from '@raftmq/client'
 
 const [namesrv, topic, group] = process.argv.slice(2)
 

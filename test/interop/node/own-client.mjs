@@ -1,7 +1,7 @@
 // Runs the RaftMQ client and prints one line per observation. Arguments: name server, a single-queue topic, a group
 // prefix.
 import { setTimeout as pause } from 'node:timers/promises'
-import { Producer, PushConsumer, sql, tag, TransactionProducer } from '../../../dist/client/index.js'
+import { Producer, PushConsumer, sql, tag, TransactionProducer } from '@raftmq/client'
 
 const [namesrv, topic, prefix] = process.argv.slice(2)
 const WITHIN_MS = 60_000

@@ -1,6 +1,6 @@
 // Produces message traces for mqadmin to find and prints the message ids as JSON. Arguments: name server, a
 // single-queue topic, a group prefix.
-import { Producer, PushConsumer, TransactionProducer } from '../../../dist/client/index.js'
+import { Producer, PushConsumer, TransactionProducer } from '@raftmq/client'
 
 const [namesrv, topic, prefix] = process.argv.slice(2)
 const WITHIN_MS = 50_000

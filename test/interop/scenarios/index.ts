@@ -20,7 +20,6 @@ import { requestsOverTwoNodes } from './kill/requests.ts'
 import { migration } from './migration.ts'
 import { oldClients } from './old-clients.ts'
 import { orderedPop, orderedPopFailover } from './ordered-pop.ts'
-import { packed } from './package.ts'
 import { pop, popFailover } from './pop.ts'
 import { priority } from './priority.ts'
 import { produce } from './produce.ts'
@@ -55,7 +54,6 @@ export const concurrent: readonly Scenario[] = [
   ...orderedPop,
   ...priority,
   ...programs,
-  ...packed,
   ...administer,
   ...adminTable,
   ...adminUnsupported,

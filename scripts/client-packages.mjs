@@ -1,0 +1,154 @@
+// Writes @raftmq/client and @raftmq/nestjs: code in both module formats, declarations and generated manifests
+// (docs/internals/decisions/0031-client-packages.md).
+import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { isBuiltin } from 'node:module'
+import { dirname, join, posix, sep } from 'node:path'
+
+/** Each is built from `src/<name>/index.ts` and named `@raftmq/<name>`. */
+export const PACKAGES = ['client', 'nestjs']
+
+const inRepository = (path) => new URL(`../${path}`, import.meta.url)
+const server = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'))
+
+/** The fields of each manifest that cannot be derived from the code. */
+const MANIFESTS = {
+  client: {
+    description: 'Producers, consumers and an admin client for RaftMQ and Apache RocketMQ.',
+    peerDependencies: { '@opentelemetry/api': '^1.9.0' },
+    peerDependenciesMeta: { '@opentelemetry/api': { optional: true } },
+  },
+  nestjs: {
+    description: 'A NestJS microservice transport and client for RaftMQ and Apache RocketMQ.',
+    peerDependencies: {
+      '@nestjs/common': '^11.0.0 || ^12.0.0',
+      '@nestjs/microservices': '^11.0.0 || ^12.0.0',
+      rxjs: '^7.2.0',
+    },
+  },
+}
+
+/** Loaded through `createRequire` on first use, so the bundler does not see them. */
+const LAZY_DEPENDENCIES = { client: ['@bokuweb/zstd-wasm', 'lz4-napi'], nestjs: [] }
+
+/** Both formats share the declarations, because copies of classes with private fields would be incompatible types. */
+const COMMONJS_TYPES = `// @ts-ignore -- "module": "node16" objects to the format of these declarations, but resolves them.
+export * from './index.js'
+`
+
+const INTERNAL_TYPES = '// For @raftmq/nestjs only. These exports may change in any release.\nexport {}\n'
+
+/** Writes the packages to `directory/packages`, from a Rollup build of their entries and the declarations in `directory`. */
+export async function writePackages(bundle, directory) {
+  const write = (path, text) => {
+    mkdirSync(dirname(join(directory, 'packages', path)), { recursive: true })
+    writeFileSync(join(directory, 'packages', path), text)
+  }
+  const chunks = [...(await chunksOf(bundle, 'es', directory)), ...(await chunksOf(bundle, 'cjs', directory))]
+  for (const { fileName, code } of chunks) {
+    write(fileName, code.replace(/'\.\.\/client\/internal\.c?js'/, "'@raftmq/client/internal'"))
+  }
+  for (const name of PACKAGES) {
+    const own = chunks.filter(({ fileName }) => fileName.startsWith(`${name}/`))
+    const manifest = manifestOf(name, own)
+    write(`${name}/package.json`, `${JSON.stringify(manifest, undefined, 2)}\n`)
+    for (const [path, text] of declarationsOf(name, directory)) write(`${name}/types/${path}`, text)
+    write(`${name}/index.d.ts`, `export * from './types/${name}/index.js'\n`)
+    write(`${name}/index.d.cts`, COMMONJS_TYPES)
+    copyFileSync(inRepository(`src/${name}/README.md`), join(directory, 'packages', name, 'README.md'))
+    copyFileSync(inRepository('LICENSE'), join(directory, 'packages', name, 'LICENSE'))
+  }
+  for (const extension of ['ts', 'cts']) write(`client/internal.d.${extension}`, INTERNAL_TYPES)
+}
+
+/** Everything outside `src/nestjs` goes into the chunk `client/internal`, which both entries import. */
+async function chunksOf(bundle, format, directory) {
+  const fileNames = format === 'es' ? '[name].js' : '[name].cjs'
+  const isInternal = (id) =>
+    !id.startsWith(join(directory, 'nestjs') + sep) && id !== join(directory, 'client/index.js')
+  // The client only passes its location to `createRequire`, which also accepts a path. esbuild leaves `import.meta`
+  // empty when it converts an application to CommonJS.
+  const location = format === 'es' ? '(import.meta.url ?? __filename)' : '__filename'
+  const { output } = await bundle.generate({
+    format,
+    entryFileNames: fileNames,
+    chunkFileNames: fileNames,
+    manualChunks: (id) => (isInternal(id) ? 'client/internal' : undefined),
+    hoistTransitiveImports: false,
+    minifyInternalExports: false,
+    // Jest does not support `import()` by default.
+    dynamicImportInCjs: false,
+    plugins: [{ name: 'location', resolveImportMeta: (property) => (property === 'url' ? location : undefined) }],
+  })
+  return output
+}
+
+function manifestOf(name, chunks) {
+  const { description, ...peers } = MANIFESTS[name]
+  const imported = chunks
+    .flatMap(({ imports }) => imports)
+    .filter((id) => !isBuiltin(id) && !id.startsWith(`${name}/`))
+    .map((id) => (id.startsWith('client/') ? '@raftmq/client' : /^(@[^/]+\/)?[^/]+/.exec(id)[0]))
+    .filter((id) => !(id in peers.peerDependencies))
+  // The client's version is exact, because `@raftmq/client/internal` is not a stable interface.
+  const versions = { ...server.dependencies, '@raftmq/client': server.version }
+  const dependencies = [...imported, ...LAZY_DEPENDENCIES[name]].map((id) => {
+    if (versions[id] === undefined) throw new Error(`@raftmq/${name} imports ${id}; add it to package.json`)
+    return [id, versions[id]]
+  })
+  const { version, license, keywords, type, engines, sideEffects } = server
+  return {
+    name: `@raftmq/${name}`,
+    version,
+    description,
+    license,
+    keywords,
+    type,
+    engines,
+    sideEffects,
+    main: './index.cjs',
+    types: './index.d.cts',
+    exports: {
+      '.': conditionsOf('index'),
+      ...(name === 'client' && { './internal': conditionsOf('internal') }),
+      './package.json': './package.json',
+    },
+    dependencies: Object.fromEntries(dependencies.toSorted(([a], [b]) => a.localeCompare(b, 'en'))),
+    ...peers,
+    publishConfig: { access: 'public' },
+  }
+}
+
+/**
+ * Node.js (`module-sync`) and bundlers (`module`) load the ES module for `require` too, so an application that mixes the
+ * formats gets one copy of each class. The CommonJS build is for loaders that cannot do that, such as Jest.
+ */
+function conditionsOf(file) {
+  const esm = `./${file}.js`
+  return {
+    types: { import: `./${file}.d.ts`, require: `./${file}.d.cts` },
+    'module-sync': esm,
+    module: esm,
+    import: esm,
+    require: `./${file}.cjs`,
+  }
+}
+
+/** Returns the text of each declaration file that the package's entry reaches, by its path in `directory`. */
+function declarationsOf(name, directory) {
+  const files = new Map([[`${name}/index.d.ts`, '']])
+  // The iteration also visits the files that it adds.
+  for (const path of files.keys()) {
+    const follow = (_match, specifier) => {
+      const target = posix.join(posix.dirname(path), `${specifier}.d.ts`)
+      if (name !== 'client' && target === 'client/index.d.ts') return "'@raftmq/client'"
+      if (name !== 'client' && target.startsWith('client/')) {
+        throw new Error(`the declarations in ${path} refer to ${target}; import the type from client/index.ts`)
+      }
+      if (!files.has(target)) files.set(target, '')
+      return `'${specifier}.js'`
+    }
+    const text = readFileSync(join(directory, path), 'utf8')
+    files.set(path, text.replaceAll(/(?<=from |import\()['"](\.[^'"]+)\.[jt]s['"]/g, follow))
+  }
+  return files
+}
