@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { type ClientSession, ForwardedSession, type Principal } from '../../src/broker/api/context.ts'
-import type { OperationName, RequestOf, ResultOf } from '../../src/broker/api/operations.ts'
+import { type OperationName, operations, type RequestOf, type ResultOf } from '../../testkit/operations.ts'
 import { standaloneBudgets } from '../../src/broker/limits/registries.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { RemoteBroker } from '../../src/gateway/routing/remote-broker.ts'
@@ -76,7 +76,7 @@ export class Caller {
       deadlineMs: systemClock.monotonicMs() + timeoutMs,
     }
     return new Promise((resolve, reject) =>
-      this.#broker.call(operation, context, request, (...outcome) =>
+      this.#broker.call(operations[operation], context, request, (...outcome) =>
         outcome[0] === undefined ? resolve(outcome[1]) : reject(outcome[0]),
       ),
     )

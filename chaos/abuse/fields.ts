@@ -1,6 +1,6 @@
 /** Calls every operation with each field omitted, at its bound and above it, and checks what each user achieves. */
 import { pack } from 'msgpackr'
-import { isOperationName, type OperationName, operations } from '../../src/broker/api/operations.ts'
+import { isOperationName, type OperationName, operations } from '../../testkit/operations.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { describe, isObject } from '../../src/lib/guards.ts'
 import { HONEST_MARK, HONEST_NAME } from '../fuzz/honest-clients.ts'

@@ -1,6 +1,5 @@
 /** Attacks that create state until they are refused, and the administrator's view of that state. */
-import { operations, type OperationName, type ResultOf } from '../../src/broker/api/operations.ts'
-import { type TableBudgetSpec, tableBudgets } from '../../src/broker/common/budgets.ts'
+import { type OperationName, operations, type ResultOf, tableBudgets } from '../../testkit/operations.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { describe } from '../../src/lib/guards.ts'
 import type { Caller } from './caller.ts'
@@ -45,7 +44,7 @@ export async function deleteState(tenant: Tenant): Promise<void> {
   // Deleting a row can be refused while another refers to it, so the second pass deletes those.
   for (let pass = 0; pass < 2; pass++) {
     for (const budget of (await usageOf(tenant)).keys()) {
-      if (!Object.hasOwn(tableBudgets, budget)) continue
+      if (!tableBudgets.has(budget)) continue
       for (let after: string | undefined, hasMore = true; hasMore; ) {
         const page = await admin.call('listRows', { budget, owner, after })
         await admin.call('deleteRows', { budget, keys: page.rows.map(({ key }) => key) })
@@ -53,7 +52,7 @@ export async function deleteState(tenant: Tenant): Promise<void> {
       }
     }
   }
-  const left = [...(await usageOf(tenant)).keys()].filter((budget) => Object.hasOwn(tableBudgets, budget))
+  const left = [...(await usageOf(tenant)).keys()].filter((budget) => tableBudgets.has(budget))
   if (left.length > 0) throw new Error(`an administrator cannot delete the rows of ${left.join(', ')}`)
 }
 
@@ -103,9 +102,7 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean, cac
       return () => Promise.reject(error)
     })
     const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
-    const isCache = Object.entries<TableBudgetSpec>(tableBudgets).some(
-      ([name, spec]) => name === budget && spec.isCache,
-    )
+    const isCache = [...tableBudgets].some(([name, spec]) => name === budget && spec.isCache)
     const { refusal, failure, bytes } = await (isCache
       ? repeat(step, measure, CACHE_STALLED_ROUNDS_MAX, cacheBytesMax)
       : repeat(step, measure, STALLED_ROUNDS_MAX))

@@ -1,8 +1,9 @@
 /** Fills each replicated table as a hostile user would. The type requires an entry for every budget of a table. */
 import { CLIENT_ID_LENGTH_MAX } from '../../src/broker/api/fields.ts'
-import type { MqttAction } from '../../src/broker/api/mqtt-shapes.ts'
-import type { RequestOf } from '../../src/broker/api/operations.ts'
-import type { Exemption, TableBudgetName } from '../../src/broker/common/budgets.ts'
+import type { TableBudgetName } from '../../src/broker/features.ts'
+import type { MqttAction } from '../../src/broker/mqtt/shapes.ts'
+import type { RequestOf } from '../../testkit/operations.ts'
+import type { Exemption } from '../../src/broker/common/budgets.ts'
 import { brokerError } from '../../src/broker/common/errors.ts'
 import { TEMPORARY_PREFIX } from '../../src/broker/jms/names.ts'
 import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'

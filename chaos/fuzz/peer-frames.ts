@@ -1,10 +1,9 @@
 /** Hostile peer traffic: a handshake in a member's name, then Raft messages and forwarded requests. */
-import {
-  COMMAND_VERSION,
-  encodePeerFrame,
-  PEER_FORMAT_VERSION,
-  PeerFrameKind,
-} from '../../src/broker/peers/peer-wire.ts'
+import { ForwardedSession } from '../../src/broker/api/context.ts'
+import { encodeCall } from '../../src/broker/forwarding/call-codec.ts'
+import { FORWARD_METHOD } from '../../src/broker/forwarding/forwarder.ts'
+import { encodePeerFrame, PEER_FORMAT_VERSION, PeerFrameKind } from '../../src/broker/peers/peer-wire.ts'
+import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import { chance, edgeNumbers, mutateBytes, mutateValue, pick } from './mutations.ts'
 
@@ -16,7 +15,10 @@ export function peerConversation(random: Random, to: string, members: readonly s
   const term = pick(random, [2, 1_000, 2 ** 53 - 1])
   const hello = {
     formatVersion: PEER_FORMAT_VERSION,
-    commandVersion: COMMAND_VERSION,
+    featureLevel: pick(random, [1, 1, 1, 2 ** 53 - 1]),
+    supportedLevel: 1,
+    brokerName: 'broker-a',
+    brokerClusterName: 'DefaultCluster',
     group: 'broker-a',
     from,
     to,
@@ -40,10 +42,24 @@ export function peerConversation(random: Random, to: string, members: readonly s
     runs: [],
     memberships: [],
   }
-  const frame = (kind: PeerFrameKind, meta: unknown): Buffer => {
+  const frame = (kind: PeerFrameKind, meta: unknown, payload: readonly Buffer[] = []): Buffer => {
     const mutated = Buffer.isBuffer(meta) || chance(random, 0.6) ? meta : mutateValue(random, meta)
-    const bytes = Buffer.concat(encodePeerFrame(kind, mutated, []))
+    const bytes = Buffer.concat(encodePeerFrame(kind, mutated, payload))
     return chance(random, 0.1) ? mutateBytes(random, bytes) : bytes
+  }
+  const forgedCall = (): Buffer[] => {
+    const fields = { topic: 'checked', AccessKey: 'admin' }
+    const request = {
+      code: 215,
+      language: 0,
+      version: 0,
+      oneway: false,
+      isChecked: true,
+      fields,
+      body: Buffer.alloc(0),
+    }
+    const context = { principal: { username: 'admin' }, session: new ForwardedSession('127.0.0.1', 1) }
+    return encodeCall(remotingRequest, context, chance(random, 0.6) ? request : mutateValue(random, request), 1_000)
   }
   const fixedLayoutMeta = (): Buffer => {
     const bytes = Buffer.alloc(49, pick(random, [1, 2]))
@@ -54,12 +70,7 @@ export function peerConversation(random: Random, to: string, members: readonly s
   const generators = [
     () => frame(PeerFrameKind.raft, { ...raft, type: pick(random, ['vote', 'preVote', 'append', 'timeoutNow']) }),
     () => frame(PeerFrameKind.fixedLayout, fixedLayoutMeta()),
-    () =>
-      frame(PeerFrameKind.request, {
-        id: 1,
-        method: 'forward',
-        meta: { code: 215, isChecked: true, fields: { topic: 'checked', AccessKey: 'admin' } },
-      }),
+    () => frame(PeerFrameKind.request, { id: 1, method: FORWARD_METHOD }, forgedCall()),
     () => frame(pick(random, Object.values(PeerFrameKind)), hello),
   ]
   const handshake = chance(random, 0.9) ? [frame(PeerFrameKind.hello, hello)] : []

@@ -8,6 +8,7 @@ import { memberScenarios } from './members.ts'
 import { networkScenarios } from './networks.ts'
 import { processScenarios } from './processes.ts'
 import { resourceScenarios } from './resources.ts'
+import { upgradeScenarios } from './upgrades.ts'
 
 export const scenarios: readonly Scenario[] = [
   ...processScenarios,
@@ -16,6 +17,7 @@ export const scenarios: readonly Scenario[] = [
   ...diskScenarios,
   ...corruptionScenarios,
   ...memberScenarios,
+  ...upgradeScenarios,
   ...networkScenarios,
   ...resourceScenarios,
 ]
@@ -34,4 +36,5 @@ export const smoke: readonly string[] = [
   'kill-two-leaders-of-everything',
   'consumers-without-quorum',
   'topic-grows',
+  'upgrade-and-roll-back',
 ]

@@ -2,6 +2,7 @@
  * Runs the production code of a broker group and its name servers in one process, with simulated time, network and
  * disks.
  */
+import type { AnyFeature } from '../../src/broker/api/feature.ts'
 import { startBroker } from '../../src/server/main.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -71,6 +72,8 @@ export class Cluster {
   readonly lostPower = new Set<string>()
   readonly memory: MemoryBounds
   readonly nameServers: readonly NameServer[]
+  /** What the build that is installed on a machine has beyond this one. It takes effect at the next start. */
+  moreFeaturesOf: (machine: Machine) => readonly AnyFeature[] = () => []
   readonly #settings: NodeSettings
   #machines: readonly Machine[]
   #nextPid = 100
@@ -185,6 +188,7 @@ export class Cluster {
         clock,
         random: seededRandom(this.random.integer(0, 0xffffffff)),
         pid,
+        moreFeatures: this.moreFeaturesOf(machine),
         bootId: () => `${id}-${machine.boots}`,
         fileSystem: view,
         openDatabase: view.openDatabase,

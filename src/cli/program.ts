@@ -47,7 +47,9 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       load: () => import('./commands/member.ts'),
     },
     mode: { summary: 'show or change the flush and replication modes', load: () => import('./commands/mode.ts') },
+    upgrade: { summary: 'show or finalize a rolling upgrade', load: () => import('./commands/upgrade.ts') },
     clean: { summary: 'delete expired data now', load: () => import('./commands/clean.ts') },
+    call: { summary: 'call a broker operation by name', load: () => import('./commands/call.ts') },
   },
   'Back up, migrate and recover': {
     backup: { summary: 'create or restore a backup of a broker group', load: () => import('./commands/backup.ts') },

@@ -45,3 +45,36 @@ export class FairShares {
     else this.#held.set(owner, held)
   }
 }
+
+export interface WorkLimits {
+  readonly count: number
+  /** A larger request is accepted when nothing else is in progress. */
+  readonly bytes: number
+}
+
+/** `FairShares` of the number and of the size of requests. */
+export class WorkShares {
+  readonly #limits: WorkLimits
+  readonly #count = new FairShares()
+  readonly #bytes = new FairShares()
+
+  constructor(limits: WorkLimits) {
+    this.#limits = limits
+  }
+
+  get count(): number {
+    return this.#count.total
+  }
+
+  /** Returns the function that gives the request's share back, or undefined if its owner has no room. */
+  take(owner: string, bytes: number): (() => void) | undefined {
+    const isFull = this.#bytes.total > 0 && !this.#bytes.fits(owner, bytes, this.#limits.bytes)
+    if (isFull || !this.#count.fits(owner, 1, this.#limits.count)) return undefined
+    this.#count.add(owner, 1)
+    this.#bytes.add(owner, bytes)
+    return () => {
+      this.#count.add(owner, -1)
+      this.#bytes.add(owner, -bytes)
+    }
+  }
+}

@@ -69,7 +69,7 @@ export function writeNodeProperties(node: NodePlan, namesrv: string): string {
   const comment =
     'Rewritten by raftmq on every start. Your settings are preserved, except for addresses, directories, members and the mode.'
   nodeTextFiles.write(file, formatProperties([...node.properties, ['namesrvAddr', namesrv]], comment))
-  // Earlier versions left it readable by everyone.
+  // It may hold credentials.
   chmodSync(file, PRIVATE_FILE)
   return file
 }

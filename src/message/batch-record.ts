@@ -10,7 +10,7 @@
  * records exist only in the log and in pull responses to our own client. For every other reader, the store unpacks their
  * messages into ordinary records.
  *
- * The magic code marks them, because clients control `sysFlag` and earlier versions stored its batch bits unchecked.
+ * The magic code marks them, because clients control `sysFlag`.
  */
 import { Buffer } from 'node:buffer'
 import { errorMessage } from '../lib/errors.ts'

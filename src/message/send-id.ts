@@ -77,7 +77,7 @@ const SENDS_TABLE_BYTES = Buffer.from([0xa0 + SENDS_TABLE.length, ...Buffer.from
 
 /**
  * Whether an entry's command holds the receipts of sends. A command is the MessagePack array
- * `[version, table, op, args]`, whose header and version take one byte each.
+ * `[table, op, args]`, whose header takes one byte.
  */
 export const isReceipts = (command: Buffer): boolean =>
-  command.subarray(2, 2 + SENDS_TABLE_BYTES.length).equals(SENDS_TABLE_BYTES)
+  command.subarray(1, 1 + SENDS_TABLE_BYTES.length).equals(SENDS_TABLE_BYTES)

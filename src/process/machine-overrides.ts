@@ -10,4 +10,10 @@ export function setMachineOverrides(factory: () => Overrides): void {
   create = factory
 }
 
-export const machineOverrides = (): Overrides => create()
+/** A preloaded module adds features through this global, which works although this module is bundled (`testkit/next-level.ts`). */
+const MORE_FEATURES = Symbol.for('raftmq.moreFeatures')
+
+export const machineOverrides = (): Overrides & Pick<BrokerParts, 'moreFeatures'> => ({
+  moreFeatures: Reflect.get(globalThis, MORE_FEATURES),
+  ...create(),
+})

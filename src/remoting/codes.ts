@@ -180,6 +180,8 @@ export const RaftmqCode = {
   GET_TABLES_STATE: 700_002,
   /** Lets a node count the votes of untrusted voters (unclean election). */
   ACCEPT_UNTRUSTED_VOTES: 700_003,
+  /** Calls a public operation by name, with a JSON request and result. */
+  CALL_OPERATION: 700_100,
   GET_MEMBERS: 700_011,
   CHANGE_MEMBERS: 700_012,
   JOIN_MASTER: 700_013,

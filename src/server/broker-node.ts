@@ -5,12 +5,18 @@
  *   Raft, register with name servers.
  * - Stop: transfer leadership, unregister, complete in-flight requests, flush, unlock the data directory.
  */
+import type { Operation } from '../broker/api/operation.ts'
+import { createTables, type Tables } from '../broker/features.ts'
+import type { ReplicatedState } from '../broker/node/replicated-state.ts'
+import { operationsOf } from '../broker/node/running-features.ts'
+import { publicOperationsRoute } from '../gateway/remoting/public-operations.ts'
+import { sleep } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { errorMessage, formatErrorForLog, toError } from '../lib/errors.ts'
-import type { Command, Proposals } from '../broker/common/ports.ts'
+import type { Command } from '../broker/common/ports.ts'
+import { membersOf } from '../raft/membership/memberships.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
-import { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { isModeCommand } from '../broker/metadata/group-mode.ts'
 import { Leadership } from '../broker/replication/leadership.ts'
 import type { KnownLeader } from '../broker/group/leader-locator.ts'
@@ -21,31 +27,27 @@ import { MetadataInit } from './metadata-init.ts'
 import { NamesrvRegistration } from './namesrv-registration.ts'
 import { NodeCore } from './node-core.ts'
 import { NodeNetwork } from './node-network.ts'
-import { NodeServices } from './node-services.ts'
+import { type NodeServices, startServices } from './node-services.ts'
 import { archiveDamaged, openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
 import { type Address } from '../broker/config/options-values.ts'
-import { QueueLocks } from '../broker/metadata/queue-locks.ts'
-import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
-import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
+import { type BrokerParts, type BrokerStatus, featuresOf, namesrvsOf, type RunningBroker } from './running-broker.ts'
 import type { AppliedEntry } from '../broker/replication/state-machine.ts'
 import { type DataDirectory, isDamage } from '../store/index.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
 import { AccessCheck } from '../gateway/remoting/access-check.ts'
-import { NodeTables } from './node-tables.ts'
 import type { BrokerApi } from '../broker/api/broker-api.ts'
-import { Authorizer } from '../broker/auth/authorizer.ts'
 import { brokerRoutes } from '../gateway/remoting/routes.ts'
 import type { ClusterApi } from '../gateway/routing/cluster-api.ts'
 import { ClusterAccess } from './cluster-access.ts'
 import { identityOf } from './node-identity.ts'
 import { ProtocolGateways } from './protocol-gateways.ts'
 
-const LOCK_LEASE_MS = 60_000
 const RESYNC_LEADER_WAIT_MS = 10_000
+const RESYNC_POLL_MS = 50
 const DRAIN_MS = 1_000
 const RETRY_REGISTRATION_MS = 500
 
@@ -56,7 +58,8 @@ export class BrokerNode implements RunningBroker {
   readonly #parts: BrokerParts
   readonly #leadership: Leadership
   /** Empty until recovery. They exist from the start because their ledger also covers the listeners' registries. */
-  readonly #initialTables: NodeTables
+  readonly #replicated: ReplicatedState<Tables>
+  readonly #operations: ReadonlyMap<string, Operation>
   readonly #budgets: RegistryBudgets
   readonly #network: NodeNetwork
   readonly #clusterAccess: ClusterAccess
@@ -64,7 +67,6 @@ export class BrokerNode implements RunningBroker {
   readonly #gateways = new ProtocolGateways()
   #directory: DataDirectory | undefined
   #state: NodeState | undefined
-  #tables: NodeTables | undefined
   #core: NodeCore | undefined
   #services: NodeServices | undefined
   #metadataInit: MetadataInit | undefined
@@ -87,13 +89,15 @@ export class BrokerNode implements RunningBroker {
       whenApplied: (index) => this.#openCore().machine.whenApplied(index),
       isSlave: options.role === 'slave',
     })
-    this.#initialTables = this.#newTables()
-    const budgets = (this.#budgets = registryBudgets(this.#initialTables.ledger, options))
+    const replicated = (this.#replicated = this.#newTables())
+    const { quotas, featureLevel } = replicated.tables
+    const operations = (this.#operations = operationsOf(featuresOf(parts)))
+    const budgets = (this.#budgets = registryBudgets(replicated.ledger, options))
     // An administrator must be able to connect in order to lift a quota.
     const connectionLimitOf = (username: string): number =>
-      this.#tables?.isAdministrator(username) === false
-        ? this.#tables.quotas.limitOf('user', username, 'connections')
-        : Infinity
+      this.#core === undefined || replicated.isAdministrator(username)
+        ? Infinity
+        : quotas.limitOf('user', username, 'connections')
     this.#network = new NodeNetwork({
       connectionLimitOf,
       budgets,
@@ -106,7 +110,10 @@ export class BrokerNode implements RunningBroker {
         id: options.nodeId,
         clusterId: this.#directory?.clusterId ?? undefined,
         incarnation,
+        featureLevel: Math.max(featureLevel.current, this.#directory?.featureLevel ?? 1),
+        supportedLevel: featureLevel.supported,
       }),
+      operations,
       leadership: this.#leadership,
       isDiskFull: () => this.status.isDiskFull,
       hasData: () => this.#core?.replica.status().isSynced === true,
@@ -117,7 +124,8 @@ export class BrokerNode implements RunningBroker {
       budgets,
       options,
       parts,
-      api: this.#network.api,
+      network: this.#network,
+      operations,
       leadership: this.#leadership,
       accessCheck: () => this.#accessCheck,
     })
@@ -143,7 +151,7 @@ export class BrokerNode implements RunningBroker {
         ? (this.#metadataInit?.isDone === true || this.#leadership.isReadOnly) &&
           this.#registration?.isConfirmed === true
         : this.#core !== undefined && this.#network.locator.current() !== undefined
-    const mode = this.#tables?.mode.current ?? null
+    const mode = (this.#core && this.#replicated.tables.mode.current) ?? null
     return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }
   }
 
@@ -180,17 +188,16 @@ export class BrokerNode implements RunningBroker {
       await this.#gateways.load(this.#options, this.#parts, () => this.cluster, this.#budgets, this.#network.listeners)
       await this.#network.start()
       await this.#gateways.listen()
-      const tables = this.#initialTables
       this.#state = await openNodeState(this.#directory, {
         options: this.#options,
         parts: this.#parts,
-        tables,
+        tables: this.#replicated,
         onDiskFull: (full) => this.#diskFull(full),
         onCorruption: ({ first, last }) =>
           this.#parts.log.error({ first, last }, 'corrupt log entries detected, requesting a copy from a peer'),
         fatal: (error) => this.#fatal(error),
       })
-      this.#build(this.#directory, this.#state, tables)
+      this.#build(this.#directory, this.#state)
     } catch (error) {
       const leader = isDamage(error) ? await this.#leaderToResyncFrom() : undefined
       await this.#gateways.close()
@@ -214,10 +221,16 @@ export class BrokerNode implements RunningBroker {
    * A leader elected without this node has every committed entry. Without such a leader, this log may be the only copy.
    * Resyncing forgets this node's vote and acknowledgements, which is safe because it cannot vote until it has caught up.
    */
-  #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
+  async #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
     const { peers, locator } = this.#network
     const hasPeers = this.#options.role !== 'slave' && peers.ids.length > 0
-    return new Promise((resolve) => locator.locate(hasPeers ? RESYNC_LEADER_WAIT_MS : 0, undefined, resolve))
+    for (
+      let waitedMs = 0;
+      hasPeers && waitedMs < RESYNC_LEADER_WAIT_MS && locator.current() === undefined;
+      waitedMs += RESYNC_POLL_MS
+    )
+      await sleep(this.#parts.clock, RESYNC_POLL_MS)
+    return locator.current()
   }
 
   close(): Promise<void> {
@@ -229,27 +242,23 @@ export class BrokerNode implements RunningBroker {
     this.#closing = this.#abandon(undefined)
   }
 
-  #newTables(): NodeTables {
-    const { clock } = this.#parts
-    const proposals: Pick<Proposals, 'commandWithRecords'> = {
-      commandWithRecords: (...entry) => this.#openCore().proposals.commandWithRecords(...entry),
-    }
-    const locks = new QueueLocks({ proposals, clock, leaseMs: LOCK_LEASE_MS })
-    // Entries are applied only once the state is open.
-    const timers = new TimerRemovals(() => this.#state?.timers)
-    return new NodeTables({
+  #newTables(): ReplicatedState<Tables> {
+    const context: Parameters<typeof createTables>[0] = {
       options: this.#options,
+      clock: this.#parts.clock,
       isAdminAccount: (name) => this.#parts.plainAcl?.current.account(name)?.isAdmin === true,
-      locks,
-      timers,
-      beforeTopicDeleted: (topic) => this.#services?.beforeTopicDeleted(topic),
+      proposals: { commandWithRecords: (...entry) => this.#openCore().proposals.commandWithRecords(...entry) },
+      timerIndex: () => this.#state?.timers,
+      deletingTopic: (topic) => this.#services?.deletingTopic(topic),
       topicDeleted: (topic, index) => this.#state?.store.deleteTopic(topic, index),
-    })
+    }
+    return createTables(context, featuresOf(this.#parts))
   }
 
-  #build(directory: DataDirectory, state: NodeState, tables: NodeTables): void {
-    this.#tables = tables
-    this.#parts.onOwners?.(tables.owners)
+  #build(directory: DataDirectory, state: NodeState): void {
+    const replicated = this.#replicated
+    const { tables } = replicated
+    this.#parts.onOwners?.(replicated.owners)
     const { clock, log } = this.#parts
     const leadership = this.#leadership
     const options = this.#options
@@ -258,46 +267,41 @@ export class BrokerNode implements RunningBroker {
       options,
       parts: this.#parts,
       state,
-      tables,
+      replicated,
       network,
       leadership,
       applied: (entry, command) => this.#applied(entry, command),
       removed: () => this.#removed(),
       diverged: (index) => (this.#divergedAfter = index),
-      batchApplied: () => this.#services?.arrived(state.store.takeTouched()),
+      batchApplied: () => {
+        for (const { topic, queueId, next } of state.store.takeTouched()) this.#services?.arrived(topic, queueId, next)
+      },
       fatal: (error) => this.#fatal(error),
     })
     this.#core = core
-    const autoCreate = new AutoCreate({
-      topics: tables.topics,
-      groups: tables.groups,
-      proposals: core.proposals,
-      checkRoom: (commands) => tables.owners.checkRoom(commands),
-      options,
-    })
     const authThrottle = new AuthThrottle({ clock, log })
-    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
-    const authorizer = new Authorizer(access)
-    this.#services = new NodeServices({
-      authorizer,
+    const services = startServices({
       budgets: this.#budgets,
       authThrottle,
       options,
       parts: this.#parts,
       state,
-      tables,
+      replicated,
       core,
       network,
       leadership,
-      autoCreate,
       configuration: this.#configuration,
       gateways: this.#gateways,
       consumersIn: (brokerName, topic) => this.#clusterAccess.consumersIn(brokerName, topic),
       namesrvRejections: () => this.#registration?.rejections ?? [],
       fatal: (error) => this.#fatal(error),
     })
+    this.#services = services
+    const levelOf = (id: string): number =>
+      id === options.nodeId ? tables.featureLevel.supported : (network.peers.supportedLevelOf(id) ?? 1)
     const metadataInit = new MetadataInit({
       tables,
+      commonLevel: () => Math.min(...membersOf(core.replica.status().members).map(levelOf)),
       proposals: core.proposals,
       leadership,
       clock,
@@ -310,7 +314,7 @@ export class BrokerNode implements RunningBroker {
     })
     this.#metadataInit = metadataInit
     this.#configuration.onChange(() => metadataInit.settingsChanged())
-    this.#accessCheck = controlsAccess(options) ? new AccessCheck({ ...access, authorizer }) : undefined
+    this.#accessCheck = controlsAccess(options) ? new AccessCheck(services.provided) : undefined
     this.#registration = new NamesrvRegistration({
       client: new ProvingClient(network.client, this.#parts.clusterSecret),
       clock,
@@ -330,7 +334,7 @@ export class BrokerNode implements RunningBroker {
       logId: () => core.replica.clusterId,
       topics: tables.topics,
       changed: () => this.#publishStatus(),
-      onLeaderRegistered: () => this.#services?.onLeaderRegistered(),
+      onLeaderRegistered: () => services.emit('leaderRegistered'),
       options: {
         periodMs: options.registerNameServerPeriod,
         timeoutMs: options.registerBrokerTimeoutMills,
@@ -340,8 +344,8 @@ export class BrokerNode implements RunningBroker {
     network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
     leadership.onChange(() => this.#roleChanged(directory))
     network.locator.onChange(() => this.#publishStatus())
-    const broker = this.#services.openBroker()
-    network.api.open(broker)
+    const { broker } = services
+    network.forwarder.open(broker)
     const routes = brokerRoutes({
       broker,
       identity: identityOf(options),
@@ -350,10 +354,17 @@ export class BrokerNode implements RunningBroker {
       log,
       options,
     })
-    network.dispatcher.open([...routes, ...this.#clusterAccess.relayRoutes(broker, authThrottle)], this.#accessCheck)
+    network.dispatcher.open(
+      [
+        ...routes,
+        publicOperationsRoute({ api: network.api, operations: this.#operations }),
+        ...this.#clusterAccess.relayRoutes(broker, authThrottle),
+      ],
+      this.#accessCheck,
+    )
     core.replica.setHealth({ diskFull: state.log.isDiskFull })
     core.start()
-    this.#services.start()
+    services.emit('start')
     // If the removal was reported during recovery, this starts a graceful shutdown.
     network.peers.onRemoved(() => this.#removed())
   }
@@ -365,7 +376,7 @@ export class BrokerNode implements RunningBroker {
       this.#state?.join(clusterId).catch((error: unknown) => this.#fatal(toError(error)))
     }
     this.#metadataInit?.roleChanged()
-    this.#services?.roleChanged()
+    this.#services?.emit('roleChanged')
     this.#registration?.roleChanged()
     this.#publishStatus()
   }
@@ -382,7 +393,7 @@ export class BrokerNode implements RunningBroker {
     this.#services?.applied(id.term, command)
     if (command === undefined) return
     if (isModeCommand(command)) this.#publishStatus()
-    if (command.table === 'topics') this.#registration?.topicChanged(this.#tables?.topics.namesIn(command) ?? [])
+    if (command.table === 'topics') this.#registration?.topicChanged(this.#replicated.tables.topics.namesIn(command))
   }
 
   #diskFull(full: boolean): void {
@@ -426,7 +437,7 @@ export class BrokerNode implements RunningBroker {
     await this.#registration?.close()
     // Behind a stable address, a consumer whose poll ends now repeats it on another node without a pause.
     const closingEarly = this.#options.stableAddress && this.#network.close(DRAIN_MS)
-    if (closingEarly !== undefined) this.#services?.endPolls()
+    if (closingEarly !== undefined) this.#services?.provided.polls.wakeAll(undefined, false)
     await this.#services?.close()
     await (closingEarly ?? this.#network.close(DRAIN_MS))
     this.#clusterAccess.close()

@@ -1,7 +1,9 @@
 /** A node's two roles in proxying: it reaches other groups for its own gateways, and serves the proxies of others. */
 import { type BrokerApi, callAsync } from '../broker/api/broker-api.ts'
 import { ForwardedSession } from '../broker/api/context.ts'
-import type { TopicConsumer } from '../broker/api/topic-consumer.ts'
+import type { Operation } from '../broker/api/operation.ts'
+import { consumeOperations } from '../broker/consume/operations.ts'
+import type { TopicConsumer } from '../broker/consume/topic-consumer.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
@@ -15,14 +17,15 @@ import type { AuthThrottle } from '../net/auth-throttle.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { Route } from '../remoting/route.ts'
 import type { RegistryBudgets } from '../broker/limits/registries.ts'
+import type { NodeNetwork } from './node-network.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 
 export interface ClusterAccessDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly budgets: RegistryBudgets
-  /** Forwards to the leader. */
-  readonly api: BrokerApi
+  readonly network: Pick<NodeNetwork, 'forwarder' | 'retrier'>
+  readonly operations: ReadonlyMap<string, Operation>
   readonly leadership: Leadership
   readonly connectionLimitOf: (username: string) => number
   /** Undefined until the node is open, or if access control is disabled. */
@@ -63,7 +66,10 @@ export class ClusterAccess {
       const consumers: TopicConsumer[] = []
       let after: string | undefined
       do {
-        const page = await callAsync(client.broker(brokerName), 'listTopicConsumers', context, { topic, after })
+        const page = await callAsync(client.broker(brokerName), consumeOperations.listTopicConsumers, context, {
+          topic,
+          after,
+        })
         consumers.push(...page.consumers)
         after = page.next
       } while (after !== undefined)
@@ -81,15 +87,16 @@ export class ClusterAccess {
   }
 
   #connect(): ClusterClient {
-    const { options, parts, api } = this.#deps
-    const { clock, log, clusterSecret, sockets = nodeSockets } = parts
+    const { options, parts, network } = this.#deps
+    const { clock, log, random, clusterSecret, sockets = nodeSockets } = parts
     return new ClusterClient({
       budgets: this.#deps.budgets,
-      own: { brokerName: options.brokerName, broker: this.#verifying(api) },
+      own: { brokerName: options.brokerName, broker: network.retrier.around(this.#verifying(network.forwarder)) },
       namesrvs: namesrvsOf(options, parts),
       clusterSecret,
       sockets,
       clock,
+      random,
       log,
     })
   }
@@ -99,6 +106,7 @@ export class ClusterAccess {
     const { options, parts, leadership } = this.#deps
     return new RelayServer({
       broker: this.#verifying(local),
+      operations: this.#deps.operations,
       connectionLimitOf: this.#deps.connectionLimitOf,
       brokerName: options.brokerName,
       nodeIdentity: nodeIdentityOf(options, parts),

@@ -1,7 +1,9 @@
 /**
- * Creates the system topics and initial users. Every new leader adds whatever is missing or outdated, which also covers
+ * Sets the feature level of a new group, and creates the system topics and initial users. Every new leader adds whatever is missing or outdated, which also covers
  * upgrades and configuration changes.
  */
+import type { Tables } from '../broker/features.ts'
+import { featureLevelCommand } from '../broker/metadata/feature-level.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -10,11 +12,12 @@ import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { systemTopics, type TopicConfig } from '../broker/metadata/topics.ts'
-import { type User, userCommands } from '../broker/metadata/users.ts'
-import type { NodeTables } from './node-tables.ts'
+import { type User, userCommands } from '../broker/auth/users.ts'
 
 export interface MetadataInitDeps {
-  readonly tables: Pick<NodeTables, 'topics' | 'access'>
+  readonly tables: Pick<Tables, 'topics' | 'users' | 'featureLevel'>
+  /** The highest feature level that all members are known to support. */
+  readonly commonLevel: () => number
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly clock: Pick<Clock, 'after'>
@@ -65,6 +68,8 @@ export class MetadataInit {
     if (this.#isDone) return
     const { tables, proposals, leadership, clock, log, options } = this.#deps
     const missing = pendingCommands(tables, options)
+    // A new group has no earlier build to return to, so it starts at the highest level that it can.
+    if (!tables.featureLevel.isInitialized) missing.unshift(featureLevelCommand('initialize', this.#deps.commonLevel()))
     if (missing.length === 0) return this.#finish()
     const { term } = leadership
     const isStillLeader = (): boolean => leadership.isReady && leadership.term === term
@@ -108,10 +113,10 @@ function changedTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, o
 }
 
 function pendingCommands(tables: MetadataInitDeps['tables'], options: BrokerOptions): Command[] {
-  const { topics, access } = tables
+  const { topics } = tables
   const missing = missingTopics(tables, options)
   const changed = changedTopics(tables, options)
-  const users = initialUsers(options).filter(({ username }) => !access.users.has(username))
+  const users = initialUsers(options).filter(({ username }) => !tables.users.has(username))
   return [
     ...(missing.length === 0 ? [] : [topics.commands.initialize(missing)]),
     ...(changed.length === 0

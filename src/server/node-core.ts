@@ -2,12 +2,14 @@
  * The replication core of a node: the Raft replica, the state machine and the proposal pipeline. Created after the
  * node's state is open.
  */
+import type { Tables } from '../broker/features.ts'
+import { forwardCommands } from '../broker/forwarding/forwarded-commands.ts'
+import { ReplicatedState } from '../broker/node/replicated-state.ts'
 import { sleep } from '../lib/clock.ts'
 import { Replica } from '../raft/driver/replica.ts'
-import { isRemoved, membersOf } from '../raft/membership/memberships.ts'
+import { isRemoved } from '../raft/membership/memberships.ts'
 import type { ReplicaEvents, SnapshotMeta } from '../raft/protocol/ports.ts'
 import { isRetriableSnapshotError } from '../raft/snapshot/snapshot-receiver.ts'
-import { COMMAND_VERSION } from '../broker/peers/peer-wire.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import type { NodeState } from './node-state.ts'
@@ -32,20 +34,16 @@ import {
 import { EarlyGate } from '../broker/replication/early-gate.ts'
 import { notLeader } from '../broker/replication/proposal-outcomes.ts'
 import { SlaveAcks } from '../broker/replication/slave-acks.ts'
-import { forwardCommands } from '../broker/group/forwarded-commands.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { requiresSyncFlush } from '../broker/replication/flush-changes.ts'
-import { Deduplicator } from '../broker/deduplication/deduplicator.ts'
-import { BATCH_RECORDS_VERSION, deduplicatesSends } from '../broker/metadata/command-codec.ts'
 import { lossCommands } from '../broker/metadata/losses.ts'
 import { isTimerRemoval } from '../broker/schedule/timer-removals.ts'
-import type { NodeTables } from './node-tables.ts'
 
 export interface NodeCoreDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly state: NodeState
-  readonly tables: NodeTables
+  readonly replicated: ReplicatedState<Tables>
   readonly network: NodeNetwork
   readonly leadership: Leadership
   /** Called after an entry is applied, with its command if it has one. */
@@ -70,8 +68,6 @@ export class NodeCore {
   /** For request handlers. Commands are forwarded to the leader if necessary. */
   readonly proposals: Proposals
   readonly counters: QueueCounters
-  readonly deduplicator: Deduplicator
-  #supportsBatchRecords = false
   readonly members: Members
   /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
@@ -98,17 +94,9 @@ export class NodeCore {
     })
     this.slaveAcks = this.#newSlaveAcks()
     this.counters = new QueueCounters(state.store)
-    this.deduplicator = this.#newDeduplicator()
     this.#earlyGate = this.#newEarlyGate()
     this.#local = this.#newLocalProposals()
-    this.proposals = forwardCommands({
-      local: this.#local,
-      leadership,
-      locator: network.locator,
-      peers: network.peers,
-      ownId,
-      timeoutMs: options.proposalTimeoutMs,
-    })
+    this.proposals = forwardCommands({ local: this.#local, leadership, forwarder: network.forwarder })
     leadership.onChange(() => {
       // A ready leader is also notified when it becomes read-only or writable, and may then have proposals in flight.
       if (!leadership.isReady) this.counters.clear()
@@ -159,23 +147,25 @@ export class NodeCore {
 
   /** The state machine applies committed entries to the tables, then to the queues and indexes. */
   #newMachine(): StateMachine {
-    const { parts, state, tables, leadership, applied, batchApplied, fatal } = this.#deps
+    const { parts, state, replicated, leadership, applied, batchApplied, fatal } = this.#deps
     const { store, log, unrecoverable } = state
     return new StateMachine(
       {
         readEntries: entryReader(skippingUnrecoverable(log, unrecoverable), parts.clock),
-        tables: tables.byName,
-        chargeTo: (owner) => tables.owners.chargeTo(owner),
-        begin: (entry) => tables.begin(entry.id),
+        tables: replicated.byName,
+        chargeTo: (owner) => replicated.owners.chargeTo(owner),
+        begin: (entry) => replicated.begin(entry.id),
         dispatch: (entry) => store.apply(entry.frame),
         skipped: (entry, command) => {
           const topic = deletedTopic(command)
           if (topic !== undefined) store.deleteTopic(topic, entry.id.index)
-          if (isTimerRemoval(command)) tables.timers.apply(command.op, command.args)
+          if (isTimerRemoval(command)) replicated.tables.timerRemovals.apply(command.op, command.args)
         },
         applied: (entry, command, result) => {
           this.replica.applied(entry.id.index)
           leadership.applied(entry.id.term)
+          const topic = deletedTopic(command)
+          if (topic !== undefined) this.counters.forgetTopic(topic)
           applied(entry, command)
           this.#local.applied(entry.id, result)
         },
@@ -184,7 +174,7 @@ export class NodeCore {
         fatal,
         clock: parts.clock,
       },
-      startOf(state, tables),
+      startOf(state, replicated),
     )
   }
 
@@ -204,7 +194,7 @@ export class NodeCore {
           this.#deps.diverged(index)
           throw diverged(options.nodeId, index)
         },
-        checkReceived,
+        checkReceived: (frames, announced) => checkReceived(frames, announced, this.#deps.replicated.byName),
         open: () => state.openSnapshot(),
         apply: (meta, chunks) => this.#installSnapshot(meta, chunks),
       }),
@@ -226,11 +216,11 @@ export class NodeCore {
   }
 
   #newEarlyGate(): EarlyGate {
-    const { options, state, tables, leadership, fatal } = this.#deps
+    const { options, state, replicated, leadership, fatal } = this.#deps
     return new EarlyGate({
       file: state.early,
       group: {
-        earlyTerm: () => tables.losses.early.term,
+        earlyTerm: () => replicated.tables.losses.early.term,
         announce: async (term) => {
           // The term may have changed during the file write. A record proposed in a later term would never be resolved
           // by a loss report.
@@ -245,43 +235,21 @@ export class NodeCore {
 
   /** Proposes entries to the local log while this node is the leader. */
   #newLocalProposals(): LocalProposals {
-    const { options, parts, tables, leadership } = this.#deps
+    const { options, parts, replicated, leadership } = this.#deps
     return new LocalProposals({
       log: this.replica,
       leadership,
       counters: this.counters,
-      owners: tables.owners,
-      replication: () => tables.mode.current?.replication ?? 'sync',
+      owners: replicated.owners,
+      replication: () => replicated.tables.mode.current?.replication ?? 'sync',
       mayBegin: (term, all) => this.#earlyGate.isOpen(term, all),
       proposing: (command) => {
         if (requiresSyncFlush(command)) this.replica.setFlushPolicy('durable')
       },
-      commandVersion: () => this.#commandVersion(),
+      levelError: (command) =>
+        replicated.tables.featureLevel.refusal(replicated.featureLevelOf(command), command.table),
       clock: parts.clock,
       options: proposalOptionsOf(options),
-    })
-  }
-
-  /** Stays true, because an older member cannot follow a log that has batch records anyway. */
-  supportsBatchRecords(): boolean {
-    return (this.#supportsBatchRecords ||= this.#commandVersion() >= BATCH_RECORDS_VERSION)
-  }
-
-  #commandVersion(): number {
-    return this.#deps.network.peers.commandVersionOf(membersOf(this.replica.status().members), COMMAND_VERSION)
-  }
-
-  #newDeduplicator(): Deduplicator {
-    const { options, parts, tables } = this.#deps
-    // Never reset: once the log has a command of the table, an older member cannot follow it anyway.
-    let isSupported = false
-    return new Deduplicator({
-      table: tables.sends,
-      halfMessages: tables.halfMessages,
-      isSupported: () => (isSupported ||= deduplicatesSends(this.#commandVersion())),
-      leadership: this.#deps.leadership,
-      clock: parts.clock,
-      options,
     })
   }
 
@@ -326,8 +294,8 @@ export class NodeCore {
 
   #restart(): void {
     this.#isInstallingSnapshot = false
-    const { tables, state } = this.#deps
-    const start = startOf(state, tables)
+    const { replicated, state } = this.#deps
+    const start = startOf(state, replicated)
     this.#local.skippedTo(start.appliedIndex)
     this.replica.applied(start.appliedIndex)
     this.machine.restart(start)
@@ -345,8 +313,8 @@ function diverged(id: string, index: number): Error {
 /** Applying resumes after the lower of the queue and table indexes. Each skips the entries it already has. */
 function startOf(
   state: NodeState,
-  tables: NodeTables,
+  replicated: ReplicatedState,
 ): { readonly appliedIndex: number; readonly tablesIndex: number } {
-  const appliedIndex = Math.max(state.log.start.index, Math.min(state.store.appliedIndex, tables.lastAppliedIndex))
-  return { appliedIndex, tablesIndex: tables.lastAppliedIndex }
+  const appliedIndex = Math.max(state.log.start.index, Math.min(state.store.appliedIndex, replicated.lastAppliedIndex))
+  return { appliedIndex, tablesIndex: replicated.lastAppliedIndex }
 }

@@ -2,8 +2,13 @@
  * A node's networking: the client port, peer connections and leader tracking. It starts before the log is open, so that
  * a recovering node can forward requests.
  */
+import type { BrokerApi } from '../broker/api/broker-api.ts'
+import type { LevelGate, Operation } from '../broker/api/operation.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
+import { Retrier } from '../broker/forwarding/retrier.ts'
 import type { RegistryBudgets } from '../broker/limits/registries.ts'
+import { levelRefusal } from '../broker/metadata/feature-level.ts'
+import { oncePerTurn } from '../lib/clock.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
@@ -29,9 +34,6 @@ import { streamPeerNetwork } from '../broker/peers/peer-socket.ts'
 import type { MembershipEntry } from '../raft/protocol/types.ts'
 import { fromPeer } from '../broker/peers/peer-wire.ts'
 import { type AccessCheck, adminVerification } from '../gateway/remoting/access-check.ts'
-import { ForwardingBroker } from '../broker/forwarding/forwarding-broker.ts'
-import { deduplicatesSends } from '../broker/metadata/command-codec.ts'
-import { COMMAND_VERSION } from '../broker/peers/peer-wire.ts'
 import { Forwarder } from '../broker/forwarding/forwarder.ts'
 import { WAITING_BYTES_MAX } from '../broker/quotas/write-throttle.ts'
 
@@ -40,6 +42,7 @@ export interface NodeNetworkDeps {
   readonly parts: BrokerParts
   readonly budgets: RegistryBudgets
   readonly identity: () => Omit<Identity, 'peerAddress' | 'maxUnflushedBytes' | 'nowMs'>
+  readonly operations: ReadonlyMap<string, Operation>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
   readonly connectionLimitOf: (username: string) => number
@@ -51,8 +54,6 @@ export interface NodeNetworkDeps {
 
 /** VIP channel clients subtract this from the advertised port (RocketMQ MixAll.brokerVIPChannel). */
 const VIP_PORT_OFFSET = 2
-/** The limit on callers that wait for a leader, in addition to forwarded requests. */
-const OTHER_WAITERS_MAX = 10_000
 const VIEW_METHOD = 'view'
 const isLeaderView = struct<LeaderView>({
   role: literal('follower', 'candidate', 'leader'),
@@ -72,7 +73,10 @@ export class NodeNetwork {
   readonly clients: Clients
   readonly relay: ClientRelay
   /** The entry point for gateways. */
-  readonly api: ForwardingBroker
+  readonly api: BrokerApi
+  /** The two parts of `api`: one attempts a call, and the other repeats it. */
+  readonly forwarder: Forwarder
+  readonly retrier: Retrier
   readonly dispatcher: RequestDispatcher
   readonly server: RemotingServer
   readonly metrics: MetricsServer | undefined
@@ -100,7 +104,7 @@ export class NodeNetwork {
     })
     this.listeners = listeners
     this.#addresses = new PeerAddresses(options)
-    this.locator = new LeaderLocator({ ownId, clock, maxWaiting: FORWARDED_REQUESTS_MAX + OTHER_WAITERS_MAX })
+    this.locator = new LeaderLocator(ownId)
     this.peers = new Peers({
       identity: () => ({
         ...deps.identity(),
@@ -123,32 +127,21 @@ export class NodeNetwork {
     })
     const { peers, locator, clients } = this
     this.relay = new ClientRelay({ ownId, clients, locator, leadership, peers })
-    const forwarder = new Forwarder({
-      ownId,
-      locator,
-      peers,
-      isDiskFull: deps.isDiskFull,
-      sendIds: {
-        isSupported: () => deduplicatesSends(peers.commandVersionOf(peers.ids, COMMAND_VERSION)),
-        random: deps.parts.random,
-      },
-      onFailure: (error) => this.#forwardFailed(error),
-      clock,
-      options: {
-        withinMs: options.proposalTimeoutMs,
-        maxInFlight: FORWARDED_REQUESTS_MAX,
-        maxInFlightBytes: options.forwardMaxInFlightBytes,
-      },
-    })
-    this.api = new ForwardingBroker({ leadership, forwarder, peers, clock })
-    this.dispatcher = new RequestDispatcher({
-      hasStableAddress: options.stableAddress !== undefined,
-      leadership,
-      forwarder,
-      peers,
-      clock,
-      log,
-    })
+    const timeoutMs = options.proposalTimeoutMs
+    const limits = { count: FORWARDED_REQUESTS_MAX, bytes: options.forwardMaxInFlightBytes }
+    // During recovery, only the data directory knows the level.
+    const featureLevel: LevelGate = {
+      refusal: (level, what) => levelRefusal(deps.identity().featureLevel, level, what),
+    }
+    const forwarder = new Forwarder({ ...deps, ownId, locator, peers, featureLevel, clock, timeoutMs, limits })
+    const onFailure = (error: Error): void => this.#forwardFailed(error)
+    const retrier = new Retrier({ holdMs: timeoutMs, limits, onFailure, clock, random: deps.parts.random })
+    locator.onChange(oncePerTurn(clock, () => retrier.retry()))
+    this.forwarder = forwarder
+    this.retrier = retrier
+    this.api = retrier.around(forwarder)
+    const hasStableAddress = options.stableAddress !== undefined
+    this.dispatcher = new RequestDispatcher({ hasStableAddress, leadership, forwarder, retrier, clock, log })
     const { openFilesMax } = deps.parts
     const connectionsMax = remotingConnectionsMax(options, openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
@@ -243,8 +236,9 @@ export class NodeNetwork {
   }
 
   async close(graceMs: number): Promise<void> {
-    this.api.close()
+    this.forwarder.close()
     this.dispatcher.close()
+    this.retrier.close()
     this.clients.close()
     await Promise.all([this.#healthListener?.close(), this.server.close(graceMs)])
     await this.metrics?.close()

@@ -1,4 +1,5 @@
 /** Collects node-level data for GET_BROKER_RUNTIME_INFO. `raftmq status` reads the `raftmq.*` keys. */
+import type { Tables } from '../broker/features.ts'
 import { frameTimestampMs } from '../message/entry-frame.ts'
 import type { Role } from '../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../broker/consume/truncated-queues.ts'
@@ -8,16 +9,16 @@ import type { NodeCore } from './node-core.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
 import type { FollowerRuntime, NodeRuntime } from '../broker/metrics/runtime-table.ts'
-import type { NodeTables } from './node-tables.ts'
 import type { BrokerStats } from '../broker/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
-import { pressureOf } from '../broker/limits/ledger.ts'
+import { type Ledger, pressureOf } from '../broker/limits/ledger.ts'
 
 export interface NodeRuntimeDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly state: NodeState
-  readonly tables: NodeTables
+  readonly tables: Tables
+  readonly ledger: Ledger
   readonly core: NodeCore
   readonly leadership: Leadership
   readonly bootTimestampMs: number
@@ -78,6 +79,8 @@ function raftRows(
     nowMs: parts.clock.nowMs(),
     hasClusterSecret: String(parts.clusterSecret !== undefined),
     version: parts.version ?? '',
+    featureLevel: tables.featureLevel.current,
+    supportedFeatureLevel: tables.featureLevel.supported,
     role: roleText(deps, replica.role),
     term: replica.term,
     leader: replica.leader ?? '',
@@ -90,7 +93,6 @@ function raftRows(
     unreplicatedBytes: core.pending.unreplicatedBytes,
     inFlightBytes: core.pending.inFlightBytes,
     tailCacheBytes: log.cachedBytes,
-    // Whether initial sync is complete. See docs/architecture.md for the legacy key names in this table.
     isSynced: String(replica.isSynced),
     trusted: String(replica.trusted),
     electedUncleanly: String(replica.electedUncleanly),
@@ -108,7 +110,7 @@ function raftRows(
     corruptRanges: log.corruptRanges().length,
     namesrvsRejecting: deps.namesrvRejections().length,
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
-    fullBudgets: JSON.stringify({ budgets: tables.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
+    fullBudgets: JSON.stringify({ budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
     peerRejections: JSON.stringify(deps.peerRejections),
     diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),

@@ -2,6 +2,7 @@
  * A node's persistent state: the data directory, log, hard state, derived indexes and replicated tables. They are
  * opened in this order and closed in reverse.
  */
+import { type ReplicatedState, supportedLevelOf } from '../broker/node/replicated-state.ts'
 import { type HardState, emptyHardState } from '../raft/protocol/types.ts'
 import type { SnapshotMeta, SnapshotSource, StableStore } from '../raft/protocol/ports.ts'
 import { errorCode } from '../lib/errors.ts'
@@ -40,18 +41,17 @@ import { DiskRetry } from './disk-retry.ts'
 import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { saveDiverged } from './save-uncommitted.ts'
-import type { BackupSource } from '../broker/admin/backups.ts'
+import type { BackupSource } from '../broker/maintenance/backups.ts'
 import { SLOW_WINDOW_MS, SlowDisk } from '../broker/group/slow-disk.ts'
 import { FlushSwitch } from '../broker/replication/flush-switch.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
-import type { BrokerParts } from './running-broker.ts'
-import type { NodeTables } from './node-tables.ts'
+import { type BrokerParts, featuresOf } from './running-broker.ts'
 
 export interface NodeStateDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   /** Loaded from their snapshot, which is written with every checkpoint of the queues and indexes. */
-  readonly tables: Pick<NodeTables, 'byName' | 'changedRows' | 'lastAppliedIndex' | 'loaded'>
+  readonly tables: Pick<ReplicatedState, 'byName' | 'changedRows' | 'lastAppliedIndex' | 'loaded'>
   readonly onDiskFull: (full: boolean) => void
   readonly onCorruption: (range: CorruptRange) => void
   readonly fatal: (error: Error) => void
@@ -70,6 +70,8 @@ export interface NodeState {
   readonly stableStore: StableStore
   /** `DataDirectory.join`, waiting for disk space. */
   join(clusterId: string): Promise<void>
+  /** `DataDirectory.raiseFeatureLevel`, waiting for disk space. */
+  raiseFeatureLevel(level: number): Promise<void>
   /** Stops waiting for disk space: such writes fail with `STORE_CLOSED`, and the state must then be closed. */
   abortRetries(): void
   readonly store: MessageStore
@@ -107,6 +109,7 @@ export async function openDataDirectory(options: BrokerOptions, parts: BrokerPar
       path: options.storePathRootDir,
       segmentDirectory: options.storePathCommitLog,
       owner: { nodeId: options.nodeId, group: options.dLegerGroup },
+      supportedLevel: supportedLevelOf(featuresOf(parts)),
     })
   // The reserve may belong to another process that uses this directory, so release it only if opening fails for lack of
   // space.
@@ -281,6 +284,7 @@ async function loadNodeState(directory: DataDirectory, stored: StoredState, deps
     unrecoverable,
     stableStore: stored.stableStore,
     join: (clusterId) => retry.run(() => directory.join(clusterId)),
+    raiseFeatureLevel: (level) => retry.run(() => directory.raiseFeatureLevel(level)),
     abortRetries() {
       retry.abort()
       log.abortRetries()

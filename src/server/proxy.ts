@@ -1,4 +1,5 @@
 /** A stateless proxy (RocketMQ's cluster mode): client gateways on top of a `ClusterClient`. */
+import { systemRandom } from '../lib/prng.ts'
 import { exposition, type Metric } from '../net/metrics/exposition.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { ClusterClient, type GroupStatus } from '../gateway/routing/cluster-client.ts'
@@ -49,6 +50,7 @@ export class ProxyServer {
     const budgets = standaloneBudgets()
     const cluster = new ClusterClient({
       budgets,
+      random: systemRandom,
       namesrvs: namesrvsOf(options, parts),
       holdMs: options.requestHoldMs,
       requires: { authentication: options.authenticationEnabled, authorization: options.authorizationEnabled },

@@ -1,4 +1,6 @@
 /** The interface between a broker node and its host process. */
+import type { AnyFeature } from '../broker/api/feature.ts'
+import { features } from '../broker/features.ts'
 import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
@@ -53,11 +55,15 @@ export interface BrokerParts {
   readonly healthSockets?: Sockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */
   readonly saveSettings?: (changes: ReadonlyMap<string, string>) => void
+  /** Added to the features of this build, so that a test can run the next version. */
+  readonly moreFeatures?: readonly AnyFeature[] | undefined
   /** Gives a checker access to the accounting of the node's tables. */
   readonly onOwners?: (owners: { discrepancies(): string[] }) => void
   /** Called asynchronously whenever the status changes. */
   readonly onStatus?: (status: BrokerStatus) => void
 }
+
+export const featuresOf = ({ moreFeatures = [] }: BrokerParts): readonly AnyFeature[] => [...features, ...moreFeatures]
 
 export const namesrvsOf = (
   options: { readonly namesrvAddr: readonly Address[] },

@@ -14,7 +14,7 @@ import {
   type SnapshotHeader,
   type WriteRetry,
 } from '../store/index.ts'
-import type { BackupSource } from '../broker/admin/backups.ts'
+import type { BackupSource } from '../broker/maintenance/backups.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { encodeMembership, membershipEntry } from '../broker/replication/raft-log.ts'
 import type { StateFiles } from './node-state.ts'

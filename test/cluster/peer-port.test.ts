@@ -3,6 +3,11 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { pack } from 'msgpackr'
 import { expect, onTestFinished, test } from 'vitest'
+import { ForwardedSession } from '../../src/broker/api/context.ts'
+import { decodeOutcome, encodeCall } from '../../src/broker/forwarding/call-codec.ts'
+import { proposeCommand } from '../../src/broker/forwarding/forwarded-commands.ts'
+import { FORWARD_METHOD } from '../../src/broker/forwarding/forwarder.ts'
+import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import { startBroker } from '../../src/server/main.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import { helloOf, type LinkKind } from '../../src/broker/peers/peer-handshake.ts'
@@ -48,6 +53,10 @@ class Intruder {
       clusterId,
       incarnation: 'x',
       peerAddress: undefined,
+      brokerName: 'broker-a',
+      brokerClusterName: 'DefaultCluster',
+      featureLevel: 1,
+      supportedLevel: 1,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
@@ -58,6 +67,8 @@ class Intruder {
     await until('the node closes the connection', () => this.socket.destroyed)
   }
 }
+
+const context = { principal: { username: '' }, session: new ForwardedSession('', 1) }
 
 async function start(
   properties: Record<string, string>,
@@ -109,14 +120,17 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
     language: 0,
     version: 0,
     oneway: false,
-    remoteHost: '',
-    remotePort: 1,
   }
-  const meta = { ...head, fields: { AccessKey: 'root' }, isChecked: true }
+  const forged = encodeCall(
+    remotingRequest,
+    context,
+    { ...head, fields: { AccessKey: 'root' }, body: Buffer.alloc(0), isChecked: true },
+    1_000,
+  )
   for (const [id, port] of ports) {
     const forger = new Intruder(port)
     expect((await forger.greet(id === 'n0' ? 'n1' : 'n0', id, 'service')).kind).toBe(PeerFrameKind.rejection)
-    forger.send(PeerFrameKind.request, { id: 1, method: 'forward', meta })
+    forger.send(PeerFrameKind.request, { id: 1, method: FORWARD_METHOD }, forged)
     await forger.closed()
     expect(forger.frames).toEqual([])
     const oversized = new Intruder(port)
@@ -132,17 +146,18 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
 test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, async () => {
   const { cluster, ports } = await start({ raftPeerSecretRequired: 'false' })
   const commands = [
-    [2, 'topics', 'explode', []],
-    [2, 'topics', 'create', [{ topicName: 'T' }]],
-    [2, 'topics', 'create', [topicConfig('T', { readQueueNums: 2 ** 31 })]],
-    [2, 'consumerOffsets', 'commit', [[['T', 'G', 'x']]]],
-    [2, 'subscriptionGroups', 'create', [{ groupName: 'G', retryQueueNums: 'x' }]],
-    [2, 'users', 'create', [null]],
-    [2, 'constructor', 'x', []],
+    ['topics', 'explode', []],
+    ['topics', 'create', [{ topicName: 'T' }]],
+    ['topics', 'create', [topicConfig('T', { readQueueNums: 2 ** 31 })]],
+    ['consumerOffsets', 'commit', [[['T', 'G', 'x']]]],
+    ['subscriptionGroups', 'create', [{ groupName: 'G', retryQueueNums: 'x' }]],
+    ['users', 'create', [null]],
+    ['constructor', 'x', []],
     [99, 'topics', 'create', []],
+    ['featureLevel', 'finalize', [99]],
     7,
   ]
-  const methods = ['view', 'forward', 'propose', 'clients.report', 'clients.oneway', 'clients.invoke']
+  const methods = ['view', FORWARD_METHOD, 'clients.report', 'clients.oneway', 'clients.invoke']
   for (const [to, port] of ports) {
     const from = to === 'n0' ? 'n1' : 'n0'
     // Any member can learn the cluster id. The intruder then uses an unused id, so that the real member does not
@@ -151,11 +166,10 @@ test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, asy
     const clusterId = String(Reflect.get(Object(welcome), 'clusterId'))
     const service = new Intruder(port)
     expect((await service.greet('n9', to, 'service', clusterId)).kind).toBe(PeerFrameKind.welcome)
-    const failed = { meta: { id: 1, error: expect.any(String) } }
     for (const command of commands) {
-      expect(await service.request(PeerFrameKind.request, { id: 1, method: 'propose' }, [pack(command)])).toMatchObject(
-        failed,
-      )
+      const call = encodeCall(proposeCommand, context, { body: pack(command) }, 1_000)
+      const { payload } = await service.request(PeerFrameKind.request, { id: 1, method: FORWARD_METHOD }, call)
+      expect(decodeOutcome(proposeCommand.result, payload)[0]?.message).toMatch(/from a peer|malformed command/)
     }
     for (const method of methods) {
       for (const meta of [null, 7, [], { code: 10, fields: null, kind: 'heartbeat', term: 'x' }]) {

@@ -7,6 +7,7 @@ import { type Cluster, type StartClusterOptions, startCluster } from '../../src/
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
 import { readProxyOptions } from '../../src/server/proxy-options.ts'
@@ -50,7 +51,13 @@ export async function startProxy(
 /** Resolves when the client is connected to the leader of every group. */
 export async function clusterClient({ namesrv }: Cluster, log = silentLog): Promise<ClusterClient> {
   const deps = { ...local, log, clusterSecret, sockets: nodeSockets, namesrvs: () => [namesrv], holdMs: PATIENT_MS }
-  const client = opened(new ClusterClient({ ...deps, budgets: standaloneBudgets() }))
+  const client = opened(
+    new ClusterClient({
+      random: systemRandom,
+      ...deps,
+      budgets: standaloneBudgets(),
+    }),
+  )
   void client.brokerNames().catch(() => undefined)
   await until(
     'the leaders are known',

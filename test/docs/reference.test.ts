@@ -1,8 +1,10 @@
 /** Generates docs/reference from the source. Update the pages with `npm test -- test/docs -u`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import type { AnyFeature } from '../../src/broker/api/feature.ts'
 import { brokerOptionTable } from '../../src/broker/config/options-table.ts'
 import { brokerKeys } from '../../src/broker/config/options.ts'
+import { features } from '../../src/broker/features.ts'
 import { families } from '../../src/broker/metrics/broker-metrics.ts'
 import type { ErrorSpec } from '../../src/lib/errors.ts'
 import { documentOptions } from '../../src/lib/options.ts'
@@ -120,7 +122,7 @@ test('the metrics page matches the metric definitions', async () => {
     'counted on one node, so you can sum over a group. Every series has the labels `cluster`, `node_type`, `node_id` (the',
     'broker name, as in RocketMQ), `node` (such as `n0`) and those in `metricsLabel`.',
     '',
-    ...metricsTable(families),
+    ...metricsTable([...families, ...features.flatMap((feature: AnyFeature) => feature.metrics ?? [])]),
     '',
     'Histograms have buckets from 0.1 ms to 5 minutes. Delivery latency includes the time that a message waits for its consumer.',
     '',

@@ -1,16 +1,22 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
 import { ClusterAccess, type ClusterAccessDeps } from '../../src/server/cluster-access.ts'
 import { shaped } from '../../testkit/json.ts'
+import { forwardingNode } from '../support/forwarding.ts'
 import { opened } from '../support/open.ts'
 import { clusterWithTopic } from '../support/sending.ts'
 import { until } from '../support/until.ts'
 
 test('a broker group that does not relay, like a stock one, has no known consumers', { timeout: 60_000 }, async () => {
   const { namesrv } = await clusterWithTopic()
-  const parts = { clock: systemClock, log: silentLog, namesrvs: () => [namesrv] }
-  const access = opened(new ClusterAccess(shaped<ClusterAccessDeps>({ options: { brokerName: 'other' }, parts })))
+  const parts = { clock: systemClock, log: silentLog, random: systemRandom, namesrvs: () => [namesrv] }
+  const access = opened(
+    new ClusterAccess(
+      shaped<ClusterAccessDeps>({ options: { brokerName: 'other' }, parts, network: forwardingNode() }),
+    ),
+  )
   const ask = () => access.consumersIn('broker-a', 'T').then((consumers) => ({ consumers }))
   // A slow machine can reach the deadline before the refusal arrives.
   expect(await until('the refusal', () => ask().catch(() => undefined))).toEqual({ consumers: undefined })

@@ -1,8 +1,8 @@
 /** A simulated machine with one node, whose disk persists across process restarts. */
+import type { Tables } from '../../src/broker/features.ts'
+import type { ReplicatedState } from '../../src/broker/node/replicated-state.ts'
 import { openDataDirectory, openNodeState, type NodeState } from '../../src/server/node-state.ts'
 import type { BrokerParts } from '../../src/server/running-broker.ts'
-import { QueueLocks } from '../../src/broker/metadata/queue-locks.ts'
-import { TimerRemovals } from '../../src/broker/schedule/timer-removals.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import type { OpenDatabase } from '../../src/store/metadata/database.ts'
@@ -11,8 +11,7 @@ import { SimulatedDatabase } from '../../sim/node/simulated-database.ts'
 import { withClockRunning } from '../store/commitlog/log-support.ts'
 import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { NodeTables } from '../../src/server/node-tables.ts'
-import { defaultLimits } from '../support/limits.ts'
+import { detachedTables } from '../support/tables.ts'
 
 const host = '10.0.0.1'
 /** The node's options. */
@@ -59,18 +58,11 @@ export class Machine {
     }
   }
 
-  async open(): Promise<{ readonly state: NodeState; readonly tables: NodeTables }> {
+  async open(): Promise<{ readonly state: NodeState; readonly tables: ReplicatedState<Tables> }> {
     const { clock } = this
     const parts = this.process()
     this.disk.locks.clear()
-    const proposals = { commandWithRecords: () => Promise.reject(new Error('no leader')) }
-    const tables = new NodeTables({
-      options: defaultLimits,
-      locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
-      timers: new TimerRemovals(() => undefined),
-      beforeTopicDeleted() {},
-      topicDeleted() {},
-    })
+    const tables = detachedTables(clock)
     const deps = { options, parts, tables, fatal, onDiskFull() {}, onCorruption() {} }
     const directory = await withClockRunning(clock, openDataDirectory(options, parts))
     return { state: await openNodeState(directory, deps), tables }

@@ -7,13 +7,13 @@ import { createHarness } from '../gateway/remoting/bindings/harness.ts'
 import { machine } from '../support/machine.ts'
 
 test('a new leader updates the system topics to match a changed configuration', async () => {
-  const { topics, access, log, clock, leadership, turn } = createHarness()
+  const { topics, users, featureLevel, log, clock, leadership, turn } = createHarness()
   expect(topics.get('TBW102')).toMatchObject({ readQueueNums: 8, writeQueueNums: 8, perm: 7 })
   const properties = 'brokerName=broker-a\ndefaultTopicQueueNums=3\nclusterTopicEnable=false\n'
   const { options } = readBrokerOptions(parseProperties(properties, 'broker.conf'), machine)
   const lead = async (): Promise<boolean> => {
-    const tables = { topics, access }
-    const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, done: () => undefined }
+    const tables = { topics, users, featureLevel }
+    const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, commonLevel: () => 1, done() {} }
     const init = new MetadataInit(deps)
     init.roleChanged()
     await turn()

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import { tableBudgets } from '../../src/broker/common/budgets.ts'
 import { limitOptions } from '../../src/broker/config/options-limits.ts'
 import { createTopics, topicConfig } from '../../src/broker/metadata/topics.ts'
 import { Admin } from '../../src/client/index.ts'
@@ -7,6 +6,7 @@ import { localNamesrvOptions } from '../../src/local-cluster/cluster-directory.t
 import { startNamesrv } from '../../src/process/start-namesrv.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { PAGE_TOPICS } from '../../src/server/namesrv-registration.ts'
+import { tableBudgets } from '../../testkit/operations.ts'
 import { opened } from '../support/open.ts'
 import { RegisteredTopics } from '../support/registered-topics.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -39,6 +39,6 @@ test.each([false, true])(
 test('the budget of topics refuses a creation before a name server would refuse its route', () => {
   const topics = createTopics({ deleted: () => {} })
   const { topics: smallestBytes = 0 } = topics.budget.growth('create', [topicConfig('a')])
-  const topicsMax = (tableBudgets.topics.size * limitOptions.maxStateBytes.default) / smallestBytes
+  const topicsMax = (Number(tableBudgets.get('topics')?.size) * limitOptions.maxStateBytes.default) / smallestBytes
   expect(topicsMax).toBeLessThan(localNamesrvOptions(temporaryDirectory(), 0).maxRouteEntries)
 })

@@ -18,7 +18,7 @@ function logWithRecreatedTopic(queueOffset: number): Disk {
   const log = new MemoryLog()
   log.append([garden, yard], [5, 7])
   log.append([garden], [6])
-  log.append([], [], encodeCommand(commands.delete('garden'), 1))
+  log.append([], [], encodeCommand(commands.delete('garden')))
   log.append([garden, yard], [queueOffset, 8])
   const disk = new Disk(seededRandom(1), new Counts())
   const inode = new Inode()

@@ -1,7 +1,6 @@
 /** Calls a node's broker API as a protocol gateway in its process would. */
-import { callAsync } from '../../../src/broker/api/broker-api.ts'
 import { ForwardedSession } from '../../../src/broker/api/context.ts'
-import type { OperationName, RequestOf, ResultOf } from '../../../src/broker/api/operations.ts'
+import { callAsync, type OperationName, type RequestOf, type ResultOf } from '../../../testkit/operations.ts'
 import type { ClientHost } from '../client-host.ts'
 import { CLIENT_HOST, type Machine } from '../machine.ts'
 

@@ -13,6 +13,7 @@ import { RecallWorkload } from './recalls.ts'
 import { sharedWorkload } from './shared-workload.ts'
 import { TopicRecreationWorkload } from './topic-recreation.ts'
 import { NoWaitWorkload } from './no-wait.ts'
+import { UpgradeWorkload } from './upgrade.ts'
 
 const OVERLOAD = 0
 const TRANSACTIONS = 4
@@ -24,6 +25,7 @@ const JMS = 8034
 const RESENDS = 9714
 const QUOTAS = 11_822
 const ORDERED = 12_003
+const UPGRADE = 12_417
 
 /** The step number of each workload that the simulator shares with the chaos suite. */
 const sharedSteps: Readonly<Record<WorkloadName, number>> = {
@@ -53,6 +55,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [BATCHES]: (deps) => new BatchWorkload(deps),
   [MQTT]: (deps) => sharedWorkload(mqtt(deps), deps),
   [JMS]: (deps) => sharedWorkload(jms(deps), deps),
+  [UPGRADE]: (deps) => new UpgradeWorkload(deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
 }
 
@@ -67,6 +70,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [RESENDS]: 0.08,
   [QUOTAS]: 0.08,
   [ORDERED]: 0.06,
+  [UPGRADE]: 0.12,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {

@@ -3,8 +3,8 @@
  * one queue and moves the messages to another, repeating commits and losing responses. The audit compares the
  * `destinations` table between replicas.
  */
-import type { Settlement, TransactionRequest } from '../../../src/broker/api/destination-shapes.ts'
-import type { OperationName, RequestOf, ResultOf } from '../../../src/broker/api/operations.ts'
+import type { Settlement, TransactionRequest } from '../../../src/broker/jms/shapes.ts'
+import type { OperationName, RequestOf, ResultOf } from '../../../testkit/operations.ts'
 import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import { toError } from '../../../src/lib/errors.ts'
 import { decodeRecord } from '../../../src/message/record.ts'

@@ -5,7 +5,6 @@
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
 import type { Member } from '../sessions/clients.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import { toConsume } from '../api/permissions.ts'
 import type { ClientInfo, GatewayConnection } from '../api/shapes.ts'
 import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
@@ -15,6 +14,7 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
 import type { Clients } from '../sessions/clients.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface ClientAdminDeps {
   readonly authorizer: Authorizer
@@ -68,7 +68,7 @@ export function clientAdminHandlers(deps: ClientAdminDeps) {
     async consumeMessageDirectly({ group, clientId, topic, messageId, fields }, context) {
       const record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
       if (record === undefined) throw brokerError('BROKER_REJECTED', `can not find message by the id, ${messageId}`)
-      authorizer.checkMessage('consumeMessageDirectly', context, record, (message) =>
+      authorizer.checkMessage(adminOperations.consumeMessageDirectly, context, record, (message) =>
         toConsume({ topic: consumedTopic(message), group }),
       )
       const topicSysFlag = topic === undefined ? undefined : topics.get(topic)?.topicSysFlag
@@ -102,7 +102,7 @@ export function clientAdminHandlers(deps: ClientAdminDeps) {
         return offsets === undefined ? [] : [[member.clientId, offsets] as const]
       })
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<AdminHandlers>
 
   function consumer(group: string, clientId: string | undefined): Member {
     const member = clientId === undefined ? clients.consumers(group)[0] : clients.consumer(group, clientId)

@@ -3,7 +3,6 @@ import { type Clock, nextTurn } from '../../lib/clock.ts'
 import { admitListing, collectPaced, workMeter } from '../../lib/pacing.ts'
 import { groupNameError, topicNameError } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import { onGroup, onSubscription } from '../api/permissions.ts'
 import type { GroupProgress } from '../api/shapes.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
@@ -27,6 +26,7 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import { type DependentsDeps, dropExcessDependents } from '../limits/dependents.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
   readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
@@ -96,7 +96,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     async getGroup({ group }, context) {
       await leadership.readBarrier()
-      const mayCreate = deps.authorizer.allows('getGroup', context, onGroup(group, 'Sub', 'Create'))
+      const mayCreate = deps.authorizer.allows(adminOperations.getGroup, context, onGroup(group, 'Sub', 'Create'))
       return existingOrCreated(group, ownerOf(context), mayCreate ? deps.autoCreate : deps.autoCreate.preview)
     },
 
@@ -127,7 +127,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       await leadership.readBarrier()
       const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group, topic)
       const required = names.flatMap((name) => onSubscription({ topic: name, group }, 'Get'))
-      deps.authorizer.require('getGroupProgress', context, required)
+      deps.authorizer.require(adminOperations.getGroupProgress, context, required)
       const queues = queueCountOf(names)
       checkQueueCountOfReport(queues)
       return admitListing(deps.clock, queues * QUEUE_UNITS, () => progressOf(group, names, workMeter(deps.clock)))
@@ -160,7 +160,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     listTopicsOfGroup: ({ group }) => offsets.topicsOfGroup(group),
 
     getSubscription: ({ group, topic }) => (topic === undefined ? undefined : clients.subscription(group, topic)?.data),
-  } satisfies Partial<Handlers>
+  } satisfies Partial<AdminHandlers>
 
   async function existingOrCreated(group: string, owner: string, autoCreate = deps.autoCreate) {
     const config = await autoCreate.group(group, owner)

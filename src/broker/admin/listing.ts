@@ -2,9 +2,10 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Guarded } from '../../lib/guards.ts'
 import { admitListing, collectPaced } from '../../lib/pacing.ts'
-import type { RequestOf } from '../api/operations.ts'
+import type { RequestOf } from '../api/operation.ts'
 import type { MetadataVersion } from '../api/shapes.ts'
 import type { TableVersion } from '../metadata/config-table.ts'
+import type { adminOperations } from './operations.ts'
 
 /** The cost of reporting on one queue, in the units of `pace`. */
 export const QUEUE_UNITS = 5
@@ -15,7 +16,7 @@ export const QUEUE_UNITS = 5
  */
 export async function pageOf<Row>(
   table: { readonly names: Pick<readonly string[], 'length' | 'slice'>; get(name: string): Row | undefined },
-  { name = '', from = 0, count }: RequestOf<'listTopics'>,
+  { name = '', from = 0, count }: RequestOf<typeof adminOperations.listTopics>,
   clock: Pick<Clock, 'endOfTurn'>,
 ): Promise<{ readonly rows: readonly Row[]; readonly total: number }> {
   const names = name === '' ? table.names : [name].filter((only) => table.get(only) !== undefined)

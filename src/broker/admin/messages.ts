@@ -2,12 +2,12 @@
 import { withStoreHost } from '../../message/record-writer.ts'
 import type { Host } from '../../message/record.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface MessageAdminDeps {
   readonly authorizer: Authorizer
@@ -57,7 +57,9 @@ export function messageAdminHandlers({
     async viewMessage({ offset }, context) {
       const record = await store.recordAt(offset)
       if (record === undefined) throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
-      authorizer.checkMessage('viewMessage', context, record, (message) => onTopic(originalTopic(message), 'Get'))
+      authorizer.checkMessage(adminOperations.viewMessage, context, record, (message) =>
+        onTopic(originalTopic(message), 'Get'),
+      )
       return asServed(record, await masterHost())
     },
 
@@ -72,5 +74,5 @@ export function messageAdminHandlers({
       })
       return { minQueueOffset: bounds.min, maxQueueOffset: bounds.max, subscription, entries }
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<AdminHandlers>
 }

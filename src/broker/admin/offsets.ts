@@ -4,8 +4,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
-import type { RequestOf } from '../api/operations.ts'
+import type { RequestOf } from '../api/operation.ts'
 import { onTopic } from '../api/permissions.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
@@ -17,10 +16,10 @@ import {
   offsetTableOf,
   type QueueOffsets,
 } from '../consume/offset-reset-notifier.ts'
-import type { PullHold } from '../consume/pull-hold.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import type { PullResets } from '../consume/pull-resets.ts'
 import { pullsFromLeader } from '../consume/pulling-groups.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { type ConsumerOffsets, offsetCommands } from '../metadata/consumer-offsets.ts'
 import type { RequestModes } from '../metadata/request-modes.ts'
@@ -31,6 +30,7 @@ import type { DelayOffsets } from '../schedule/delay-offsets.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { QUEUE_UNITS } from './listing.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly authorizer: Pick<Authorizer, 'require'>
@@ -42,8 +42,8 @@ export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
   readonly pullOffsets: Pick<PullOffsets, 'forget'>
   readonly resets: Pick<PullResets, 'set' | 'forget'>
-  readonly modes: Pick<RequestModes, 'get'>
-  readonly hold: Pick<PullHold, 'wakeAll'>
+  readonly requestModes: Pick<RequestModes, 'get'>
+  readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -52,7 +52,7 @@ export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly options: { readonly useServerSideResetOffset: boolean; readonly slaveReadEnable: boolean }
 }
 
-type Reset = RequestOf<'resetOffsets'>
+type Reset = RequestOf<typeof adminOperations.resetOffsets>
 
 /** Represents Java's Long.MAX_VALUE. */
 const NOTHING_TO_CORRECT = Number.MAX_SAFE_INTEGER
@@ -111,7 +111,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       })
       if (names.length === 0) return
       const required = names.filter((topic) => !isRetryTopic(topic)).flatMap((topic) => onTopic(topic, 'Update'))
-      deps.authorizer.require('cloneOffsets', context, required)
+      deps.authorizer.require(adminOperations.cloneOffsets, context, required)
       const [owner, row] = [ownerOf(context), deps.autoCreate.groupOrDefault(group)]
       if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
       const copyOf = (part: Iterable<string>): Command =>
@@ -168,7 +168,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       }
       return [...lowest]
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<AdminHandlers>
 
   async function targetOffsets(request: Reset, config: TopicConfig): Promise<QueueOffsets> {
     const { topic, queueId = -1, queueOffset = -1 } = request
@@ -217,7 +217,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
       throw error
     }
-    deps.hold.wakeAll(topic)
+    deps.polls.wakeAll(topic)
   }
 
   async function timeSpan(topic: string, group: string, queueId: number) {

@@ -3,14 +3,14 @@ import { realDestination } from '../../message/real-destination.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { isCorruption, type MessageStore, type TimerIndex } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
-import type { ResultOf } from '../api/operations.ts'
+import type { ResultOf } from '../api/operation.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from '../schedule/delay-levels.ts'
 import type { DelayOffsets } from '../schedule/delay-offsets.ts'
 import { checkTimesOf } from '../transaction/half-messages.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface PendingMessagesDeps {
   readonly authorizer: Authorizer
@@ -29,7 +29,7 @@ interface Source {
   readonly atMs: (message: StoredMessage) => number
 }
 
-type Pending = ResultOf<'listPendingMessages'>['messages'][number]
+type Pending = ResultOf<typeof adminOperations.listPendingMessages>['messages'][number]
 
 const LIST_MAX = 1_000
 /** A filter by topic has no index, so each source is read only this far. */
@@ -50,7 +50,10 @@ export function pendingMessageHandlers(deps: PendingMessagesDeps) {
       const isListed = (message: StoredMessage): boolean => {
         const destination = realDestination(message)?.topic
         if (destination === undefined || destination !== (topic ?? destination)) return false
-        return authorizer.denial('viewMessage', context, () => ({ topic: destination, offset: 0 })) === undefined
+        return (
+          authorizer.denial(adminOperations.viewMessage, context, () => ({ topic: destination, offset: 0 })) ===
+          undefined
+        )
       }
       const found: Pending[] = []
       let isTruncated = false
@@ -73,7 +76,7 @@ export function pendingMessageHandlers(deps: PendingMessagesDeps) {
       }
       return { messages: found, isTruncated }
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<AdminHandlers>
 }
 
 /** Sorts `messages` and cuts it to the limits. Returns whether any were dropped. */

@@ -11,7 +11,6 @@ import {
   replyTopic,
 } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
@@ -28,6 +27,7 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import { type DependentsDeps, dropExcessDependents } from '../limits/dependents.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
+import type { AdminHandlers } from './operations.ts'
 
 export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly topics: Topics
@@ -136,7 +136,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
 
     listGroupsOfTopic: ({ topic }) =>
       [...new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])].sort(),
-  } satisfies Partial<Handlers>
+  } satisfies Partial<AdminHandlers>
 
   function addsQueues({ topicName, readQueueNums }: TopicConfig): boolean {
     return readQueueNums > (topics.get(topicName)?.readQueueNums ?? Infinity)

@@ -2,41 +2,20 @@
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { forEachPaced, pace, UNITS_PER_TURN } from '../../lib/pacing.ts'
-import { QUOTA_TYPES } from '../../lib/quota.ts'
-import { callAsync, type BrokerApi, type Handlers } from '../api/broker-api.ts'
+import { callAsync, type BrokerApi } from '../api/broker-api.ts'
 import type { RequestContext } from '../api/context.ts'
-import { type TableBudgetName, tableBudgets } from '../common/budgets.ts'
+import type { Declared } from '../api/feature.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
-import { addedQueueCommands } from '../consume/added-queues.ts'
-import type { OffsetCommits } from '../consume/offset-commits.ts'
-import { sendsCommands } from '../deduplication/sends-table.ts'
-import type { DestinationServices } from '../jms/destination-services.ts'
 import type { Ledger } from '../limits/ledger.ts'
 import type { OwnedRow, RowOwners } from '../limits/row-owners.ts'
-import { aclCommands } from '../metadata/acls.ts'
-import { type ConsumerOffsets, offsetCommands } from '../metadata/consumer-offsets.ts'
-import { forbiddenCommands } from '../metadata/group-forbidden.ts'
-import type { QueueLocks } from '../metadata/queue-locks.ts'
-import { requestModeCommands } from '../metadata/request-modes.ts'
-import { scriptFilterCommands } from '../metadata/script-filters.ts'
-import type { MqttServices } from '../mqtt/mqtt-services.ts'
-import type { PopProposer } from '../pop/checkpoint-proposer.ts'
-import { type PopCheckpoints, popChanges } from '../pop/checkpoints.ts'
-import { orderChanges } from '../pop/ordered-pops.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface UsageAdminDeps {
   readonly ledger: Pick<Ledger, 'usage'>
   readonly owners: Pick<RowOwners, 'rowsOf' | 'has'>
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly commits: Pick<OffsetCommits, 'forget'>
-  readonly locks: Pick<QueueLocks, 'revoke'>
-  readonly checkpoints: Pick<PopCheckpoints, 'get'>
-  readonly proposer: PopProposer
-  readonly destinations: DestinationServices
-  readonly mqtt: Pick<MqttServices, 'endSession' | 'endShare' | 'deleteRetained'>
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly declared: Declared
+  readonly broker: BrokerApi
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly clock: Clock
 }
@@ -47,64 +26,23 @@ const PAGE_LENGTH = 1 << 20
 /** A deletion may cascade, so few of them start in one turn. */
 const DELETIONS_PER_TURN = 25
 
-type Deletion = (key: string, context: RequestContext) => Promise<unknown>
-
-/** `broker` authorizes and audits the deletions that have an operation of their own. */
-export function usageAdminHandlers(deps: UsageAdminDeps, broker: BrokerApi) {
-  const { ledger, owners, proposals, proposer, destinations, mqtt, leadership, clock } = deps
-  const deleteGroup: Deletion = (group, context) =>
-    callAsync(broker, 'deleteGroup', context, { group, withOffsets: true })
-  const endSession: Deletion = (key) => mqtt.endSession(key)
-
-  /** A budget cannot be added without a way to free it. */
-  const deletions: Readonly<Record<TableBudgetName, Deletion>> = {
-    topics: (topic, context) => callAsync(broker, 'deleteTopic', context, { topic }),
-    addedQueues: (topic) => proposals.command(addedQueueCommands.complete(topic)),
-    groups: deleteGroup,
-    offsets(key) {
-      const [topic, group] = partsOf(key)
-      deps.commits.forget((name, ofGroup) => name === topic && ofGroup === group)
-      return proposals.command(offsetCommands.remove(topic, group))
-    },
-    queueLocks: (key) => deps.locks.revoke(key),
-    popCheckpoints: (key) => proposer.propose(popChanges.ack(key, [...(deps.checkpoints.get(key)?.pending ?? [])])),
-    orderedPops: (key) => proposer.propose(orderChanges.drop(key)),
-    requestModes: (key) => proposals.command(requestModeCommands.delete(key)),
-    forbiddenTopics(key) {
-      const [group, topic] = partsOf(key)
-      return proposals.command(forbiddenCommands.set(group, topic, false))
-    },
-    scriptFilters: (group) => proposals.command(scriptFilterCommands.delete(group)),
-    users: (username, context) => callAsync(broker, 'deleteUser', context, { username }),
-    acls: (username) => proposals.command(aclCommands.delete(username, 'Custom', undefined)),
-    async quotas(key, context) {
-      const type = QUOTA_TYPES.find((one) => key.startsWith(`${one}:`))
-      if (type !== undefined)
-        await callAsync(broker, 'deleteQuota', context, { type, name: key.slice(type.length + 1) })
-    },
-    jmsLeases: (id) => destinations.leases.closeLease(id),
-    jmsConsumers: (id) => destinations.leases.closeConsumer(id),
-    jmsSubscriptions: deleteGroup,
-    jmsTemporaries: (topic) => destinations.deleteTemporary(topic),
-    jmsBacklogs(key) {
-      // The committed offset is the first unacknowledged message, so a reset to it loses nothing.
-      const [topic, group, queueId] = partsOf(key)
-      const offsets = new Map([[queueId, deps.offsets.get(topic, group, queueId) ?? 0]])
-      return proposals.command(offsetCommands.reset([{ topic, group, offsets }]))
-    },
-    mqttSessions: endSession,
-    mqttDeliveries: endSession,
-    mqttShares: (key) => mqtt.endShare(key),
-    mqttRetained: (topic) => mqtt.deleteRetained(topic),
-    producerSessions: (producerId) => proposals.command(sendsCommands.forgetProducer(producerId)),
-    deduplicationKeys: (key) => proposals.command(sendsCommands.forgetKeys(key)),
+export function usageAdminHandlers({ ledger, owners, declared, broker, leadership, clock }: UsageAdminDeps) {
+  function deletionOf(budget: string): (key: string, context: RequestContext) => Promise<unknown> {
+    const deletion = declared.rowDeletion(budget)
+    if (deletion === 'topic')
+      return (topic, context) => callAsync(broker, adminOperations.deleteTopic, context, { topic })
+    if (deletion === 'group')
+      return (group, context) => callAsync(broker, adminOperations.deleteGroup, context, { group, withOffsets: true })
+    if (deletion !== undefined) return deletion
+    const names = declared.budgetNames.join(', ')
+    throw brokerError('BROKER_INVALID_PARAMETER', `${JSON.stringify(budget)} is not a table; the tables are ${names}`)
   }
 
   return {
     getUsage: ({ maxOwners }) => ledger.usage(maxOwners),
 
     async listRows({ budget, owner, after }) {
-      const name = budgetNamed(budget)
+      deletionOf(budget)
       await leadership.readBarrier()
       const found: OwnedRow[] = []
       /** No later key can be on the page. */
@@ -117,7 +55,7 @@ export function usageAdminHandlers(deps: UsageAdminDeps, broker: BrokerApi) {
         if (row.owner !== (owner ?? row.owner) || (after !== undefined && row.key <= after)) return
         if ((last === undefined || row.key < last) && found.push(row) >= 2 * PAGE_ROWS) trim()
       }
-      await forEachPaced(clock, owners.rowsOf(name), visit, 0.25)
+      await forEachPaced(clock, owners.rowsOf(budget), visit, 0.25)
       trim()
       let length = 0
       // A row that is replaced during the scan is visited twice.
@@ -127,12 +65,12 @@ export function usageAdminHandlers(deps: UsageAdminDeps, broker: BrokerApi) {
     },
 
     async deleteRows({ budget, keys }, context) {
-      const name = budgetNamed(budget)
+      const deleteRow = deletionOf(budget)
       await leadership.readBarrier()
       const failures: { key: string; reason: string }[] = []
       let deleted = 0
       const attempt = (key: string): Promise<unknown> =>
-        deletions[name](key, context).then(
+        deleteRow(key, context).then(
           () => deleted++,
           (error: unknown) => {
             if (errorCode(error) === 'RMQ_ASSERTION') throw error
@@ -143,23 +81,10 @@ export function usageAdminHandlers(deps: UsageAdminDeps, broker: BrokerApi) {
       for (const key of new Set(keys)) {
         await pace(clock, UNITS_PER_TURN / DELETIONS_PER_TURN)
         // The deletions rely on the form of an existing key.
-        if (owners.has(name, key)) attempts.push(attempt(key))
+        if (owners.has(budget, key)) attempts.push(attempt(key))
       }
       await Promise.all(attempts)
       return { deleted, failures }
     },
-  } satisfies Partial<Handlers>
-}
-
-const isBudgetName = (name: string): name is TableBudgetName => Object.hasOwn(tableBudgets, name)
-
-function budgetNamed(name: string): TableBudgetName {
-  if (isBudgetName(name)) return name
-  const names = Object.keys(tableBudgets).join(', ')
-  throw brokerError('BROKER_INVALID_PARAMETER', `${JSON.stringify(name)} is not a table; the tables are ${names}`)
-}
-
-function partsOf(key: string): [string, string, number] {
-  const [first = '', second = '', queueId] = key.split('@')
-  return [first, second, Number(queueId)]
+  } satisfies Partial<AdminHandlers>
 }

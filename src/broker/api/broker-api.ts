@@ -9,46 +9,33 @@
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { RequestContext } from './context.ts'
-import type { OperationName, RequestOf, ResultOf } from './operations.ts'
-
-/** Called at most once, possibly before the operation returns. */
-export type Callback<Result> = (...outcome: [error: Error] | [error: undefined, result: Result]) => void
+import type { Callback, Operation } from './operation.ts'
 
 export interface BrokerApi {
-  /** Starts an operation of `operations.ts`. Every failure goes to `done`; only a failed assertion is thrown. */
-  call<Name extends OperationName>(
-    operation: Name,
+  /** Starts an operation, which a feature declares. Every failure goes to `done`; only a failed assertion is thrown. */
+  call<Request, Result>(
+    operation: Operation<Request, Result>,
     context: RequestContext,
-    request: RequestOf<Name>,
-    done: Callback<ResultOf<Name>>,
+    request: NoInfer<Request>,
+    done: Callback<NoInfer<Result>>,
   ): void
 }
 
 /** `BrokerApi.call` as a promise, for code that is not on a hot path. */
-export function callAsync<Name extends OperationName>(
+export function callAsync<Request, Result>(
   api: BrokerApi,
-  operation: Name,
+  operation: Operation<Request, Result>,
   context: RequestContext,
-  request: RequestOf<Name>,
-): Promise<ResultOf<Name>> {
-  return new Promise((resolve, reject) => {
-    api.call(operation, context, request, (...outcome) =>
-      outcome[0] === undefined ? resolve(outcome[1]) : reject(outcome[0]),
-    )
-  })
+  request: NoInfer<Request>,
+): Promise<Result> {
+  return promised((done) => api.call(operation, context, request, done))
 }
 
-/** Returned by a handler that calls `done` itself. */
-export const DEFERRED: unique symbol = Symbol('deferred')
-
-/** Implements an operation on this node, after authorization. It may throw or reject instead of passing an error to `done`. */
-export type Handler<Name extends OperationName> = (
-  request: RequestOf<Name>,
-  context: RequestContext,
-  done: Callback<ResultOf<Name>>,
-) => ResultOf<Name> | Promise<ResultOf<Name>> | typeof DEFERRED
-
-export type Handlers = { readonly [Name in OperationName]: Handler<Name> }
+export function promised<Result>(start: (done: Callback<Result>) => void): Promise<Result> {
+  return new Promise((resolve, reject) =>
+    start((...outcome) => (outcome[0] === undefined ? resolve(outcome[1]) : reject(outcome[0]))),
+  )
+}
 
 /** Passes a caught error to `done`. A failed assertion is rethrown, because it must stop the node. */
 export function fail(done: (error: Error) => void, error: unknown): void {

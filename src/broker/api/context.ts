@@ -49,6 +49,8 @@ export interface RequestContext {
   /** Monotonic time at which long polls and forwarding stop waiting. It does not cancel a write that is in flight. */
   readonly deadlineMs?: number | undefined
   readonly protocolRequest?: ProtocolRequest | undefined
+  /** For a protocol whose clients do not retry: waits out a long election or an overload (`forwarding/retrier.ts`). */
+  readonly patience?: { readonly ms: number; isWanted(): boolean } | undefined
   /** The client expects no response, so it has no timeout and cannot learn of a rejection. */
   readonly isOneway?: boolean | undefined
 }

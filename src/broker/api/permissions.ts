@@ -61,3 +61,28 @@ export const toConnectMqtt: Permission = {
 
 /** The name of the resource for errors and logs. An MQTT topic can have 65,535 characters. */
 export const shownName = ({ name }: Permission): string => (name.length > 512 ? `${name.slice(0, 512)}…` : name)
+
+type Named = { readonly topic?: string | undefined; readonly group?: string | undefined }
+
+export const noPermissions = (): Permission[] => []
+
+/** Spread into an operation that lists no permission, with the reason or the check that replaces one. */
+export const forAnyUser = (reason: string) => ({ permissions: noPermissions, anyUser: reason })
+
+export const byHandler = (check: string) => ({ permissions: noPermissions, checkedByHandler: check })
+
+export const onCluster =
+  (action: Action) =>
+  (_request: unknown, name: string): Permission[] => [{ type: 'Cluster', name, actions: [action] }]
+
+/** Requires the permission on the topic and the group named in the request. */
+export const onNamed =
+  (...anyOf: readonly Action[]) =>
+  ({ topic, group }: Named): Permission[] => [
+    ...(topic === undefined ? [] : onTopic(topic, ...anyOf)),
+    ...(group === undefined ? [] : onGroup(group, ...anyOf)),
+  ]
+
+/** For a request that locates a stored message and need not name its topic. The handler checks the real one. */
+export const onMessage = (topic: string | undefined, action: Action): Permission[] =>
+  topic === undefined || topic === '' ? onSomeTopic(action) : onTopic(topic, action)

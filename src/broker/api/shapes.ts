@@ -17,12 +17,8 @@ import {
   literal,
   either,
   isNumber,
-  struct,
   bytesOf,
-  jsonOf,
 } from '../../lib/guards.ts'
-import type { SubscriptionGroup, GroupSubscription } from '../metadata/subscription-groups.ts'
-import type { TopicConfig } from '../metadata/topics.ts'
 import * as field from './fields.ts'
 
 export const int32 = between(-(2 ** 31), 2 ** 31 - 1)
@@ -33,6 +29,12 @@ export const names = arrayOf(field.name, field.LIST_LENGTH_MAX)
 /** A map, as a list of `[key, value]`. */
 export const pairs = <K, V>(key: Guard<K>, value: Guard<V>): Guard<readonly (readonly [K, V])[]> =>
   arrayOf(tupleOf<[K, V]>(key, value))
+
+export const noFields = shape({})
+export const ofTopic = shape({ topic: field.name })
+export const ofGroup = shape({ group: field.name })
+export const queueFields = { topic: field.name, queueId: int32 }
+export const groupQueueFields = { group: field.name, topic: field.name, queueId: int32 }
 
 /** A queue within the cluster (RocketMQ MessageQueue). */
 export const QueueRef = shape({ brokerName: field.name, topic: field.name, queueId: isInteger })
@@ -270,52 +272,6 @@ export type GroupProgress = Guarded<typeof GroupProgress>
 
 /** The version of a metadata table (RocketMQ DataVersion). `stateVersion` is the leader's term. */
 export const MetadataVersion = shape({ stateVersion: isInteger, counter: isInteger, timestamp: isNumber })
-
-export const isTopicConfig = struct<Omit<TopicConfig, 'peakQueueNums'>>({
-  topicName: field.name,
-  readQueueNums: isInteger,
-  writeQueueNums: isInteger,
-  perm: isInteger,
-  topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
-  topicSysFlag: isInteger,
-  order: isBoolean,
-  attributes: field.attributes,
-})
-
-const retryPolicy = jsonOf(4_096)
-
-export const isSubscriptionGroup = struct<SubscriptionGroup>({
-  groupName: field.name,
-  consumeEnable: isBoolean,
-  consumeFromMinEnable: isBoolean,
-  consumeBroadcastEnable: isBoolean,
-  consumeMessageOrderly: isBoolean,
-  retryQueueNums: isInteger,
-  retryMaxTimes: isInteger,
-  groupRetryPolicy: struct<SubscriptionGroup['groupRetryPolicy']>({
-    type: field.keyword,
-    customizedRetryPolicy: retryPolicy,
-    exponentialRetryPolicy: retryPolicy,
-  }),
-  brokerId: isInteger,
-  whichBrokerWhenConsumeSlowly: isInteger,
-  notifyConsumerIdsChangedEnable: isBoolean,
-  groupSysFlag: isInteger,
-  consumeTimeoutMinute: isInteger,
-  subscriptionDataSet: either(
-    literal(null),
-    arrayOf(
-      struct<GroupSubscription>({
-        topic: field.name,
-        expressionType: field.keyword,
-        expression: maybe(field.longText),
-        version: isInteger,
-      }),
-      field.LIST_LENGTH_MAX,
-    ),
-  ),
-  attributes: field.attributes,
-})
 
 /** `userType` is `Super` or `Normal` and `userStatus` is `enable` or `disable`, in any case; other values are ignored. */
 export const UserDetails = shape({

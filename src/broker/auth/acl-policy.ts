@@ -1,7 +1,7 @@
 /** Evaluates one user's ACL policies. The most specific entry that matches a request decides. */
 import { AddressRanges } from '../../net/address-ranges.ts'
 import type { Permission } from '../api/permissions.ts'
-import type { Policy, PolicyEntry } from '../metadata/acls.ts'
+import type { Policy, PolicyEntry } from './acls.ts'
 import { covers, parseResource, type Resource, specificityRank } from './resource.ts'
 
 /** `undecided`: no entry matches, so access is denied. */

@@ -8,11 +8,11 @@ import { type StoredMessage, decodeRecord } from '../../message/record.ts'
 import { isSendForbidden, isRetryTopic } from '../../message/topic-name.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import type { RequestContext, Requester } from '../api/context.ts'
-import { type OperationName, type RequestOf, boundsError, operations } from '../api/operations.ts'
+import type { Operation } from '../api/operation.ts'
 import { type Permission, shownName } from '../api/permissions.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Acls, Policy } from '../metadata/acls.ts'
-import type { Users } from '../metadata/users.ts'
+import type { Acls, Policy } from './acls.ts'
+import type { Users } from './users.ts'
 import { AclPolicy } from './acl-policy.ts'
 import type { PlainAcl } from './plain-acl.ts'
 import { parseResource, type Resource } from './resource.ts'
@@ -60,8 +60,8 @@ export class Authorizer {
   }
 
   /** Throws `BROKER_NO_PERMISSION`, and counts the denial, unless the operation is allowed. */
-  check<Name extends OperationName>(operation: Name, requester: Requester, request: RequestOf<Name>): void {
-    if (this.isEnforced && operations[operation].isInternal !== true)
+  check<Request, Result>(operation: Operation<Request, Result>, requester: Requester, request: Request): void {
+    if (this.isEnforced && operation.isInternal !== true)
       this.#enforce(
         operation,
         requester,
@@ -73,21 +73,21 @@ export class Authorizer {
    * Why the operation is denied; undefined if it is allowed. `request` is called only if the decision depends on it. Throws if
    * it exceeds its bounds.
    */
-  denial<Name extends OperationName>(
-    operation: Name,
+  denial<Request, Result>(
+    operation: Operation<Request, Result>,
     requester: Requester,
-    request: () => RequestOf<Name>,
+    request: () => Request,
   ): string | undefined {
     return this.#denial(operation, requester, () => {
       const decoded = request()
-      const oversized = boundsError(operation, decoded)
+      const oversized = operation.boundsError(decoded)
       if (oversized !== undefined) throw oversized
       return this.#required(operation, decoded)
     })
   }
 
-  #required<Name extends OperationName>(operation: Name, request: RequestOf<Name>): readonly Permission[] {
-    const { permissions, anyUser, checkedByHandler } = operations[operation]
+  #required<Request, Result>(operation: Operation<Request, Result>, request: Request): readonly Permission[] {
+    const { permissions, anyUser, checkedByHandler } = operation
     const name = this.#deps.options.brokerClusterName
     const required = permissions(request, name)
     if (required.length > 0 || anyUser !== undefined || checkedByHandler !== undefined) return required
@@ -96,7 +96,7 @@ export class Authorizer {
   }
 
   /** Whether the requester has `permissions`. Unlike a check, it neither throws nor counts a denial. */
-  allows(operation: OperationName, requester: Requester, permissions: readonly Permission[]): boolean {
+  allows(operation: Operation, requester: Requester, permissions: readonly Permission[]): boolean {
     return this.#denial(operation, requester, () => permissions) === undefined
   }
 
@@ -105,7 +105,7 @@ export class Authorizer {
    * the request, which lets any user read every message and end the transactions of others.
    */
   checkMessage(
-    operation: OperationName,
+    operation: Operation,
     requester: Requester,
     record: Buffer,
     required: (message: StoredMessage) => readonly Permission[],
@@ -118,7 +118,7 @@ export class Authorizer {
   }
 
   /** Like `check`, for a part of a request that is authorized on its own. */
-  require(operation: OperationName, requester: Requester, permissions: readonly Permission[]): void {
+  require(operation: Operation, requester: Requester, permissions: readonly Permission[]): void {
     this.#enforce(
       operation,
       requester,
@@ -144,22 +144,18 @@ export class Authorizer {
     ]
   }
 
-  #enforce(
-    operation: OperationName,
-    { principal, session, protocolRequest }: Requester,
-    denial: string | undefined,
-  ): void {
+  #enforce(operation: Operation, { principal, session, protocolRequest }: Requester, denial: string | undefined): void {
     if (denial === undefined) return
     this.#deps.authThrottle.record(
       'denied',
-      { request: protocolRequest?.name ?? operation, connection: session },
+      { request: protocolRequest?.name ?? operation.name, connection: session },
       principal.username,
       denial,
     )
     throw brokerError('BROKER_NO_PERMISSION', denial)
   }
 
-  #denial(operation: OperationName, requester: Requester, required: () => readonly Permission[]): string | undefined {
+  #denial(operation: Operation, requester: Requester, required: () => readonly Permission[]): string | undefined {
     return (
       this.#deps.plainAcl?.current.denial(operation, requester, required) ?? this.#policyDenial(requester, required)
     )

@@ -8,7 +8,7 @@
 import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../message/topic-name.ts'
 import type { SigningKey } from '../../net/signing-key.ts'
 import type { Requester } from '../api/context.ts'
-import type { OperationName } from '../api/operations.ts'
+import type { Operation } from '../api/operation.ts'
 import { type Permission, shownName } from '../api/permissions.ts'
 import type { AddressPattern } from './address-patterns.ts'
 
@@ -54,7 +54,7 @@ export class PlainAcl {
 
   /** RocketMQ's error text if an authenticated request is denied; undefined if it is allowed. */
   denial(
-    operation: OperationName,
+    operation: Operation,
     { principal, session, protocolRequest }: Requester,
     required: () => readonly Permission[],
   ): string | undefined {
@@ -67,7 +67,7 @@ export class PlainAcl {
       const needed = requiredFor(operation, permission, account.isAdmin)
       if (needed === 'nothing') continue
       if (needed === 'admin') {
-        return `Need admin permission for request code=${protocolRequest?.code ?? operation}, but accessKey=${username} is not`
+        return `Need admin permission for request code=${protocolRequest?.code ?? operation.name}, but accessKey=${username} is not`
       }
       const isGroup = permission.type === 'Group'
       const fallback = isGroup ? account.defaultGroupPermission : account.defaultTopicPermission
@@ -85,7 +85,7 @@ export class PlainAcl {
 
 /** Translates an ACL 2.0 requirement. A number is a set of permissions, one of which is enough. */
 function requiredFor(
-  operation: OperationName,
+  operation: Operation,
   { type, name, actions }: Permission,
   isAdmin: boolean,
 ): number | 'admin' | 'nothing' {
@@ -93,9 +93,7 @@ function requiredFor(
   if (actions.includes('Pub')) return name === SystemTopic.trace ? 'nothing' : actions.includes('Sub') ? PUB | SUB : PUB
   if (actions.includes('Sub')) return SUB
   if (isAdmin) return 'nothing'
-  // SUB is enough for other changes to a group, but must not allow running code on the broker.
-  if (operation === 'setScriptFilter' || operation === 'deleteScriptFilter') return 'admin'
-  if (type === 'Cluster') return 'admin'
+  if (type === 'Cluster' || operation.needsAdminAccount === true) return 'admin'
   if (actions.includes('Get')) return PUB | SUB
   return actions.includes('Update') ? SUB : 'admin'
 }

@@ -1,11 +1,9 @@
 /** The budgets of the replicated tables, and how a table declares its use of them (docs/operations/limits.md). */
 
-/** An option that sets the size of a budget. */
-export type SizeOption = 'mqttMaxSessionBytes' | 'mqttMaxRetainedBytes' | 'deduplicationMaxKeys'
-
+/** Each kind of row that users store in bulk should have room for 100,000 of one owner. */
 export interface TableBudgetSpec {
-  /** A fraction of `maxStateBytes`, or an option. All budgets together are limited to `maxStateBytes`. */
-  readonly size: number | SizeOption
+  /** A fraction of `maxStateBytes`, or the name of an option. All budgets together are limited to `maxStateBytes`. */
+  readonly size: number | string
   /** The size of what the option counts, if that is not bytes. */
   readonly unitBytes?: number
   readonly remedy: string
@@ -13,40 +11,9 @@ export interface TableBudgetSpec {
   readonly isCache?: true
 }
 
-/** One for each `TableRows` that clients can grow. Each kind that users store in bulk has room for 100,000 of one owner. */
-export const tableBudgets = {
-  topics: { size: 1, remedy: 'delete unused topics, and create topics with fewer queues' },
-  addedQueues: { size: 1 / 8, remedy: 'wait until the other broker groups of the new topics respond' },
-  groups: { size: 3 / 4, remedy: 'delete unused consumer groups' },
-  offsets: { size: 2 / 3, remedy: 'delete unused consumer groups with their offsets' },
-  queueLocks: { size: 1 / 2, remedy: 'unlock queues' },
-  popCheckpoints: { size: 3 / 4, remedy: 'acknowledge popped messages' },
-  orderedPops: { size: 3 / 4, remedy: 'acknowledge popped messages' },
-  requestModes: { size: 1 / 8, remedy: 'delete unused consumer groups' },
-  forbiddenTopics: { size: 1 / 8, remedy: 'allow groups to read their topics again' },
-  scriptFilters: { size: 1 / 30, remedy: 'delete unused script filters' },
-  quotas: { size: 1 / 3, remedy: 'delete unused quotas, and use defaults' },
-  users: { size: 1 / 4, remedy: 'delete unused users' },
-  acls: { size: 1 / 2, remedy: 'delete unused policies' },
-  jmsLeases: { size: 1 / 4, remedy: 'close unused AMQP connections' },
-  jmsConsumers: { size: 1 / 2, remedy: 'close unused JMS consumers' },
-  jmsSubscriptions: { size: 1 / 2, remedy: 'unsubscribe from unused durable subscriptions' },
-  jmsTemporaries: { size: 1 / 32, remedy: 'delete unused temporary destinations' },
-  jmsBacklogs: { size: 2 / 3, remedy: 'acknowledge messages, and consume those that selectors pass over' },
-  mqttSessions: { size: 'mqttMaxSessionBytes', remedy: 'end unused MQTT sessions' },
-  mqttDeliveries: { size: 1 / 2, remedy: 'acknowledge MQTT messages' },
-  mqttShares: { size: 1 / 8, remedy: 'unsubscribe from unused shared subscriptions' },
-  mqttRetained: { size: 'mqttMaxRetainedBytes', remedy: 'clear unused retained messages' },
-  // Its actual limits are constants (`producer-sessions.ts`), which amount to this fraction of the default.
-  producerSessions: { size: 1 / 3, isCache: true, remedy: 'reuse producers' },
-  deduplicationKeys: { size: 'deduplicationMaxKeys', unitBytes: 250, isCache: true, remedy: 'shorten the windows' },
-} as const satisfies Record<string, TableBudgetSpec>
-
-export type TableBudgetName = keyof typeof tableBudgets
-
 /** What a `TableRows` costs. */
 export interface RowBudget<Row> {
-  readonly name: TableBudgetName
+  readonly name: string
   /**
    * The heap use of a row and its index entries, without its key. It must be the same on every replica and after a snapshot.
    * It is called after every change to the row, so it must be cheap for rows that change often.
@@ -70,7 +37,7 @@ export interface Dependents {
 
 /** A `TableRows`, as the accounting sees it. */
 export interface BudgetedRows {
-  readonly budgetName: TableBudgetName | undefined
+  readonly budgetName: string | undefined
   /** The number of rows that the next snapshot must encode. */
   readonly changedCount?: number
   readonly dependents?: Readonly<Partial<Record<Parent, Dependents>>>
@@ -84,7 +51,7 @@ export interface BudgetedRows {
 }
 
 /** Bytes by budget. */
-export type Growth = { readonly [Name in TableBudgetName]?: number }
+export type Growth = Readonly<Record<string, number>>
 
 export const NO_GROWTH: Growth = {}
 

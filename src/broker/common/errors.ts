@@ -96,6 +96,10 @@ export const brokerErrors = defineErrors({
     doc: 'After a power loss with async flush, the group elected a leader that lacks entries this node had committed; or the node lost its tables. The node archives its data and resyncs from the leader.',
     retriable: false,
   },
+  BROKER_UPGRADE_REQUIRED: {
+    doc: 'The group has finalized a feature level that this build does not support. The node stops; start it with a newer build.',
+    retriable: false,
+  },
   BROKER_REJECTED: {
     doc: 'The request was rejected. The error message gives the reason.',
     retriable: false,

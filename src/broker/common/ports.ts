@@ -1,6 +1,6 @@
 /** Interfaces for proposing Raft entries and applying them to replicated tables. */
 import type { MessagesDraft } from '../../message/batch-draft.ts'
-import type { Exemption, TableBudget } from './budgets.ts'
+import type { Exemption, Growth, TableBudget } from './budgets.ts'
 
 /** The result of a successful send. */
 export interface Stored {
@@ -85,10 +85,33 @@ export interface AppliedAt {
   readonly frame?: Buffer
 }
 
+export interface TopicQueueCount {
+  readonly topicName: string
+  readonly readQueueNums: number
+}
+
+/** The groups whose offsets in a deleted topic restart at 0, and the number of its queues. */
+export interface TopicReaders {
+  readonly readers: readonly string[]
+  readonly queues: number
+}
+
+/** Changes in other tables. Each is reported while its entry is applied, so the reaction must be deterministic too. */
+export interface TableListener {
+  topicChanged?(row: TopicQueueCount, previous: TopicQueueCount | undefined): void
+  /** At most how much `topicChanged` would add. */
+  growthOfTopic?(row: TopicQueueCount, previous: TopicQueueCount | undefined): Growth
+  forgetTopic?(topic: string, readers: TopicReaders): void
+  forgetGroup?(group: string, withOffsets: boolean): void
+  offsetReset?(queue: { readonly topic: string; readonly group: string; readonly queueId: number }): void
+}
+
 /** One table of the replicated state machine. */
-export interface ReplicatedTable {
+export interface ReplicatedTable extends TableListener {
   readonly name: string
   readonly budget: TableBudget | Exemption
+  /** The feature level of a command that is newer than its table. */
+  featureLevelOf?(op: string, args: readonly unknown[]): number
   /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
   apply(op: string, args: readonly unknown[], at: AppliedAt): unknown
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */

@@ -14,20 +14,19 @@
 import { assert } from '../../lib/assert.ts'
 import { arrayOf, isCount } from '../../lib/guards.ts'
 import { isRetryTopic, isSystemTopic } from '../../message/topic-name.ts'
-import type { SubscriptionDefinition } from '../api/destination-shapes.ts'
-import { TopicConsumer } from '../api/topic-consumer.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { TopicConsumer } from './topic-consumer.ts'
+import type { Command, ReplicatedTable, TopicQueueCount } from '../common/ports.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
-import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import type { Topics } from '../metadata/topics.ts'
 import { dataBytes, type Growth, NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../common/budgets.ts'
 
 export interface AddedQueuesDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'apply' | 'budget'>
   readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning' | 'growth'>
-  readonly destinations: { adopt(subscription: SubscriptionDefinition): boolean }
+  readonly jmsTable: { adopt(subscription: unknown): boolean }
 }
 
 const TABLE = 'addedQueues'
@@ -75,7 +74,7 @@ export class AddedQueues implements ReplicatedTable {
   }
 
   /** What `topicChanged` would add. */
-  growthOfTopic({ topicName: topic, readQueueNums }: TopicConfig, previous: TopicConfig | undefined): Growth {
+  growthOfTopic({ topicName: topic, readQueueNums }: TopicQueueCount, previous: TopicQueueCount | undefined): Growth {
     const { offsets } = this.#deps
     const added = readQueueNums - (previous?.readQueueNums ?? 0)
     if (added <= 0) return NO_GROWTH
@@ -87,7 +86,7 @@ export class AddedQueues implements ReplicatedTable {
   }
 
   /** Called while applying the entry that creates or updates a topic. */
-  topicChanged({ topicName: topic, readQueueNums }: TopicConfig, previous: TopicConfig | undefined): void {
+  topicChanged({ topicName: topic, readQueueNums }: TopicQueueCount, previous: TopicQueueCount | undefined): void {
     const { offsets } = this.#deps
     const first = previous?.readQueueNums ?? 0
     if (readQueueNums <= first) return
@@ -108,11 +107,11 @@ export class AddedQueues implements ReplicatedTable {
     if (op === 'complete') return void this.#rows.delete(topic)
     if (op !== 'inherit') return unknownOperation(TABLE, op)
     assert(arrayOf(TopicConsumer)(consumers), 'inherit must have a list of consumers')
-    const { topics, groups, offsets, destinations } = this.#deps
+    const { topics, groups, offsets, jmsTable } = this.#deps
     const first = this.#rows.get(topic)
     if (first === undefined) return undefined
     for (const { group, settings, subscription } of consumers) {
-      if (subscription !== undefined && !destinations.adopt(subscription)) continue
+      if (subscription !== undefined && !jmsTable.adopt(subscription)) continue
       if (settings !== undefined) groups.apply('create', [settings], at)
       offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
     }

@@ -1,7 +1,6 @@
 /** Broker-side queue assignment, and the choice between PULL and POP (RocketMQ QueryAssignmentProcessor). */
 import { isRetryTopic } from '../../message/topic-name.ts'
-import type { Handlers } from '../api/broker-api.ts'
-import type { RequestOf } from '../api/operations.ts'
+import type { RequestOf } from '../api/operation.ts'
 import type { QueueRef } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
@@ -10,6 +9,7 @@ import { type RequestModes, type RequestMode, requestModeCommands } from '../met
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
+import type { ConsumeHandlers, consumeOperations } from './operations.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TopicQueues } from './topic-queues.ts'
 import { ownerOf } from '../limits/owner.ts'
@@ -17,7 +17,7 @@ import { ownerOf } from '../limits/owner.ts'
 export interface AssignmentDeps {
   readonly topics: Topics
   readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
-  readonly modes: RequestModes
+  readonly requestModes: RequestModes
   readonly resets: Pick<PullResets, 'forget'>
   readonly topicQueues: Pick<TopicQueues, 'of'>
   readonly clients: Pick<Clients, 'clientIds'>
@@ -46,7 +46,7 @@ const STRATEGIES: Readonly<Record<string, Strategy>> = {
 const PULL_MODE: RequestMode = { mode: 'PULL', popShareQueueNum: 0 }
 
 export function assignmentHandlers(deps: AssignmentDeps) {
-  const { topics, modes, clients, options } = deps
+  const { topics, requestModes, clients, options } = deps
   const defaultMode: RequestMode = {
     mode: options.defaultMessageRequestMode,
     popShareQueueNum: options.defaultPopShareQueueNum,
@@ -55,7 +55,8 @@ export function assignmentHandlers(deps: AssignmentDeps) {
   return {
     async getAssignment(request) {
       await deps.leadership.readBarrier()
-      const mode = modes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode)
+      const mode =
+        requestModes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode)
       return { mode: mode.mode, queues: assign(request, mode, await deps.topicQueues.of(request.topic)) }
     },
 
@@ -73,11 +74,17 @@ export function assignmentHandlers(deps: AssignmentDeps) {
       deps.resets.forget({ topic, group })
     },
 
-    listRequestModes: () => modes.all().map(({ topic, group, mode }) => ({ topic, group, ...mode })),
-  } satisfies Partial<Handlers>
+    listRequestModes: () => requestModes.all().map(({ topic, group, mode }) => ({ topic, group, ...mode })),
+  } satisfies Partial<ConsumeHandlers>
 
   function assign(
-    { topic, group, clientId, messageModel, strategy: strategyName = 'AVG' }: RequestOf<'getAssignment'>,
+    {
+      topic,
+      group,
+      clientId,
+      messageModel,
+      strategy: strategyName = 'AVG',
+    }: RequestOf<typeof consumeOperations.getAssignment>,
     { mode, popShareQueueNum }: RequestMode,
     queues: readonly QueueRef[],
   ): readonly QueueRef[] | undefined {

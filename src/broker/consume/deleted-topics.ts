@@ -2,8 +2,8 @@
  * Resets the consumers of a deleted topic. They keep their old offsets in memory, and would otherwise skip the first
  * messages of a recreated topic with the same name.
  */
-import type { Command } from '../common/ports.ts'
-import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import type { Command, TopicQueueCount } from '../common/ports.ts'
+import type { Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { PullResets } from './pull-resets.ts'
@@ -48,7 +48,7 @@ export function topicDeletionCommand(deps: DeletionDeps, topic: string): Command
  */
 export function resetConsumersOfDeletedTopic(
   deps: DeletedTopicsDeps,
-  { topicName: topic, readQueueNums }: TopicConfig,
+  { topicName: topic, readQueueNums }: TopicQueueCount,
 ): void {
   const { clients, resets, commits } = deps
   // Drops commits that arrived while the deletion was replicated.

@@ -4,19 +4,19 @@
  * moved, until the group commits again.
  */
 import { isCount, isNumber, isString, shape } from '../../lib/guards.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
 import type { LeaderLocator } from '../group/leader-locator.ts'
 import type { Command } from '../common/ports.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
 import type { GroupOffset } from './offset-commits.ts'
-import type { PullHold } from './pull-hold.ts'
 import type { PullResets } from './pull-resets.ts'
 
 export interface FollowerResetsDeps {
   readonly offsets: Pick<ConsumerOffsets, 'name' | 'isMoved'>
   readonly resets: Pick<PullResets, 'resetTarget'>
-  readonly hold: Pick<PullHold, 'wakeAll'>
+  readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly peers: PeerServices
   readonly locator: Pick<LeaderLocator, 'current'>
   readonly leadership: { readonly isReady: boolean }
@@ -54,7 +54,7 @@ export class FollowerResets {
 
   /** Held pulls must learn of a reset without waiting for the next message. */
   applied({ table, op }: Command): void {
-    const { leadership, offsets, hold } = this.#deps
-    if (table === offsets.name && op === 'reset' && !leadership.isReady) hold.wakeAll()
+    const { leadership, offsets, polls } = this.#deps
+    if (table === offsets.name && op === 'reset' && !leadership.isReady) polls.wakeAll()
   }
 }

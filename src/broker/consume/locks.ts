@@ -1,12 +1,12 @@
 /** Queue locks for ordered consumption (RocketMQ AdminBrokerProcessor.lockBatchMQ). */
 import { groupNameError } from '../../message/topic-name.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import type { QueueRef } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { ownerOf } from '../limits/owner.ts'
+import type { ConsumeHandlers } from './operations.ts'
 
 export interface QueueLockDeps {
   readonly topics: Pick<Topics, 'get'>
@@ -18,7 +18,7 @@ export function queueLockHandlers({
   topics,
   locks,
   leadership,
-}: QueueLockDeps): Pick<Handlers, 'lockQueues' | 'unlockQueues'> {
+}: QueueLockDeps): Pick<ConsumeHandlers, 'lockQueues' | 'unlockQueues'> {
   return {
     async lockQueues({ group, clientId, queues }, context) {
       const problem = groupNameError(group)

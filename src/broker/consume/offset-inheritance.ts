@@ -7,7 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import type { TopicConsumer } from '../api/topic-consumer.ts'
+import type { TopicConsumer } from './topic-consumer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
@@ -17,7 +17,8 @@ import { BROKER_OWNER } from '../limits/owner.ts'
 import type { Topics } from '../metadata/topics.ts'
 
 export interface OffsetInheritanceDeps {
-  readonly tables: { readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'>; readonly topics: Pick<Topics, 'get'> }
+  readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'>
+  readonly topics: Pick<Topics, 'get'>
   /** The names of the broker groups that have the topic; undefined if no name server responds. */
   readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
   /** Undefined if that broker group refuses this node, as a stock broker does. Rejects if it has no reachable leader. */
@@ -59,7 +60,7 @@ export class OffsetInheritance {
    * @throws `BROKER_BUSY` if that cannot be determined now; the errors of `Proposals.command`.
    */
   async complete(topic: string): Promise<void> {
-    if (!this.#deps.tables.addedQueues.has(topic)) return
+    if (!this.#deps.addedQueues.has(topic)) return
     let attempt = this.#attempts.get(topic)
     if (attempt === undefined)
       this.#attempts.set(topic, (attempt = this.#inherit(topic).finally(() => this.#attempts.delete(topic))))
@@ -76,9 +77,9 @@ export class OffsetInheritance {
   }
 
   async #run(): Promise<void> {
-    const { tables, clock } = this.#deps
+    const { addedQueues, clock } = this.#deps
     this.#isRunning = true
-    const topics = tables.addedQueues.topics()
+    const topics = addedQueues.topics()
     let hasFailed = false
     for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
       const attempts = topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) =>
@@ -92,7 +93,7 @@ export class OffsetInheritance {
       await Promise.all(attempts)
     }
     this.#isRunning = false
-    if (this.#isActive && tables.addedQueues.topics().length > 0)
+    if (this.#isActive && addedQueues.topics().length > 0)
       this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
   }
 
@@ -107,10 +108,12 @@ export class OffsetInheritance {
       const owned = byOwner.get(one.owner ?? BROKER_OWNER) ?? []
       byOwner.set(one.owner ?? BROKER_OWNER, owned)
       // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
-      owned.push(options.autoCreateSubscriptionGroup || one.subscription ? one : { ...one, settings: undefined })
+      owned.push(
+        options.autoCreateSubscriptionGroup || one.subscription !== undefined ? one : { ...one, settings: undefined },
+      )
     }
     // The cost of an entry grows with the number of queues.
-    const queues = Math.max(1, this.#deps.tables.topics.get(topic)?.readQueueNums ?? 0)
+    const queues = Math.max(1, this.#deps.topics.get(topic)?.readQueueNums ?? 0)
     const count = Math.min(CONSUMERS_PER_ENTRY, Math.ceil(OFFSETS_PER_ENTRY / queues))
     for (const [owner, owned] of byOwner) {
       try {

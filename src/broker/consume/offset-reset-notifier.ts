@@ -1,5 +1,5 @@
 /** Sends offset resets to consumers that manage their own offsets (RocketMQ Broker2Client.resetOffset). */
-import type { RequestOf } from '../api/operations.ts'
+import type { ClientEvent } from '../api/context.ts'
 import type { OffsetTable } from '../api/shapes.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
@@ -15,7 +15,12 @@ export type QueueOffsets = ReadonlyMap<number, number>
 
 export function notifyOffsetReset(
   { clients, relay, identity }: OffsetResetNotifierDeps,
-  { topic, group, timestampMs, force }: RequestOf<'resetOffsets'>,
+  {
+    topic,
+    group,
+    timestampMs,
+    force,
+  }: Pick<Extract<ClientEvent, { kind: 'offsetReset' }>, 'topic' | 'group' | 'timestampMs' | 'force'>,
   offsets: QueueOffsets,
 ): void {
   const offsetTable = offsetTableOf(identity, topic, offsets)

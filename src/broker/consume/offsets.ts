@@ -4,8 +4,8 @@
  */
 import { retryTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import { fail, DEFERRED, type Handlers } from '../api/broker-api.ts'
-import type { SubscriptionDefinition } from '../api/destination-shapes.ts'
+import { fail } from '../api/broker-api.ts'
+import { DEFERRED } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
@@ -13,6 +13,7 @@ import { type Topics, TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { OffsetInheritance } from './offset-inheritance.ts'
+import type { ConsumeHandlers } from './operations.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { ownerOf } from '../limits/owner.ts'
@@ -28,9 +29,7 @@ export interface OffsetHandlersDeps {
   readonly commits: OffsetCommits
   readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
-  readonly destinations: {
-    readonly table: { readonly subscriptions: { get(group: string): SubscriptionDefinition | undefined } }
-  }
+  readonly jmsTable: { readonly subscriptions: { get(group: string): { readonly kind: string } | undefined } }
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -65,7 +64,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       const remaining = offsets.groupsOfTopic(topic).filter((group) => group > after)
       const page = remaining.sort().slice(0, CONSUMERS_PER_PAGE)
       const consumers = page.flatMap((group) => {
-        const subscription = deps.destinations.table.subscriptions.get(group)
+        const subscription = deps.jmsTable.subscriptions.get(group)
         // It would outlive its consumers in the other broker group. Their gateways extend it instead.
         if (subscription?.kind === 'volatile') return []
         const retries = topics.get(retryTopic(group))
@@ -126,5 +125,5 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       await leadership.readBarrier()
       return (await store.earliestTime(topic, queueId)) ?? -1
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<ConsumeHandlers>
 }

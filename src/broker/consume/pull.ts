@@ -1,6 +1,6 @@
 /**
  * Serves pulls from the local log, up to the commit index that this node knows, on leaders and followers alike (RocketMQ
- * PullMessageProcessor, DefaultPullMessageResultHandler). A pull that finds nothing is parked in `PullHold` and runs again.
+ * PullMessageProcessor, DefaultPullMessageResultHandler). A pull that finds nothing is parked in `LongPolls` and runs again.
  */
 import { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -13,11 +13,13 @@ import {
   type PullResult as StoreResult,
   type PullStatus,
 } from '../../store/index.ts'
-import { type Callback, type Handlers, fail, DEFERRED } from '../api/broker-api.ts'
+import { fail } from '../api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../api/context.ts'
+import { type Callback, DEFERRED } from '../api/operation.ts'
 import type { PullRequest, PullResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
+import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
@@ -26,7 +28,6 @@ import { type Topics, type TopicConfig, isReadable } from '../metadata/topics.ts
 import type { DeliveryThrottle } from '../quotas/delivery-throttle.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
-import type { SubscriptionWaits } from '../sessions/subscription-waits.ts'
 import {
   type Subscription,
   checkExpressionType,
@@ -36,18 +37,16 @@ import {
 } from '../sessions/subscription.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { ownerOf } from '../limits/owner.ts'
-import type { RegistryBudgets } from '../limits/registries.ts'
 import { FilterCache } from './filter-cache.ts'
 import type { FollowerResets } from './follower-resets.ts'
-import type { GroupReader } from './group-reader.ts'
+import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { MissingTopics } from './missing-topics.ts'
 import type { OffsetCommits } from './offset-commits.ts'
-import type { ParkedPull, PullHold } from './pull-hold.ts'
+import type { ConsumeHandlers } from './operations.ts'
 import type { PullOffsets } from './pull-offsets.ts'
 import type { PullResets } from './pull-resets.ts'
 import { ownRetries } from './retry-topics.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
-import { parkCharged } from './long-polls.ts'
 
 export interface PullDeps {
   readonly topics: Topics
@@ -56,9 +55,7 @@ export interface PullDeps {
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly clients: Pick<Clients, 'subscription' | 'consumerGroup'>
   readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds'>
-  readonly hold: PullHold
-  readonly budgets: Pick<RegistryBudgets, 'longPolls'>
-  readonly subscriptionWaits: Pick<SubscriptionWaits, 'wait'>
+  readonly polls: LongPolls
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: PullResets
   /** Only in a group with a stable address. */
@@ -79,6 +76,7 @@ export interface PullDeps {
   readonly options: {
     readonly brokerPermission: number
     readonly enablePropertyFilter: boolean
+    readonly maxHeldPulls: number
     readonly longPollingEnable: boolean
     readonly shortPollingTimeMills: number
     readonly maxTransferBytesOnMessageInMemory: number
@@ -142,30 +140,23 @@ const LARGE_READS_MAX = 16
 const SMALL_READ_BYTES = 256 * 1024
 /** Well below the timeouts of pulls without long polling. */
 const THROTTLED_MS = 1_000
+/**
+ * After a failover, a stock client pulls from the new leader before it sends a heartbeat. Rejecting that pull would delay the consumer
+ * by a second (ClientConfig.pullTimeDelayMillsWhenException), so it waits this long for the heartbeat.
+ */
+const HEARTBEAT_WAIT_MS = 500
+/** Polls on it are woken when the members or topics of their group change. */
+export const SUBSCRIPTIONS = '@subscriptions'
 
-export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
-  const { topics, groups, clients, store, hold, leadership, clock, options } = deps
+export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
+  const { topics, groups, clients, store, polls, leadership, clock, options } = deps
   const filters = new FilterCache()
   let diskReads = 0
 
   return {
     pull(request, context, done) {
-      const resume = (): void => {
-        try {
-          start(request, context, done)
-        } catch (error) {
-          fail(done, error)
-        }
-      }
-      const isWaiting =
-        needsHeartbeat(request) &&
-        parkCharged(deps.budgets.longPolls, context, undefined, (release) =>
-          deps.subscriptionWaits.wait(request.group, () => {
-            release()
-            resume()
-          }),
-        )
-      if (!isWaiting) start(request, context, done)
+      if (!needsHeartbeat(request)) start(request, context, done)
+      else awaitHeartbeat(request, context, done)
       return DEFERRED
     },
   }
@@ -174,6 +165,21 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   function needsHeartbeat({ waitMs, filter, group, topic }: PullRequest): boolean {
     if (waitMs === undefined || filter !== undefined) return false
     return topics.get(topic) !== undefined && clients.subscription(group, topic) === undefined
+  }
+
+  function awaitHeartbeat(request: PullRequest, context: RequestContext, done: Callback<PullResult>): void {
+    const deadlineMs = clock.monotonicMs() + HEARTBEAT_WAIT_MS
+    const poll = { topics: [SUBSCRIPTIONS], group: request.group, deadlineMs, isNotification: true, resume }
+    function resume(mayWait: boolean): void {
+      try {
+        const hasRoom = polls.count(SUBSCRIPTIONS, request.group) < options.maxHeldPulls
+        if (!mayWait || !hasRoom || !needsHeartbeat(request) || !polls.hold(poll, context))
+          start(request, context, done)
+      } catch (error) {
+        fail(done, error)
+      }
+    }
+    resume(true)
   }
 
   function start(request: PullRequest, context: RequestContext, done: Callback<PullResult>): void {
@@ -280,8 +286,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     }
     if (nowMs >= untilMs) return giveUp()
     // New messages must not wake it.
-    if (!holdCharged(pull, { queueOffset: Infinity, tagsCodes: undefined, deadlineMs: dueMs, resume }))
-      pull.done(deps.deliveryThrottle.rejection(group))
+    if (!hold(pull, Infinity, dueMs, resume)) pull.done(deps.deliveryThrottle.rejection(group))
   }
 
   /**
@@ -337,7 +342,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
 
   /** Parks the pull, or runs it again if a message arrived during the disk read. False: it may not wait. */
   function park(pull: Pull): boolean {
-    const { request, deadlineMs, queueOffset, tagsCodes } = pull
+    const { request, deadlineMs, queueOffset } = pull
     if (deadlineMs === undefined || deadlineMs <= clock.monotonicMs()) return false
     // Releases the records that were read and did not match.
     pull.lease.end()
@@ -345,32 +350,19 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       run(pull, false)
       return true
     }
-    const isParked = holdCharged(pull, {
-      queueOffset,
-      tagsCodes,
-      deadlineMs,
-      resume: (mayPark) => unpark(pull, mayPark),
-    })
+    const isParked = hold(pull, queueOffset, deadlineMs, (mayPark) => unpark(pull, mayPark))
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
     if (!isParked)
       pull.done(
-        brokerError('BROKER_BUSY', `too many held pulls (${hold.parkedCount}); retry later or raise maxHeldPulls`),
+        brokerError('BROKER_BUSY', `too many held pulls (${polls.readerCount}); retry later or raise maxHeldPulls`),
       )
     return true
   }
 
-  function holdCharged({ request, context }: Pull, parked: ParkedPull): boolean {
-    return parkCharged(deps.budgets.longPolls, context, request.filter, (release) =>
-      hold.park(request.topic, request.queueId, {
-        queueOffset: parked.queueOffset,
-        tagsCodes: parked.tagsCodes,
-        deadlineMs: parked.deadlineMs,
-        resume(mayPark) {
-          release()
-          parked.resume(mayPark)
-        },
-      }),
-    )
+  function hold(pull: Pull, queueOffset: number, deadlineMs: number, resume: LongPoll['resume']): boolean {
+    const { topic, queueId, filter } = pull.request
+    const poll = { topics: [topic] as const, queueId, queueOffset, deadlineMs, resume }
+    return polls.readerCount < options.maxHeldPulls && polls.hold(poll, pull.context, filter)
   }
 
   /** Consumers that are far behind are sent to a follower, which keeps the leader's page cache for those that keep up. */

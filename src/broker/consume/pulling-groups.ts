@@ -4,7 +4,7 @@ import type { Clients } from '../sessions/clients.ts'
 
 export interface PullingGroupsDeps {
   readonly clients: Pick<Clients, 'consumerGroup'>
-  readonly modes: Pick<RequestModes, 'get'>
+  readonly requestModes: Pick<RequestModes, 'get'>
   readonly options: { readonly slaveReadEnable: boolean }
 }
 
@@ -16,8 +16,12 @@ export interface PullingGroupsDeps {
  * group with broker-side assignment reports itself as pulling even if its mode is POP. A group that may read from a
  * follower might never pull from the leader: it would never be reset, and its commits would be ignored forever.
  */
-export function pullsFromLeader({ clients, modes, options }: PullingGroupsDeps, topic: string, group: string): boolean {
-  return usesPull({ clients, modes }, topic, group) && !needsResetNotification({ clients, options }, group)
+export function pullsFromLeader(
+  { clients, requestModes, options }: PullingGroupsDeps,
+  topic: string,
+  group: string,
+): boolean {
+  return usesPull({ clients, requestModes }, topic, group) && !needsResetNotification({ clients, options }, group)
 }
 
 /** Whether the group pulls and must be notified of a reset. */
@@ -25,13 +29,20 @@ export function isResetByNotification(deps: PullingGroupsDeps, topic: string, gr
   return usesPull(deps, topic, group) && needsResetNotification(deps, group)
 }
 
-function usesPull({ clients, modes }: Omit<PullingGroupsDeps, 'options'>, topic: string, group: string): boolean {
-  return clients.consumerGroup(group)?.consumeType !== 'CONSUME_POP' && modes.get(topic, group)?.mode !== 'POP'
+function usesPull(
+  { clients, requestModes }: Omit<PullingGroupsDeps, 'options'>,
+  topic: string,
+  group: string,
+): boolean {
+  return clients.consumerGroup(group)?.consumeType !== 'CONSUME_POP' && requestModes.get(topic, group)?.mode !== 'POP'
 }
 
 /**
  * Whether each member must be notified of a reset, because members keep their own offsets or may pull from a follower.
  */
-export function needsResetNotification({ clients, options }: Omit<PullingGroupsDeps, 'modes'>, group: string): boolean {
+export function needsResetNotification(
+  { clients, options }: Omit<PullingGroupsDeps, 'requestModes'>,
+  group: string,
+): boolean {
   return options.slaveReadEnable || clients.consumerGroup(group)?.messageModel === 'BROADCASTING'
 }

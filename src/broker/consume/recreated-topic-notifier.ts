@@ -6,7 +6,8 @@
  * notifications for the deletions of earlier terms that it applies before it is ready.
  */
 import type { MessageStore } from '../../store/index.ts'
-import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import type { TopicQueueCount } from '../common/ports.ts'
+import type { Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { isResetByNotification, type PullingGroupsDeps } from './pulling-groups.ts'
 import { type QueueOffsets, notifyOffsetReset, type OffsetResetNotifierDeps } from './offset-reset-notifier.ts'
@@ -29,8 +30,7 @@ export class RecreatedTopicNotifier {
     this.#deps = deps
   }
 
-  /** Called while the entry that deletes the topic is applied. */
-  beforeTopicDeleted({ topicName: topic, readQueueNums }: TopicConfig): void {
+  deletingTopic({ topicName: topic, readQueueNums }: TopicQueueCount): void {
     const { store, leadership } = this.#deps
     const queueIds = Array.from({ length: readQueueNums }, (_, queueId) => queueId)
     // Empty queues need no reset, and Java clients pause for ten seconds on every reset.

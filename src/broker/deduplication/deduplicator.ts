@@ -20,8 +20,6 @@ import type { WindowEntry } from './topic-windows.ts'
 export interface DeduplicatorDeps {
   readonly table: Pick<SendsTable, 'sessions' | 'windows'>
   readonly halfMessages: { isPending(queueOffset: number): boolean }
-  /** False during a rolling upgrade, until every member knows the table. */
-  readonly isSupported: () => boolean
   readonly leadership: Pick<Leadership, 'term'>
   readonly clock: { nowMs(): number }
   readonly options: { readonly deduplicationMaxKeys: number }
@@ -126,8 +124,7 @@ export class Deduplicator {
   }
 
   /** Plans one log entry. The planner must be finished in the same turn, or dropped. */
-  begin(sendId: SendId | undefined, owner?: string): Planner {
-    const id = sendId !== undefined && this.#deps.isSupported() ? sendId : undefined
+  begin(id: SendId | undefined, owner?: string): Planner {
     const builder = new PlanBuilder(id)
     return {
       records: () => builder.records,
@@ -159,7 +156,7 @@ export class Deduplicator {
     const original = id && this.#findSend(id.producerId, id.sequence + send.part)
     if (original instanceof Claim) return original
     if (original !== undefined) builder.sources.push({ isDuplicate: true, uniqueKey: undefined, ...original })
-    else if (send.window === undefined || !this.#deps.isSupported()) builder.addNew(send)
+    else if (send.window === undefined) builder.addNew(send)
     else {
       const matches = this.#findMessages(send.draft, send.window)
       if (matches instanceof Claim) return matches

@@ -132,6 +132,10 @@ export class SendsTable implements ReplicatedTable {
     }
   }
 
+  forgetTopic(topic: string): void {
+    this.windows.forgetTopic(topic)
+  }
+
   takeChanges(): ReadonlyMap<string, unknown> {
     return new Map([
       ...prefixed(SESSION, this.sessions.rows.takeChanges(unchanged)),

@@ -1,77 +1,50 @@
 /**
- * Forwards requests to the leader. Clients learn of a new leader late (stock clients poll routes every 30 s), so a node waits
- * briefly for a leader, forwards the request and relays the response. A node that is no longer the leader has done nothing,
- * so the request is retried until the deadline.
- *
- * A request that reached a leader and got no response may have been executed. It is retried only if that is safe, and
- * otherwise fails with `BROKER_OUTCOME_UNKNOWN`. A send is made safe by giving it a send id. A leader that has not responded
- * shortly after its successor is known is treated as having sent no response.
+ * The `BrokerApi` of a node's own group: any node serves any operation. Clients learn of a new leader late (stock clients poll routes
+ * every 30 s), so a node that cannot execute an operation forwards it, with its principal, to the leader. The leader authorizes and
+ * executes it, and never forwards it again. Each call is attempted once: `Retrier` repeats it.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { FairShares } from '../../lib/fair-shares.ts'
-import type { Random } from '../../lib/prng.ts'
-import { newProducerId, SendSequence } from '../../message/send-id.ts'
-import type { OperationPolicy } from '../api/operations.ts'
-import type { LeaderLocator, KnownLeader } from '../group/leader-locator.ts'
+import { type WorkLimits, WorkShares } from '../../lib/fair-shares.ts'
+import { type BrokerApi, fail } from '../api/broker-api.ts'
+import { ForwardedSession, type RequestContext } from '../api/context.ts'
+import { wired } from '../api/feature.ts'
+import {
+  afterDelivery,
+  type Callback,
+  dispositionOf,
+  isForwardedDuringRecovery,
+  type LeadershipState,
+  type LevelGate,
+  needsClient,
+  type Operation,
+  type OperationPolicy,
+} from '../api/operation.ts'
+import { sumOf } from '../common/budgets.ts'
 import { brokerError } from '../common/errors.ts'
-import type { ServiceRequest, ServiceResponse } from '../peers/peer-link.ts'
+import type { KnownLeader, LeaderLocator } from '../group/leader-locator.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { OnServiceResponse } from '../peers/peer-link.ts'
 import type { Peers } from '../peers/peers.ts'
+import type { ServiceHandler } from '../peers/service-handlers.ts'
+import { busy, diskFull, notLeader, outcomeUnknown } from '../replication/proposal-outcomes.ts'
+import { decodeCall, type DecodedCall, decodeOutcome, encodeCall, encodeOutcome } from './call-codec.ts'
 
 export interface ForwarderDeps {
   readonly ownId: string
-  readonly locator: LeaderLocator
-  readonly peers: Pick<Peers, 'request'>
+  readonly leadership: LeadershipState
+  readonly locator: Pick<LeaderLocator, 'current' | 'onChange'>
+  readonly peers: Pick<Peers, 'request' | 'handle'>
+  /** The operations of this build, by name. */
+  readonly operations: ReadonlyMap<string, Operation>
+  readonly featureLevel: LevelGate
   /** Mentioned when no leader is found, because elections take longer on full disks. */
   readonly isDiskFull: () => boolean
-  /** Absent: sends are never retried. `isSupported` is false during a rolling upgrade. */
-  readonly sendIds?: { readonly isSupported: () => boolean; readonly random: Random }
-  /** Called for each request that no leader has answered. */
-  readonly onFailure?: (error: Error) => void
   readonly clock: Clock
-  readonly options: {
-    /** Total time to find a leader and get its response. Below the 3 s timeout of stock clients. */
-    readonly withinMs: number
-    /** Further requests fail with `BROKER_BUSY`, except those of owners that have few in flight (`FairShares`). */
-    readonly maxInFlight: number
-    /** Likewise in bytes. A larger request is accepted when nothing else is in flight. */
-    readonly maxInFlightBytes: number
-  }
-}
-
-/** A send that may be retried, at another leader or on this node, because the group recognizes its id. */
-export interface RetriableSend {
-  readonly sendId: string
-  /** Set by the forwarder. A later failure then does not mean that the message was not stored. */
-  hadUnknownOutcome: boolean
-  /** Must be called once, when the client gets its response. */
-  end(): void
-}
-
-/** A request in some encoding. Exactly one of `executeHere`, `succeed` and `fail` is called. */
-export interface Forwardable<Response> {
-  readonly policy: OperationPolicy
-  readonly send?: RetriableSend | undefined
-  readonly owner: string
-  readonly bytes: number
-  /** Monotonic; can only shorten `withinMs`. */
-  readonly deadlineMs?: number | undefined
-  /** Whether the client that waited for the response has disconnected. */
-  isAbandoned(): boolean
-  encode(): Omit<ServiceRequest, 'timeoutMs'>
-  /** `notLeader`: the peer did nothing. Undefined: the response is malformed. */
-  decode(reply: ServiceResponse): Response | 'notLeader' | undefined
-  /** This node has become the leader. */
-  executeHere(): void
-  succeed(response: Response): void
-  fail(error: Error): void
-}
-
-interface Pending {
-  readonly request: Forwardable<unknown>
-  readonly deadlineMs: number
-  /** A leader has received it, and may have proposed it before it lost its leadership. */
-  wasDelivered: boolean
+  /** The longest wait for a response. */
+  readonly timeoutMs: number
+  /** For the requests that wait for a response. */
+  readonly limits: WorkLimits
 }
 
 /** A request that a leader has not answered yet. */
@@ -80,138 +53,198 @@ interface Attempt {
   readonly abandon: () => void
 }
 
+type Service = (context: RequestContext, request: never, done: never) => void
+
+export const FORWARD_METHOD = 'call'
+
 /** A deposed leader that is alive answers within this time. */
 const DEPOSED_GRACE_MS = 200
+/** A long poll ends this much before the caller's deadline, so that its response arrives in time. */
+const RESPONSE_MARGIN_MS = 100
 
-/** Delay before a retry, unless another leader becomes known sooner. */
-const RETRY_MS = 50
-
-export class Forwarder {
+export class Forwarder implements BrokerApi {
   readonly #deps: ForwarderDeps
-  readonly #inFlight = new FairShares()
-  readonly #bytes = new FairShares()
+  readonly #inFlight: WorkShares
   readonly #attempts = new Set<Attempt>()
-  #sequences: SendSequence | undefined
+  /** The attempts at a leader whose successor is known. */
+  readonly #deposed = new Set<Attempt>()
+  readonly #services = new Map<string, { readonly operation: Operation; readonly execute: Service }>()
+  /** Shared, because thousands of calls may fail with them repeatedly during an election. */
+  readonly #noLeader: Readonly<Record<'withSpace' | 'diskFull', Error>>
+  /** Undefined during recovery. */
+  #local: BrokerApi | undefined
   #knownTerm = 0
+  #isClosed = false
 
   constructor(deps: ForwarderDeps) {
     this.#deps = deps
-    deps.locator.onChange(() => this.#abandonDeposed())
-  }
-
-  /** Prepares a send for `forward`. It keeps its own id if it has one. Undefined if the group ignores send ids. */
-  retriableSend(ownId: string | undefined): RetriableSend | undefined {
-    const { sendIds, clock } = this.#deps
-    if (sendIds?.isSupported() !== true) return undefined
-    if (ownId !== undefined) return { sendId: ownId, hadUnknownOutcome: false, end: () => undefined }
-    const sequences = (this.#sequences ??= new SendSequence(newProducerId(sendIds.random, clock.nowMs())))
-    const sequence = sequences.begin()
-    return { sendId: sequences.idOf(sequence), hadUnknownOutcome: false, end: () => sequences.end(sequence) }
-  }
-
-  /** `hasFailedHere`: it failed here with `BROKER_NOT_LEADER`, so this node is skipped in its current term. */
-  forward<Response>(request: Forwardable<Response>, hasFailedHere = false): void {
-    const { options, clock, locator, ownId } = this.#deps
-    const { owner, bytes } = request
-    const isFull = this.#bytes.total > 0 && !this.#bytes.fits(owner, bytes, options.maxInFlightBytes)
-    if (isFull || !this.#inFlight.fits(owner, 1, options.maxInFlight)) {
-      return this.#fail(request, brokerError('BROKER_BUSY', 'too many requests are waiting for the leader'))
+    this.#inFlight = new WorkShares(deps.limits)
+    this.#noLeader = {
+      withSpace: notLeader('no leader is known'),
+      diskFull: notLeader(`no leader is known; disk full on ${deps.ownId}`),
     }
-    this.#inFlight.add(owner, 1)
-    this.#bytes.add(owner, bytes)
-    const deadlineMs = Math.min(clock.monotonicMs() + options.withinMs, request.deadlineMs ?? Infinity)
-    const leader = locator.current()
-    this.#locate(
-      { request, deadlineMs, wasDelivered: hasFailedHere },
-      hasFailedHere && leader?.id === ownId ? leader : undefined,
+    deps.locator.onChange(() => this.#abandonDeposed())
+    deps.peers.handle(
+      FORWARD_METHOD,
+      (_from, _meta, payload, link) =>
+        new Promise((resolve) =>
+          this.#receive(payload, link, (...[error, result]) =>
+            resolve({ meta: null, payload: encodeOutcome(error, result) }),
+          ),
+        ),
     )
   }
 
-  /** For a request that a peer forwarded: reports whether this node is the leader, waiting if it is about to be ready. */
-  awaitLeadership(done: (isLeader: boolean) => void): void {
-    const { locator, ownId, options } = this.#deps
-    locator.locate(options.withinMs, undefined, (leader) => done(leader?.id === ownId))
+  /** Recovery has finished: operations can be executed on this node. */
+  open(local: BrokerApi): void {
+    this.#local = local
   }
 
-  #locate(pending: Pending, skipped?: KnownLeader): void {
-    const { clock, locator } = this.#deps
-    locator.locate(pending.deadlineMs - clock.monotonicMs(), skipped, (leader) => {
-      if (leader === undefined) return this.#failWithoutLeader(pending, 'no leader is known')
-      if (pending.request.policy.isUnsafeToRetry !== true) return this.#deliver(pending, leader)
-      // A disconnect is read after the client's data, so it is known only at the end of the turn.
-      clock.endOfTurn(() => this.#deliver(pending, leader))
+  close(): void {
+    this.#isClosed = true
+  }
+
+  /** Serves an operation that only peers may call, with `forward`. `execute` checks the leadership itself. */
+  serve<Request, Result>(
+    operation: Operation<Request, Result>,
+    execute: (context: RequestContext, request: Request, done: Callback<Result>) => void,
+  ): void {
+    this.#services.set(operation.name, { operation, execute })
+  }
+
+  call<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    done: Callback<Result>,
+  ): void {
+    if (this.#isClosed) return done(notLeader('this node is stopping'))
+    // The earlier calls of its session may still fail and be repeated.
+    if (this.#deposed.size > 0 && operation.isOrdered === true) return done(this.#noLeader.withSpace)
+    if (this.#execute(operation, context, request, done)) return
+    if (!isForwardedDuringRecovery(operation)) return done(busy('this node is starting'))
+    const { operations, featureLevel } = this.#deps
+    const { name } = operation
+    // The leader could not decode an oversized request, and may run a build that lacks the operation.
+    const refusal =
+      operation.boundsError(request) ?? featureLevel.refusal(operations.get(name)?.featureLevel ?? 1, name)
+    if (refusal !== undefined) return done(refusal)
+    this.forward(operation, context, request, done)
+  }
+
+  /** Sends a call to the leader. Fails with `BROKER_NOT_LEADER` if no other node is known to lead. */
+  forward<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    done: Callback<Result>,
+  ): void {
+    const { locator, ownId, isDiskFull, clock } = this.#deps
+    const leader = locator.current()
+    if (leader === undefined || leader.id === ownId)
+      return done(this.#noLeader[isDiskFull() ? 'diskFull' : 'withSpace'])
+    if (!needsClient(operation, context)) return this.#send(leader, operation, context, request, done)
+    // A disconnect is read after the client's data, so it is known only at the end of the turn. A client that has disconnected has
+    // probably repeated its request on another node since.
+    clock.endOfTurn(() => {
+      if (context.session.closed) done(notLeader('the client has disconnected'))
+      else this.#send(leader, operation, context, request, done)
     })
   }
 
-  #deliver(pending: Pending, leader: KnownLeader): void {
-    const { peers, clock, ownId } = this.#deps
-    const { request } = pending
-    const isUnsafe = request.policy.isUnsafeToRetry === true
-    // The client has probably sent it to another node since, so this would be a duplicate.
-    if (isUnsafe && request.isAbandoned()) return this.#failWithoutLeader(pending, 'the client has disconnected')
-    if (leader.id === ownId) return this.#release(pending).executeHere()
-    const timeoutMs = Math.max(1, pending.deadlineMs - clock.monotonicMs())
-    const attempt: Attempt = { leader, abandon: () => onOutcome(undefined, undefined) }
-    const onOutcome = (error: Error | undefined, reply: ServiceResponse | undefined): void => {
+  #send<Request, Result>(
+    leader: KnownLeader,
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    done: Callback<Result>,
+  ): void {
+    const { peers, clock } = this.#deps
+    const timeoutMs = Math.max(
+      1,
+      Math.min(this.#deps.timeoutMs, (context.deadlineMs ?? Infinity) - clock.monotonicMs()),
+    )
+    const payload = encodeCall(operation, context, request, timeoutMs)
+    const release = this.#inFlight.take(
+      ownerOf(context),
+      sumOf(payload, ({ length }) => length),
+    )
+    if (release === undefined) return done(busy('too many requests are waiting for the leader'))
+    const attempt: Attempt = { leader, abandon: () => settle(undefined, undefined) }
+    const settle: OnServiceResponse = (error, response) => {
       if (!this.#attempts.delete(attempt)) return
-      const response = reply === undefined ? undefined : request.decode(reply)
-      if (response !== undefined && response !== 'notLeader') return this.#release(pending).succeed(response)
-      const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
-      pending.wasDelivered ||= !wasNotSent
-      if (response === 'notLeader' || wasNotSent || !isUnsafe) return this.#retry(pending, leader)
-      if (request.send === undefined)
-        return this.#fail(this.#release(pending), brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
-      request.send.hadUnknownOutcome = true
-      this.#retry(pending, leader)
+      this.#deposed.delete(attempt)
+      release()
+      if (response === undefined) return done(unanswered(operation, error))
+      const outcome = decodeOutcome(operation.result, response.payload)
+      if (outcome[0] === undefined) done(...outcome)
+      else done(afterDelivery(operation, outcome[0]))
     }
     this.#attempts.add(attempt)
-    peers.request(leader.id, { ...request.encode(), timeoutMs }, onOutcome)
+    peers.request(leader.id, { method: FORWARD_METHOD, payload, timeoutMs }, settle)
   }
 
+  /** A leader that has not responded shortly after its successor is known is treated as having sent no response. */
   #abandonDeposed(): void {
     const { locator, clock } = this.#deps
     const current = locator.current()
     if (current === undefined || current.term === this.#knownTerm) return
     this.#knownTerm = current.term
     const deposed = [...this.#attempts].filter(({ leader }) => leader.id !== current.id && leader.term < current.term)
+    for (const attempt of deposed) this.#deposed.add(attempt)
     if (deposed.length > 0) clock.after(DEPOSED_GRACE_MS, () => deposed.forEach(({ abandon }) => abandon()))
   }
 
-  /**
-   * Retries immediately at a new leader, or after a delay at `previous`, which may have been unreachable only briefly.
-   */
-  #retry(pending: Pending, previous: KnownLeader): void {
-    const { clock, locator } = this.#deps
-    if (clock.monotonicMs() >= pending.deadlineMs)
-      return this.#failWithoutLeader(pending, 'no leader accepted the request before the deadline')
-    let isWaiting = true
-    const resume = (): void => {
-      if (!isWaiting) return
-      isWaiting = false
-      timer.cancel()
-      this.#locate(pending)
+  /** False if the operation belongs to another node, or this one is still recovering. */
+  #execute<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    done: Callback<Result>,
+  ): boolean {
+    const disposition = dispositionOf(operation, this.#deps.leadership)
+    if (this.#local === undefined || disposition === 'forward') return false
+    if (disposition === 'diskFull') done(diskFull())
+    else if (operation.settlesMessage !== true) this.#local.call(operation, context, request, done)
+    else
+      this.#local.call(operation, context, request, (...outcome) =>
+        outcome[0] === undefined ? done(...outcome) : done(afterDelivery(operation, outcome[0])),
+      )
+    return true
+  }
+
+  #receive(payload: Buffer, link: Parameters<ServiceHandler>[3], done: Callback<unknown>): void {
+    const { operations, clock } = this.#deps
+    let call: DecodedCall
+    try {
+      call = decodeCall(payload, (name) => this.#services.get(name)?.operation ?? operations.get(name))
+    } catch (error) {
+      return fail(done, error)
     }
-    const timer = clock.after(RETRY_MS, resume)
-    locator.locate(RETRY_MS, previous, (next) => {
-      if (next !== undefined) resume()
-    })
+    const { operation, request, principal, protocolRequest, remoteHost, remotePort, timeoutMs } = call
+    const session = new ForwardedSession(remoteHost, remotePort, link)
+    const context = {
+      principal,
+      protocolRequest,
+      session,
+      deadlineMs: clock.monotonicMs() + timeoutMs - RESPONSE_MARGIN_MS,
+    }
+    const service = this.#services.get(operation.name)
+    if (service !== undefined) return service.execute(context, wired(request), wired(done))
+    // An operation that concerns a node or a session would act on the wrong one.
+    if (!isForwardedDuringRecovery(operation))
+      return done(brokerError('BROKER_INVALID_PARAMETER', `${operation.name} cannot be forwarded`))
+    if (this.#isClosed || !this.#execute(operation, context, request, done))
+      done(notLeader('this node is not the leader'))
   }
+}
 
-  #failWithoutLeader(pending: Pending, reason: string): void {
-    const { isDiskFull, ownId } = this.#deps
-    const isUnknown = pending.wasDelivered && pending.request.policy.settlesMessage === true
-    const message = isDiskFull() ? `${reason}; disk full on ${ownId}` : reason
-    this.#fail(this.#release(pending), brokerError(isUnknown ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_NOT_LEADER', message))
-  }
-
-  #fail(request: Pick<Forwardable<unknown>, 'fail'>, error: Error): void {
-    this.#deps.onFailure?.(error)
-    request.fail(error)
-  }
-
-  #release({ request }: Pending): Forwardable<unknown> {
-    this.#inFlight.add(request.owner, -1)
-    this.#bytes.add(request.owner, -request.bytes)
-    return request
-  }
+/** The outcome of a request that got no response. It matters only if the request has an effect that its client must know of. */
+function unanswered(
+  { isUnsafeToRetry, settlesMessage, storesMessages }: OperationPolicy,
+  error: Error | undefined,
+): Error {
+  const wasSent = !['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
+  const isUnknown = wasSent && (isUnsafeToRetry ?? settlesMessage ?? storesMessages) === true
+  return (isUnknown ? outcomeUnknown : notLeader)('the leader did not respond')
 }

@@ -62,7 +62,7 @@ export class ConfigDrift {
     )
   }
 
-  /** Describes the differences. Empty if there are none, or if the member is unreachable or runs an older version. */
+  /** Describes the differences. Empty if there are none, or if the member is unreachable. */
   async #differences(member: string): Promise<string> {
     const { peers, configuration } = this.#deps
     const response = await peers.sendRequest(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)

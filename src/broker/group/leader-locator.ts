@@ -2,7 +2,6 @@
  * Tracks the current leader from this node's Raft state and from the views its peers report; the highest term wins. A
  * recovering node has no Raft state yet and relies on its peers' views to forward requests.
  */
-import type { Clock } from '../../lib/clock.ts'
 import type { LeaderView } from '../replication/leadership.ts'
 
 export interface KnownLeader {
@@ -10,29 +9,13 @@ export interface KnownLeader {
   readonly term: number
 }
 
-interface Waiter {
-  readonly deadlineMs: number
-  readonly wake: (leader: KnownLeader | undefined) => void
-  /** A node that was tried and was not the leader. It is not returned again for the same term. */
-  readonly exclude: KnownLeader | undefined
-}
-
-export interface LeaderLocatorDeps {
-  readonly ownId: string
-  readonly clock: Clock
-  /** Maximum number of callers waiting for a leader. Further callers immediately get undefined. */
-  readonly maxWaiting: number
-}
-
 export class LeaderLocator {
-  readonly #deps: LeaderLocatorDeps
+  readonly #ownId: string
   readonly #views = new Map<string, KnownLeader>()
   readonly #listeners: (() => void)[] = []
-  #waiting: Waiter[] = []
-  #isSweepScheduled = false
 
-  constructor(deps: LeaderLocatorDeps) {
-    this.#deps = deps
+  constructor(ownId: string) {
+    this.#ownId = ownId
   }
 
   /**
@@ -41,11 +24,10 @@ export class LeaderLocator {
    * a step-down late.
    */
   learn(from: string, view: LeaderView): void {
-    const { ownId } = this.#deps
+    const ownId = this.#ownId
     if (view.leader === null || (view.leader === ownId && from !== ownId)) this.#views.delete(from)
     else this.#views.set(from, { id: view.leader, term: view.term })
     for (const listener of this.#listeners) listener()
-    this.#wake()
   }
 
   /** Drops the view of a disconnected peer, and all views that name it as the leader. */
@@ -64,43 +46,5 @@ export class LeaderLocator {
     let best: KnownLeader | undefined
     for (const leader of this.#views.values()) if (best === undefined || leader.term > best.term) best = leader
     return best
-  }
-
-  /** Calls `wake` as soon as a leader other than `exclude` is known, or with undefined after `timeoutMs`. */
-  locate(timeoutMs: number, exclude: KnownLeader | undefined, wake: (leader: KnownLeader | undefined) => void): void {
-    const leader = this.#leaderExcept(exclude)
-    if (leader !== undefined) return wake(leader)
-    if (timeoutMs <= 0 || this.#waiting.length >= this.#deps.maxWaiting) return wake(undefined)
-    this.#waiting.push({ deadlineMs: this.#deps.clock.monotonicMs() + timeoutMs, wake, exclude })
-    this.#sweep()
-  }
-
-  #leaderExcept(exclude: KnownLeader | undefined): KnownLeader | undefined {
-    const leader = this.current()
-    if (leader === undefined) return undefined
-    return exclude !== undefined && leader.id === exclude.id && leader.term === exclude.term ? undefined : leader
-  }
-
-  #wake(): void {
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const waiter of waiting) {
-      const leader = this.#leaderExcept(waiter.exclude)
-      if (leader === undefined) this.#waiting.push(waiter)
-      else waiter.wake(leader)
-    }
-  }
-
-  #sweep(): void {
-    if (this.#isSweepScheduled || this.#waiting.length === 0) return
-    this.#isSweepScheduled = true
-    this.#deps.clock.after(50, () => {
-      this.#isSweepScheduled = false
-      const nowMs = this.#deps.clock.monotonicMs()
-      const expired = this.#waiting.filter((waiter) => waiter.deadlineMs <= nowMs)
-      this.#waiting = this.#waiting.filter((waiter) => waiter.deadlineMs > nowMs)
-      for (const waiter of expired) waiter.wake(undefined)
-      this.#sweep()
-    })
   }
 }

@@ -2,7 +2,6 @@
  * Readiness probe for rolling restarts. A node is ready when it has caught up with its group, so that stopping the next
  * node leaves a majority. A follower asks the leader, which is the only node that knows its lag.
  */
-import { errorCode } from '../../lib/errors.ts'
 import { defaultRaftConfig } from '../../raft/protocol/config.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 import type { Leadership } from '../replication/leadership.ts'
@@ -49,9 +48,8 @@ export class Readiness {
     try {
       const { meta } = await this.#deps.peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS })
       return meta === true ? undefined : 'this node is catching up with the leader'
-    } catch (error) {
-      // A leader on the previous version lacks this RPC, which must not block a rolling upgrade.
-      return errorCode(error) === 'PEER_FAILED' ? undefined : 'the leader is not responding'
+    } catch {
+      return 'the leader is not responding'
     }
   }
 }

@@ -8,7 +8,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import { arrayOf, isCount, isString, tupleOf } from '../../lib/guards.ts'
-import type { History, Outcome, QueuePosition } from '../api/destination-shapes.ts'
+import type { History, Outcome, QueuePosition } from './shapes.ts'
 import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
 import { TableRows } from '../metadata/table-rows.ts'
 

@@ -7,17 +7,16 @@ import { isExpired, JmsProperty } from '../../message/jms-properties.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { recordBornTimestampMs, recordProperties, recordQueueOffset, recordSize } from '../../message/record.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import type { MessageStore, PullRequest } from '../../store/index.ts'
+import type { MessageStore } from '../../store/index.ts'
 import {
   type Deliveries as Result,
   History,
   type QueuePosition,
   type SubscriptionDefinition,
   type TakeRequest,
-} from '../api/destination-shapes.ts'
+} from './shapes.ts'
 import type { Proposals } from '../common/ports.ts'
-import type { GroupReader } from '../consume/group-reader.ts'
-import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
+import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { GroupQueue } from '../metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
 import type { Topics } from '../metadata/topics.ts'
@@ -29,9 +28,8 @@ export interface DeliveriesDeps {
   readonly table: DestinationsTable
   readonly topics: Pick<Topics, 'get'>
   readonly proposals: Pick<Proposals, 'command'>
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
+  readonly store: Pick<MessageStore, 'queueBounds'>
   readonly reader: Pick<GroupReader, 'pull'>
-  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly random: Random
   readonly clock: Clock
 }
@@ -156,14 +154,6 @@ export class Deliveries {
       reached.push({ topic: queue.topic, queueId, queueOffset: at })
     }
     return { messages, hasMore: limits.isSpent, positions: reached }
-  }
-
-  /** The record at a position. Undefined if retention has deleted it or it is lost. */
-  async record({ topic, queueId, queueOffset }: QueuePosition): Promise<Buffer | undefined> {
-    const { store, corruptMessages } = this.#deps
-    const pull: PullRequest = { topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 }
-    const read = Promise.resolve(store.pull(pull)).catch((error: unknown) => corruptMessages.skipLost(pull, error))
-    return (await read).slices[0]
   }
 
   async #take(

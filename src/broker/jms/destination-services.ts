@@ -2,15 +2,17 @@
  * The leader's services for JMS destinations, and their periodic work: it closes expired leases, deletes the temporary
  * topics that they leave, and moves dead messages to their group's dead-letter topic.
  */
-import { oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { isExpired, JmsProperty } from '../../message/jms-properties.ts'
 import { decodeProperties, PropertyName, removeProperty, setPropertyIfFits } from '../../message/properties.ts'
-import { draftFrom } from '../../message/real-destination.ts'
 import { decodeRecord, type RecordDraft } from '../../message/record.ts'
-import { dlqTopic } from '../../message/topic-name.ts'
-import type { QueuePosition } from '../api/destination-shapes.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import { deadLetterOf } from '../delivery/dead-letters.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
+import type { QueuePosition } from './shapes.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { Topics } from '../metadata/topics.ts'
@@ -32,51 +34,54 @@ export interface DestinationServicesDeps extends DeliveriesDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly autoCreate: AutoCreate
   readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
-  /** Resumes the group's long polls. */
-  readonly wake: (topic: string, group: string) => void
+  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
+  readonly polls: Pick<LongPolls, 'wake'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly log: Log
 }
 
-const PERIOD_MS = 250
-const TICKS_PER_RESCAN = 60_000 / PERIOD_MS
+/** About a minute. */
+const TICKS_PER_RESCAN = 240
 const DELETIONS_PER_TICK = 256
 const MESSAGES_PER_ENTRY = 256
 const BYTES_PER_ENTRY = 1 << 20
 
-export class DestinationServices {
+export class DestinationServices implements Lifecycle {
   readonly table: DestinationsTable
   readonly leases: Leases
   readonly deliveries: Deliveries
   /** Transactions and dead letters that this leader has proposed. */
   readonly claims: Claims<string>
   readonly #deps: DestinationServicesDeps
-  #timer: Timer | undefined
   #ticks = 0
   #isCleaning = false
+  #isClosed = false
 
   constructor(deps: DestinationServicesDeps) {
     const { table, clock, leadership } = deps
     this.#deps = deps
     this.table = table
-    this.leases = new Leases(deps)
+    this.leases = new Leases({ ...deps, checked: (expired) => this.#tick(expired) })
     this.deliveries = new Deliveries(deps)
     this.claims = new Claims(leadership)
     const changed = new Set<string>()
     const wakeSoon = oncePerTurn(clock, () => {
       const groups = [...changed]
       changed.clear()
-      for (const group of groups) deps.wake(table.subscriptions.get(group)?.topic ?? '', group)
+      for (const group of groups) deps.polls.wake(table.subscriptions.get(group)?.topic ?? '', group)
     })
     table.onChange = (group) => {
       changed.add(group)
       wakeSoon()
     }
-    // A group that serves no JMS client needs no timer.
-    table.onUse = () => {
-      if (!table.isEmpty) this.#timer ??= clock.every(PERIOD_MS, () => this.#tick())
-    }
+    table.onUse = () => this.roleChanged()
     table.onUse()
+  }
+
+  /** Only the leader of a group that serves JMS clients needs a timer. */
+  roleChanged(): void {
+    if (!this.#deps.leadership.isReady || this.#isClosed) this.leases.stop()
+    else if (!this.table.isEmpty) this.leases.start()
   }
 
   async deleteTemporary(topic: string): Promise<void> {
@@ -85,14 +90,12 @@ export class DestinationServices {
   }
 
   close(): void {
-    this.table.onUse = () => {}
-    this.#timer?.cancel()
+    this.#isClosed = true
+    this.leases.stop()
   }
 
-  #tick(): void {
-    if (!this.#deps.leadership.isReady) return
-    // Counting ticks keeps a pause of this process from expiring every lease.
-    for (const { id } of this.leases.age(PERIOD_MS)) void this.#attempt(() => this.leases.closeLease(id))
+  #tick(expired: readonly string[]): void {
+    for (const id of expired) void this.#attempt(() => this.leases.closeLease(id))
     if (++this.#ticks % TICKS_PER_RESCAN === 0) this.table.backlogs.rescanFull()
     if (!this.#isCleaning) void this.#clean()
   }
@@ -147,15 +150,16 @@ export class DestinationServices {
     const subscription = this.table.subscriptions.get(group)
     if (subscription === undefined || subscription.kind === 'volatile' || isTemporaryTopic(subscription.topic))
       return undefined
-    const record = await this.deliveries.record(position)
+    const record = await this.#deps.corruptMessages.recordAt(position)
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
     if (isExpired(decodeProperties(message.properties), this.#deps.clock.nowMs())) return undefined
-    await this.#deps.autoCreate.dlqTopic(group, this.#deps.owners.ownerOf('jmsSubscriptions', group))
-    // A first pop time would make a resend go to the POP retry topic, which JMS consumers do not read.
-    const own = [JmsProperty.domain, PropertyName.FIRST_POP_TIME].reduce(removeProperty, message.properties)
-    const properties = setPropertyIfFits(own, PropertyName.RETRY_TOPIC, subscription.topic)
-    const overrides = { topic: dlqTopic(group), queueId: 0, reconsumeTimes: failures, preparedTransactionOffset: 0 }
-    return draftFrom(message, { properties, ...overrides })
+    const properties = setPropertyIfFits(
+      removeProperty(message.properties, JmsProperty.domain),
+      PropertyName.RETRY_TOPIC,
+      subscription.topic,
+    )
+    const owner = this.#deps.owners.ownerOf('jmsSubscriptions', group)
+    return deadLetterOf(this.#deps.autoCreate, { ...message, properties }, { group, owner, reconsumeTimes: failures })
   }
 }

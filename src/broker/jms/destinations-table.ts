@@ -5,9 +5,9 @@
  * `Changes` lists the operations. Each takes one argument and checks its preconditions when it is applied.
  */
 import { assert } from '../../lib/assert.ts'
-import type { QueuePosition, Settlement, SubscriptionDefinition } from '../api/destination-shapes.ts'
+import { type QueuePosition, type Settlement, SubscriptionDefinition } from './shapes.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
 import { subscriptionGroup, type SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
@@ -193,7 +193,8 @@ export class DestinationsTable implements ReplicatedTable {
    * Called while applying the entry that extends a subscription of another broker group to this one. Returns false if
    * a different subscription has its name.
    */
-  adopt(definition: SubscriptionDefinition): boolean {
+  adopt(definition: unknown): boolean {
+    if (!SubscriptionDefinition(definition)) return false
     const group = groupOf(definition)
     const existing = this.subscriptions.get(group)
     if (existing !== undefined) return isSame(existing, definition)
@@ -210,6 +211,10 @@ export class DestinationsTable implements ReplicatedTable {
   }
 
   /** Called while applying the entry that deletes the group. */
+  offsetReset(queue: GroupQueue): void {
+    this.backlogs.forgetQueue(queue)
+  }
+
   forgetGroup(group: string): void {
     if (!this.subscriptions.delete(group)) return
     this.backlogs.forget('group', group)

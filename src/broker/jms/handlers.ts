@@ -5,9 +5,11 @@ import { Perm } from '../../lib/topic-flags.ts'
 import { draftLength } from '../../message/batch-draft.ts'
 import { isRetryTopic, isSystemTopic, retryTopic, SystemTopic, topicNameError } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import { DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { pollDeadline, type RequestContext } from '../api/context.ts'
-import { SubscriptionDefinition, TRANSACTION_BYTES_MAX, type TransactionRequest } from '../api/destination-shapes.ts'
+import { DEFERRED } from '../api/operation.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
+import { type JmsHandlers, jmsOperations } from './operations.ts'
+import { SubscriptionDefinition, TRANSACTION_BYTES_MAX, type TransactionRequest } from './shapes.ts'
 import type { SendRequest } from '../api/shapes.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import { scopedName } from '../auth/scoped-name.ts'
@@ -41,21 +43,7 @@ export interface DestinationHandlersDeps {
   readonly deliveryThrottle: DeliveryThrottle
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  /** `PopHold`. */
-  readonly popHold: {
-    wait(
-      waiter: {
-        topics: string[]
-        group: string
-        queueId: number
-        deadlineMs: number
-        retryAtMs: number | undefined
-        isNotification: boolean
-        resume(mayWait: boolean): void
-      },
-      requester: RequestContext,
-    ): boolean
-  }
+  readonly polls: Pick<LongPolls, 'hold'>
   readonly stats: Pick<BrokerStats, 'got'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime'>
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
@@ -155,7 +143,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const group = groupOf(definition)
       checkReadable(topic, group)
       const existing = table.subscriptions.get(group)
-      if (existing !== undefined) deps.authorizer.check('deleteSubscription', context, { name, topic: existing.topic })
+      if (existing !== undefined)
+        deps.authorizer.check(jmsOperations.deleteSubscription, context, { name, topic: existing.topic })
       const conflict = table.conflictOf({ lease, definition })
       if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
       if (
@@ -174,7 +163,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     async findSubscription({ name }, context) {
       await leadership.readBarrier()
       const found = table.subscriptions.get(durableGroup(name, context))
-      if (found !== undefined) deps.authorizer.check('deleteSubscription', context, { name, topic: found.topic })
+      if (found !== undefined)
+        deps.authorizer.check(jmsOperations.deleteSubscription, context, { name, topic: found.topic })
       return found && { ...found, name }
     },
 
@@ -198,8 +188,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         const delayMs = deliveries.hasWork(consumer, topic) ? deps.deliveryThrottle.delay(group) : undefined
         if (delayMs === 0) return done(undefined, true)
         const retryAtMs = delayMs && clock.monotonicMs() + delayMs
-        const waiter = { topics: [topic, retryTopic(group)], group, queueId: -1, retryAtMs, isNotification: true }
-        if (!mayWait || context.session.closed || !deps.popHold.wait({ deadlineMs, resume, ...waiter }, context))
+        const waiter = { topics: [topic, retryTopic(group)], group, retryAtMs, isNotification: true }
+        if (!mayWait || context.session.closed || !deps.polls.hold({ deadlineMs, resume, ...waiter }, context))
           done(undefined, false)
       }
       resume(true)
@@ -270,7 +260,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const { status } = await whileClaimed(claims, [claimOf(request)], () => writePath.writeAsync(write))
       return { status }
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<JmsHandlers>
 
   function scoped(name: string, context: RequestContext): string {
     return scopedName(deps.authorizer.scopeOf(context), name)
@@ -288,7 +278,10 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     return sequence <= (table.leases.get(lease)?.commits[slot] ?? 0)
   }
 
-  /** A later transaction of the slot waits too, unless the claimed one has been applied. */
+  /**
+   * Names the slot and its last applied sequence, not the transaction. While a commit is in flight or its outcome is unknown, a later
+   * transaction of the slot therefore finds the same claim and waits. Applying the commit changes the name, which ends the wait.
+   */
   function claimOf({ lease, slot }: TransactionRequest): string {
     return `${lease}/${slot}/${table.leases.get(lease)?.commits[slot] ?? 0}`
   }

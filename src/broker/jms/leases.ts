@@ -3,6 +3,7 @@
  * every lease afresh, as for queue locks.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { Liveness } from '../../lib/liveness.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { Claims, whileClaimed } from '../replication/claims.ts'
@@ -13,35 +14,52 @@ export interface LeasesDeps {
   readonly table: DestinationsTable
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'term'>
+  /** Called four times per second, with the ids of the leases that have expired. */
+  readonly checked: (expired: readonly string[]) => void
   readonly clock: Clock
 }
 
-interface Liveness {
-  readonly term: number
-  renewedMs: number
-  /** The time in which this leader was running and saw no renewal. */
-  silentMs: number
-}
+const CHECK_PERIOD_MS = 250
 
 export class Leases {
   readonly #deps: LeasesDeps
-  readonly #liveness = new WeakMap<ConnectionLease, Liveness>()
+  readonly #liveness: Liveness<ConnectionLease>
+  /** Monotonic times in this term. Unlike a silence, a renewal is only known if this leader saw it. */
+  #renewedMs = new WeakMap<ConnectionLease, number>()
   /** Leases and consumers whose closing has been proposed. Nothing may commit for them afterwards. */
   readonly #closing: Claims<string>
 
   constructor(deps: LeasesDeps) {
     this.#deps = deps
     this.#closing = new Claims(deps.leadership)
+    this.#liveness = new Liveness({
+      clock: deps.clock,
+      periodMs: CHECK_PERIOD_MS,
+      peers: () => deps.table.leases.values(),
+      timeoutMs: ({ id, durationMs }) => (this.isClosing(id) ? Infinity : durationMs),
+      checked: (expired) => deps.checked(expired.map(({ id }) => id)),
+    })
+  }
+
+  /** Starts the checks. Only a ready leader runs them. */
+  start(): void {
+    this.#liveness.start()
+  }
+
+  stop(): void {
+    this.#liveness.stop()
+    this.#renewedMs = new WeakMap()
   }
 
   renew(lease: ConnectionLease): void {
-    Object.assign(this.#livenessOf(lease), { renewedMs: this.#deps.clock.monotonicMs(), silentMs: 0 })
+    this.#liveness.heardFrom(lease)
+    this.#renewedMs.set(lease, this.#deps.clock.monotonicMs())
   }
 
   /** Whether the lease's client has shown to be alive within the last `periodMs`. */
   wasRenewedWithin(id: string, periodMs: number): boolean {
     const lease = this.#deps.table.leases.get(id)
-    return lease !== undefined && this.#deps.clock.monotonicMs() - this.#livenessOf(lease).renewedMs < periodMs
+    return lease !== undefined && this.#deps.clock.monotonicMs() - (this.#renewedMs.get(lease) ?? -Infinity) < periodMs
   }
 
   isClosing(id: string): boolean {
@@ -56,22 +74,8 @@ export class Leases {
     return this.#close(id, destinationCommand('closeConsumer', { id, outcome: 'release' }))
   }
 
-  /** Adds `elapsedMs` to the silence of every lease, and returns those that have now expired. */
-  age(elapsedMs: number): ConnectionLease[] {
-    return [...this.#deps.table.leases.values()].filter(
-      (lease) => (this.#livenessOf(lease).silentMs += elapsedMs) > lease.durationMs && !this.isClosing(lease.id),
-    )
-  }
-
   async #close(id: string, command: Command): Promise<void> {
     if (this.isClosing(id)) throw brokerError('BROKER_BUSY', 'an earlier request to close it is still in flight')
     await whileClaimed(this.#closing, [id], () => this.#deps.proposals.command(command))
-  }
-
-  #livenessOf(lease: ConnectionLease): Liveness {
-    const { term } = this.#deps.leadership
-    let liveness = this.#liveness.get(lease)
-    if (liveness?.term !== term) this.#liveness.set(lease, (liveness = { term, renewedMs: -Infinity, silentMs: 0 }))
-    return liveness
   }
 }

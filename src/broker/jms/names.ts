@@ -1,6 +1,6 @@
 /** The topics and consumer groups behind JMS destinations and subscriptions. */
 import { hash } from 'node:crypto'
-import type { SubscriptionDefinition } from '../api/destination-shapes.ts'
+import type { SubscriptionDefinition } from './shapes.ts'
 
 export const TEMPORARY_PREFIX = 'JMS_TEMP_'
 

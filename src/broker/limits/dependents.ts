@@ -1,4 +1,4 @@
-import type { Parent, TableBudgetName } from '../common/budgets.ts'
+import type { Parent } from '../common/budgets.ts'
 import { brokerError } from '../common/errors.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
 import type { RowOwners } from './row-owners.ts'
@@ -19,7 +19,7 @@ export async function dropExcessDependents(
   { owners, proposals }: DependentsDeps,
   [parent, name]: readonly [Parent, string],
   owner: string,
-  kept?: readonly TableBudgetName[],
+  kept?: readonly string[],
 ): Promise<void> {
   for (let entries = 0; entries < ENTRIES_MAX; entries++) {
     const command = owners.excessOf(parent, name, kept)

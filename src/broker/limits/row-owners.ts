@@ -13,11 +13,8 @@ import {
   type Growth,
   NO_GROWTH,
   type Parent,
-  type SizeOption,
   sumOf,
-  type TableBudgetName,
   type TableBudgetSpec,
-  tableBudgets,
 } from '../common/budgets.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -27,7 +24,9 @@ import { BROKER_OWNER } from './owner.ts'
 export interface RowOwnersDeps {
   readonly ledger: Ledger
   readonly tables: readonly ReplicatedTable[]
-  readonly options: Readonly<Record<SizeOption, number>>
+  readonly budgets: ReadonlyMap<string, TableBudgetSpec>
+  /** Has the options that `budgets` name. */
+  readonly options: object
 }
 
 export interface OwnedRow {
@@ -77,7 +76,7 @@ interface Meter {
 export class RowOwners implements ReplicatedTable {
   readonly name = 'owners'
   readonly budget = { exempt: 'the size of each row includes its entry here' }
-  readonly #tables: ReadonlyMap<string, ReplicatedTable>
+  #tables: ReadonlyMap<string, ReplicatedTable> = new Map()
   /** In the order of their keys in this table. */
   readonly #meters = new Map<string, Meter>()
   readonly #unsettled: Meter[] = []
@@ -85,17 +84,23 @@ export class RowOwners implements ReplicatedTable {
   #snapshots = 0
   #changedBytes = 0
 
-  constructor({ ledger, tables, options }: RowOwnersDeps) {
+  /** Starts the accounting. Called once, with all other tables. */
+  track({ ledger, tables, budgets, options }: RowOwnersDeps): void {
     this.#tables = new Map(tables.map((table) => [table.name, table]))
     const total = ledger.budget({ name: STATE_BUDGET, size: 1, remedy: 'delete state that is no longer used' })
     const parts = tables.flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
-    const specs = Object.entries<TableBudgetSpec>(tableBudgets).sort(([a], [b]) => (a < b ? -1 : 1))
+    for (const { budgetName = '' } of parts) assert(budgets.has(budgetName), 'no feature has the budget %', budgetName)
+    const specs = [...budgets].sort(([a], [b]) => (a < b ? -1 : 1))
     for (const [name, { size, unitBytes = 1, remedy, isCache }] of specs) {
       const [rows, ...others] = parts.filter(({ budgetName }) => budgetName === name)
       assert(rows !== undefined && others.length === 0, 'exactly one part of a table must have the budget %', name)
+      assert(typeof size === 'number' || size in options, 'the budget % names an unknown option', name)
       const budget = ledger.budget({
         name,
-        size: typeof size === 'number' ? size : { option: size, maxBytes: () => options[size] * unitBytes },
+        size:
+          typeof size === 'number'
+            ? size
+            : { option: size, maxBytes: () => Number(Reflect.get(options, size)) * unitBytes },
         remedy,
         isCache,
         parent: isCache === true ? undefined : total,
@@ -123,21 +128,21 @@ export class RowOwners implements ReplicatedTable {
   }
 
   /** The broker owns a row that does not exist. */
-  ownerOf(budget: TableBudgetName, key: string): string {
+  ownerOf(budget: string, key: string): string {
     return this.#meter(budget).charges.get(key)?.owner ?? BROKER_OWNER
   }
 
-  has(budget: TableBudgetName, key: string): boolean {
+  has(budget: string, key: string): boolean {
     return this.#meter(budget).charges.has(key)
   }
 
   /** Whether the owner of a row holds at least as much of its budget as the average owner. Equal on all replicas for a cache. */
-  isAboveAverage(budget: TableBudgetName, key: string, unit: 'bytes' | 'rows'): boolean {
+  isAboveAverage(budget: string, key: string, unit: 'bytes' | 'rows'): boolean {
     return this.#meter(budget).budget.isAboveAverage(this.ownerOf(budget, key), unit)
   }
 
   /** The rows of a budget, in unspecified order. The iterator remains valid while the table changes. */
-  *rowsOf(budget: TableBudgetName): Generator<OwnedRow> {
+  *rowsOf(budget: string): Generator<OwnedRow> {
     for (const [key, { owner, bytes }] of this.#meter(budget).charges) yield { key, owner, bytes }
   }
 
@@ -213,7 +218,7 @@ export class RowOwners implements ReplicatedTable {
    * A command that deletes some of the rows that depend on a topic or group, if there are too many to delete with it in one entry.
    * Budgets in `kept` are left alone.
    */
-  excessOf(parent: Parent, name: string, kept: readonly TableBudgetName[] = []): Command | undefined {
+  excessOf(parent: Parent, name: string, kept: readonly string[] = []): Command | undefined {
     const parts = [...this.#meters.values()]
       .filter((meter) => !kept.some((other) => other === meter.name))
       .map((meter) => ({ meter, count: meter.rows.dependents?.[parent]?.count(name) ?? 0 }))

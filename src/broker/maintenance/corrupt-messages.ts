@@ -85,6 +85,17 @@ export class CorruptMessages {
     return emptyResult('removing', queueOffset + messages, min, max)
   }
 
+  /** Reads from the store like a consumer, past the messages that are lost. */
+  async pull(pull: PullRequest): Promise<PullResult> {
+    return Promise.resolve(this.#deps.store.pull(pull)).catch((error: unknown) => this.skipLost(pull, error))
+  }
+
+  /** The record at a position. Undefined if retention has deleted it or it is lost. */
+  async recordAt({ topic, queueId, queueOffset }: QueuePosition): Promise<Buffer | undefined> {
+    const { status, slices } = await this.pull({ topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 })
+    return status === 'found' ? slices[0] : undefined
+  }
+
   /** Counts and logs `messages` skipped messages of `topic`, starting at `position`. */
   recordSkipped(topic: string, position: CorruptPosition, messages: number): void {
     this.#deps.stats.add('CORRUPT_NUMS', topic, messages)

@@ -5,7 +5,7 @@
  * `owner` that is charged for a new row, and rejects with `BROKER_LIMIT_EXCEEDED` if it has no room.
  */
 import { Perm } from '../../lib/topic-flags.ts'
-import { dlqTopic, groupNameError, retryTopic, SystemTopic } from '../../message/topic-name.ts'
+import { groupNameError, retryTopic, SystemTopic } from '../../message/topic-name.ts'
 import { chargedTo, type Command, type Proposals } from '../common/ports.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from './subscription-groups.ts'
 import { clampQueueCount, type TopicConfig, type Topics, topicConfig } from './topics.ts'
@@ -132,11 +132,6 @@ export class AutoCreate {
   /** Gets or creates the group's retry topic. */
   retryTopic(group: SubscriptionGroup, params: RetryTopicParams, owner: string): MaybePromise<TopicConfig> {
     return this.topic(retryTopicConfig(group, params), owner)
-  }
-
-  /** Gets or creates the group's dead-letter topic. */
-  dlqTopic(group: string, owner: string): MaybePromise<TopicConfig> {
-    return this.topic(topicConfig(dlqTopic(group), { readQueueNums: 1, writeQueueNums: 1 }), owner)
   }
 
   /** Gets the topic, or creates it from `row`. */

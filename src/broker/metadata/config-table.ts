@@ -12,14 +12,7 @@ import { assert } from '../../lib/assert.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
-import {
-  dataBytes,
-  type Growth,
-  NO_GROWTH,
-  type TableBudget,
-  type TableBudgetName,
-  totalGrowth,
-} from '../common/budgets.ts'
+import { dataBytes, type Growth, NO_GROWTH, type TableBudget, totalGrowth } from '../common/budgets.ts'
 
 export interface Config {
   readonly attributes: Attributes
@@ -33,7 +26,7 @@ export interface TableVersion {
 
 export interface ConfigTableDeps<Row extends Config> {
   readonly name: string
-  readonly budgetName: TableBudgetName
+  readonly budgetName: string
   /** Memory that a row causes outside the table. */
   readonly extraBytes?: (row: Row) => number
   /** Carries something over from the row that an `update` replaces. It must be deterministic. */

@@ -7,14 +7,12 @@
  * | `commit` | list of `[topic, group, queueId, queueOffset, queueId, …]` | sets the offsets, which may decrease |
  * | `reset` | like `commit` | an admin reset; also invalidates the group's in-flight messages of those queues |
  * | `remove` | topic, group | removes the group's offsets for the topic |
- * | `removeTopic` | topic | removes the topic's offsets for all groups |
- * | `removeGroup` | group | removes the group's offsets |
  *
  * Commits never create a row for a deleted topic or group. A late commit may follow the deletion in the log, and a
  * recreated topic or group would otherwise inherit its offset.
  */
 import { assert } from '../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
+import type { Command, ReplicatedTable, TopicReaders } from '../common/ports.ts'
 import { NO_GROWTH, sumOf, type TableBudget } from '../common/budgets.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
@@ -42,12 +40,6 @@ export interface ConsumerOffsetsDeps {
 export interface MovedQueue extends GroupQueue {
   /** The new queueOffset, or undefined if the topic was deleted. */
   readonly to: number | undefined
-}
-
-/** The groups that pull from a topic, and its number of queues. */
-export interface TopicReaders {
-  readonly readers: readonly string[]
-  readonly queues: number
 }
 
 const NO_READERS: TopicReaders = { readers: [], queues: 0 }
@@ -160,14 +152,6 @@ export class ConsumerOffsets implements ReplicatedTable {
       case 'remove':
         this.#rows.delete(keyOf(String(args[0]), String(args[1])))
         return undefined
-      case 'removeTopic':
-        assert(typeof args[0] === 'string', 'removeTopic must have a topic')
-        this.forgetTopic(args[0])
-        return undefined
-      case 'removeGroup':
-        assert(typeof args[0] === 'string', 'removeGroup must have a group')
-        this.forgetGroup(args[0])
-        return undefined
       default:
         return unknownOperation(TABLE, op)
     }
@@ -204,7 +188,8 @@ export class ConsumerOffsets implements ReplicatedTable {
   /**
    * Called while applying a group deletion. Keeps `#moved` for deleted topics, which running consumers may still use.
    */
-  forgetGroup(group: string): void {
+  forgetGroup(group: string, withOffsets = true): void {
+    if (!withOffsets) return
     for (const topic of this.topicsOfGroup(group)) {
       this.#forgetMoved(keyOf(topic, group), this.ofTopic(topic, group).keys())
       this.#rows.delete(keyOf(topic, group))
@@ -264,8 +249,6 @@ export const offsetCommands = {
   commit: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'commit', args: [listOf(commits)] }),
   reset: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'reset', args: [listOf(commits)] }),
   remove: (topic: string, group: string): Command => ({ table: TABLE, op: 'remove', args: [topic, group] }),
-  removeTopic: (topic: string): Command => ({ table: TABLE, op: 'removeTopic', args: [topic] }),
-  removeGroup: (group: string): Command => ({ table: TABLE, op: 'removeGroup', args: [group] }),
 }
 
 function listOf(commits: Iterable<OffsetCommit>): unknown[] {

@@ -1,4 +1,6 @@
 /** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
+import * as field from '../api/fields.ts'
+import { arrayOf, either, isBoolean, isInteger, jsonOf, literal, maybe, struct } from '../../lib/guards.ts'
 import { groupNameError, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../message/topic-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
@@ -95,3 +97,38 @@ export function checkRetryTopicGroup(retryTopic: string): void {
   const name = retryTopic.slice(RETRY_TOPIC_PREFIX.length)
   if (groupNameError(name) !== undefined) throw groupNotFound(name)
 }
+
+const retryPolicy = jsonOf(4_096)
+
+export const isSubscriptionGroup = struct<SubscriptionGroup>({
+  groupName: field.name,
+  consumeEnable: isBoolean,
+  consumeFromMinEnable: isBoolean,
+  consumeBroadcastEnable: isBoolean,
+  consumeMessageOrderly: isBoolean,
+  retryQueueNums: isInteger,
+  retryMaxTimes: isInteger,
+  groupRetryPolicy: struct<SubscriptionGroup['groupRetryPolicy']>({
+    type: field.keyword,
+    customizedRetryPolicy: retryPolicy,
+    exponentialRetryPolicy: retryPolicy,
+  }),
+  brokerId: isInteger,
+  whichBrokerWhenConsumeSlowly: isInteger,
+  notifyConsumerIdsChangedEnable: isBoolean,
+  groupSysFlag: isInteger,
+  consumeTimeoutMinute: isInteger,
+  subscriptionDataSet: either(
+    literal(null),
+    arrayOf(
+      struct<GroupSubscription>({
+        topic: field.name,
+        expressionType: field.keyword,
+        expression: maybe(field.longText),
+        version: isInteger,
+      }),
+      field.LIST_LENGTH_MAX,
+    ),
+  ),
+  attributes: field.attributes,
+})

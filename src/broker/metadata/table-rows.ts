@@ -10,7 +10,6 @@ import {
   type Exemption,
   type Parent,
   type RowBudget,
-  type TableBudgetName,
   textBytes,
 } from '../common/budgets.ts'
 import { SetMap } from '../../lib/set-map.ts'
@@ -61,7 +60,7 @@ export class TableRows<Row> implements BudgetedRows {
     return part
   }
 
-  get budgetName(): TableBudgetName | undefined {
+  get budgetName(): string | undefined {
     return this.#budget?.name
   }
 
@@ -214,7 +213,13 @@ export const keyPart =
   (_row: unknown, key: string): string | undefined =>
     key.split('@', position + 1)[position]
 
-/** Commands of newer versions are rejected before apply, so an unknown operation is a bug. */
+/** The parts of a key such as `topic@group@queueId`. */
+export function keyParts(key: string): [string, string, number] {
+  const [first = '', second = '', queueId] = key.split('@')
+  return [first, second, Number(queueId)]
+}
+
+/** A node stops at the entry that raises the feature level beyond its own, so an unknown operation is a bug. */
 export function unknownOperation(table: string, op: string): never {
   throw new AssertionError(`unknown operation ${op} for table ${table}`)
 }

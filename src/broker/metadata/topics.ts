@@ -2,6 +2,8 @@
  * The replicated table of topics (RocketMQ TopicConfigManager). Only commands change it, so an acknowledged topic
  * creation survives any failover.
  */
+import * as field from '../api/fields.ts'
+import { isBoolean, isInteger, literal, struct } from '../../lib/guards.ts'
 import { Perm, QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
@@ -55,7 +57,7 @@ export function createTopics(deps: {
     name: 'topics',
     budgetName: 'topics',
     nameOf: (row) => row.topicName,
-    // Older logs can hold retry topics with any number of queues, and the broker iterates over them.
+    // A group may ask for any number of retry queues, and the broker iterates over them.
     normalize: (row) => ({
       ...row,
       readQueueNums: clampQueueCount(row.readQueueNums),
@@ -156,3 +158,14 @@ export function systemTopics(options: SystemTopicOptions): TopicConfig[] {
 function queues(count: number): Pick<TopicConfig, 'readQueueNums' | 'writeQueueNums'> {
   return { readQueueNums: count, writeQueueNums: count }
 }
+
+export const isTopicConfig = struct<Omit<TopicConfig, 'peakQueueNums'>>({
+  topicName: field.name,
+  readQueueNums: isInteger,
+  writeQueueNums: isInteger,
+  perm: isInteger,
+  topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
+  topicSysFlag: isInteger,
+  order: isBoolean,
+  attributes: field.attributes,
+})

@@ -9,11 +9,10 @@ import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../me
 import type { AuthRejection } from '../../net/auth-throttle.ts'
 import { exposition, histogramSamples, type Metric, type Sample } from '../../net/metrics/exposition.ts'
 import { usedRatio } from '../../store/index.ts'
+import type { MetricFamily } from '../api/feature.ts'
 import type { BrokerOptions } from '../config/options.ts'
-import type { GroupReader } from '../consume/group-reader.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
-import type { Meters } from '../quotas/meters.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients, Member } from '../sessions/clients.ts'
 import type { BrokerStats, StatName } from '../stats/broker-stats.ts'
@@ -29,8 +28,6 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly topics: Pick<Topics, 'all'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
   readonly leadership: Pick<Leadership, 'isReady'>
-  readonly reader: Pick<GroupReader, 'allStats'>
-  readonly meters: Pick<Meters, 'throttled'>
   readonly ledger: Pick<Ledger, 'usage'>
   readonly authFailures: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
@@ -48,15 +45,13 @@ interface Scrape {
   readonly lags: readonly ConsumerLag[]
 }
 
-interface Family extends Omit<Metric, 'samples'> {
-  readonly samples: (scrape: Scrape) => readonly Sample[]
-}
+type Family = MetricFamily<Scrape>
 
 /** Bounds the number of series, whatever the number of users. */
 const OWNERS_PER_BUDGET = 3
 const STORAGE = { storage_type: 'local', storage_medium: 'disk' }
 
-/** All metric families, in the order of docs/reference/metrics.md. */
+/** The metric families of a node. Features and gateways declare their own. */
 export const families: readonly Family[] = [
   counter('rocketmq_messages_in_total', 'Messages stored', (scrape) => ofTopics(scrape, 'TOPIC_PUT_NUMS')),
   counter('rocketmq_throughput_in_total', 'Bytes of messages stored', (scrape) => ofTopics(scrape, 'TOPIC_PUT_SIZE')),
@@ -118,39 +113,6 @@ export const families: readonly Family[] = [
   latency('commit', 'Time from proposing a log entry to its commit, on the leader'),
   latency('fsync', 'Duration of an fsync or a synchronous write of the CommitLog'),
   latency('delivery', 'Time from storing a message to delivering it to a consumer group'),
-  counter(
-    'raftmq_script_filter_messages_total',
-    'Messages that a script filter accepted or rejected (`result`) on this node',
-    ({ deps }) =>
-      deps.reader
-        .allStats()
-        .flatMap(([group, { accepted, rejected }]) => byLabel(group, 'result', { accepted, rejected })),
-  ),
-  counter(
-    'raftmq_script_filter_failures_total',
-    'Messages delivered because a script filter failed, by `reason`: exception, timeout, memory or disabled',
-    ({ deps }) => deps.reader.allStats().flatMap(([group, { failures }]) => byLabel(group, 'reason', failures)),
-  ),
-  counter('raftmq_script_filter_seconds_total', 'Time for which a script filter occupied a thread', ({ deps }) =>
-    deps.reader
-      .allStats()
-      .map(([group, stats]) => ({ labels: { consumer_group: group }, value: stats.elapsedMs / 1_000 })),
-  ),
-  counter(
-    'raftmq_quota_delays_total',
-    'Times that the quota of a user, topic or group (`type`, `name`) made a request wait on this node',
-    ({ deps }) => deps.meters.throttled().map(({ type, name, delays }) => ({ labels: { type, name }, value: delays })),
-  ),
-  counter('raftmq_quota_delay_seconds_total', 'Time for which a quota delayed sends', ({ deps }) =>
-    deps.meters
-      .throttled()
-      .flatMap(({ type, name, delayMs }) =>
-        type === 'group' ? [] : { labels: { type, name }, value: delayMs / 1_000 },
-      ),
-  ),
-  counter('raftmq_quota_rejections_total', 'Requests rejected because they could not wait for a quota', ({ deps }) =>
-    deps.meters.throttled().map(({ type, name, rejections }) => ({ labels: { type, name }, value: rejections })),
-  ),
   counter(
     'raftmq_elections_total',
     'Elections in which this node was a candidate, not counting pre-votes',
@@ -243,12 +205,12 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
 ])
 
 /** Renders all metrics in the Prometheus text format, yielding to the event loop between chunks. */
-export async function metricsText(deps: BrokerMetricsDeps, gatewayMetrics: readonly Metric[] = []): Promise<string> {
+export async function metricsText(deps: BrokerMetricsDeps, more: Iterable<Metric> = []): Promise<string> {
   const runtime = await deps.nodeRuntime()
   const lags = deps.leadership.isReady ? await consumerLags(deps, (key) => deps.owners.ownerOf('offsets', key)) : []
   const scrape = { deps, runtime, lags, budgets: deps.ledger.usage(OWNERS_PER_BUDGET) }
   const { brokerClusterName, brokerName, nodeId, metricsLabel } = deps.options
-  const chunks = exposition(metricsOf(scrape, gatewayMetrics), {
+  const chunks = exposition(metricsOf(scrape, more), {
     ...Object.fromEntries(metricsLabel),
     cluster: brokerClusterName,
     node_type: 'broker',
@@ -264,7 +226,7 @@ export async function metricsText(deps: BrokerMetricsDeps, gatewayMetrics: reado
   return text
 }
 
-function* metricsOf(scrape: Scrape, more: readonly Metric[]): Generator<Metric, void, void> {
+function* metricsOf(scrape: Scrape, more: Iterable<Metric>): Generator<Metric, void, void> {
   for (const family of families) yield { ...family, samples: family.samples(scrape) }
   yield* more
 }
@@ -315,10 +277,6 @@ function ofGroups({ deps }: Scrape, name: StatName): readonly Sample[] {
     const [topic = '', group = ''] = key.split('@')
     return { labels: groupLabels({ topic, group }), value }
   })
-}
-
-function byLabel(group: string, label: string, counts: Readonly<Record<string, number>>): readonly Sample[] {
-  return Object.entries(counts).map(([name, value]) => ({ labels: { consumer_group: group, [label]: name }, value }))
 }
 
 function groupLabels({ topic, group }: Pick<ConsumerLag, 'topic' | 'group'>): Record<string, string> {

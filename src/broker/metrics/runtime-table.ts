@@ -6,7 +6,7 @@ import { PROTOCOL_VERSION } from '../../lib/client-versions.ts'
 import { BOUNDS_MS, quantileMs } from '../../lib/histogram.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { type DiskSpace, type MessageStore, usedRatio } from '../../store/index.ts'
-import type { PullHold } from '../consume/pull-hold.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
 import type { Admission } from '../replication/admission.ts'
 import { delayQueueId } from '../schedule/delay-levels.ts'
 import type { DelayOffsets } from '../schedule/delay-offsets.ts'
@@ -42,7 +42,7 @@ export interface NodeRuntime {
 export interface RuntimeTableDeps {
   readonly stats: BrokerStats
   readonly admission: Pick<Admission, 'count' | 'max'>
-  readonly hold: Pick<PullHold, 'parkedCount'>
+  readonly polls: Pick<LongPolls, 'readerCount'>
   readonly delayOffsets: DelayOffsets
   readonly store: Pick<MessageStore, 'queueBounds'>
 }
@@ -98,7 +98,7 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
     ...queues('ack', 0, 0),
     EndTransactionQueueSize: 0,
     EndTransactionThreadPoolQueueCapacity: 0,
-    pullRequestsParked: deps.hold.parkedCount,
+    pullRequestsParked: deps.polls.readerCount,
 
     timerReadBehind: 0,
     timerOffsetBehind: 0,

@@ -5,25 +5,31 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { deferred } from '../../lib/deferred.ts'
-import type { MqttEvents } from '../api/mqtt-shapes.ts'
+import { Liveness } from '../../lib/liveness.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
+import type { MqttEvents } from './shapes.ts'
 import type { MqttTable, Owner } from './table.ts'
 
 export interface GatewayRegistryDeps {
   readonly table: MqttTable
   readonly leadership: { readonly term: number; readBarrier(): Promise<void> }
+  readonly polls: Pick<LongPolls, 'wait' | 'wake'>
+  /** Called four times per second, with the gateways that hold sessions and have timed out. */
+  readonly checked: (dead: readonly string[]) => void
   readonly clock: Clock
   readonly options: { readonly mqttNodeTimeoutMs: number }
 }
 
 interface Gateway {
-  /** Counted in sweeps, so that a pause of this process does not count against the gateway. */
-  silentMs: number
+  readonly id: string
   receipt: string | undefined
   readonly evicted: Set<number>
   readonly assigned: Set<number>
-  wake: (() => void) | undefined
 }
 
+/** The polls of gateways wait on it, each as a group of its own. */
+const EVENTS = '@mqttGateways'
+const CHECK_PERIOD_MS = 250
 /** A gateway polls about once per second. */
 const RESPONSIVE_MS = 2_000
 /** How long a takeover waits for the previous connection to hand in its last packets. */
@@ -34,10 +40,24 @@ export class GatewayRegistry {
   readonly #gateways = new Map<string, Gateway>()
   /** Takeovers in progress, by the `Owner` object of the session. */
   readonly #evictions = new Map<Owner, { readonly done: Promise<void>; readonly end: () => void }>()
+  readonly liveness: Liveness<Gateway>
   #receipts = 0
 
   constructor(deps: GatewayRegistryDeps) {
     this.#deps = deps
+    this.liveness = new Liveness({
+      clock: deps.clock,
+      periodMs: CHECK_PERIOD_MS,
+      peers: () => {
+        for (const id of deps.table.gateways.keys()) this.#gatewayOf(id)
+        return this.#gateways.values()
+      },
+      timeoutMs: () => deps.options.mqttNodeTimeoutMs,
+      checked: (expired) => {
+        for (const { id } of expired) if (!deps.table.gateways.has(id)) this.#gateways.delete(id)
+        deps.checked(expired.map(({ id }) => id).filter((id) => this.#gateways.has(id)))
+      },
+    })
     deps.table.onOwnerEvent = (owner, event) => {
       if (event === 'detached') this.#evictions.get(owner)?.end()
       this.#notify(owner, event === 'detached' ? 'evicted' : 'assigned')
@@ -50,26 +70,18 @@ export class GatewayRegistry {
 
   /** Forgets everything, after a change of leadership. */
   reset(): void {
-    for (const { wake } of this.#gateways.values()) wake?.()
+    this.liveness.stop()
     this.#gateways.clear()
   }
 
-  async poll(id: string, receipt: string | undefined, waitMs: number): Promise<Omit<MqttEvents, 'end'>> {
-    const { table, leadership, clock } = this.#deps
+  async poll(id: string, receipt: string | undefined, deadlineMs: number): Promise<Omit<MqttEvents, 'end'>> {
+    const { table, leadership, polls } = this.#deps
     const gateway = this.#gatewayOf(id)
-    gateway.silentMs = 0
-    gateway.wake?.()
+    this.liveness.heardFrom(gateway)
+    polls.wake(EVENTS, id)
     if (receipt === undefined || receipt !== gateway.receipt) await leadership.readBarrier()
-    else if (gateway.evicted.size + gateway.assigned.size === 0) {
-      await new Promise<void>((resolve) => {
-        const timer = clock.after(waitMs, resolve)
-        gateway.wake = () => {
-          gateway.wake = undefined
-          timer.cancel()
-          resolve()
-        }
-      })
-    }
+    else if (gateway.evicted.size + gateway.assigned.size === 0)
+      await polls.wait({ topics: [EVENTS], group: id, deadlineMs })
     const sessions = table.gateways.get(id)
     const owned = receipt !== undefined && receipt === gateway.receipt ? undefined : [...(sessions?.keys() ?? [])]
     const assignments = (owned ?? [...gateway.assigned])
@@ -88,7 +100,7 @@ export class GatewayRegistry {
    */
   evict(owner: Owner): Promise<void> {
     const gateway = this.#gateways.get(owner.gateway)
-    if (gateway?.receipt === undefined || gateway.silentMs > RESPONSIVE_MS) return Promise.resolve()
+    if (gateway?.receipt === undefined || this.liveness.silentMs(gateway) > RESPONSIVE_MS) return Promise.resolve()
     const running = this.#evictions.get(owner)
     if (running !== undefined) return running.done
     const eviction = deferred<void>()
@@ -103,27 +115,12 @@ export class GatewayRegistry {
     return eviction.promise
   }
 
-  /** Returns the gateways that hold sessions and have timed out. */
-  sweep(elapsedMs: number): string[] {
-    const { table, options } = this.#deps
-    for (const id of table.gateways.keys()) this.#gatewayOf(id)
-    const dead: string[] = []
-    for (const [id, gateway] of this.#gateways) {
-      gateway.silentMs += elapsedMs
-      if (gateway.silentMs <= options.mqttNodeTimeoutMs) continue
-      if (table.gateways.has(id)) dead.push(id)
-      else this.#gateways.delete(id)
-    }
-    return dead
-  }
-
   #gatewayOf(id: string): Gateway {
     const gateway = this.#gateways.get(id) ?? {
-      silentMs: 0,
+      id,
       receipt: undefined,
       evicted: new Set(),
       assigned: new Set(),
-      wake: undefined,
     }
     this.#gateways.set(id, gateway)
     return gateway
@@ -132,6 +129,6 @@ export class GatewayRegistry {
   #notify({ gateway: id, token }: Owner, event: 'evicted' | 'assigned'): void {
     const gateway = this.#gateways.get(id)
     gateway?.[event].add(token)
-    gateway?.wake?.()
+    this.#deps.polls.wake(EVENTS, id)
   }
 }

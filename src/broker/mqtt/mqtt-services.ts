@@ -1,11 +1,12 @@
 /** The MQTT operations of a node, and the leader's timers for wills, expiry and failed gateways. */
-import { oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { oncePerTurn } from '../../lib/clock.ts'
 import { collectPaced, forEachPaced } from '../../lib/pacing.ts'
 import { MQTT_TOPIC } from '../../message/topic-name.ts'
-import { DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { pollDeadline } from '../api/context.ts'
-import type { MqttAction } from '../api/mqtt-shapes.ts'
-import type { OperationName } from '../api/operations.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import { DEFERRED } from '../api/operation.ts'
+import type { MqttHandlers } from './operations.ts'
+import type { MqttAction } from './shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Admitted, WritePath } from '../produce/write-path.ts'
 import type { Leadership } from '../replication/leadership.ts'
@@ -19,18 +20,15 @@ import { isReserved } from './topics.ts'
 import { ownerOf } from '../limits/owner.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 
-export type MqttHandlers = Pick<Handlers, Extract<OperationName, `mqtt${string}`>>
-
 export type MqttServicesDeps = MqttQueueDeps &
   SequencerDeps &
-  GatewayRegistryDeps &
+  Omit<GatewayRegistryDeps, 'checked'> &
   Omit<SessionRulesDeps, 'queue'> & {
     readonly leadership: Pick<Leadership, 'isReady'>
     readonly writePath: WritePath
     readonly owners: Pick<RowOwners, 'ownerOf'>
   }
 
-const SWEEP_MS = 250
 /** Leaves the log to clients when a node with many connections fails. */
 const JOBS_PER_SWEEP = 4_000
 /** A record without its body and its MQTT properties. */
@@ -51,7 +49,7 @@ function bytesOf(action: MqttAction): number {
   return bytes + (correlationData?.length ?? 0)
 }
 
-export class MqttServices {
+export class MqttServices implements Lifecycle {
   readonly handlers: MqttHandlers
   readonly #deps: MqttServicesDeps
   readonly #queue: MqttQueue
@@ -60,8 +58,6 @@ export class MqttServices {
   readonly #rules: SessionRules
   readonly #shares: ShareDispatcher
   readonly #dispatchShares: () => void
-  /** Runs only on a leader with MQTT state. */
-  #sweeper: Timer | undefined
   #sweepJobs = 0
   #isClosed = false
 
@@ -69,17 +65,15 @@ export class MqttServices {
     this.#deps = deps
     const queue = (this.#queue = new MqttQueue(deps))
     const sequencer = (this.#sequencer = new Sequencer(deps))
-    this.#gateways = new GatewayRegistry(deps)
+    this.#gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
     this.#rules = new SessionRules({ ...deps, queue })
     this.#shares = new ShareDispatcher({ ...deps, queue, sequencer })
     this.#dispatchShares = oncePerTurn(deps.clock, () => this.#shares.dispatch())
     this.handlers = { ...queue.handlers, ...this.#sessionHandlers() }
   }
 
-  /** Messages were appended to the queue. */
-  arrived(): void {
-    this.#queue.wake()
-    this.#shares.dispatch()
+  arrived(topic: string): void {
+    if (topic === MQTT_TOPIC) this.#shares.dispatch()
   }
 
   roleChanged(): void {
@@ -106,7 +100,6 @@ export class MqttServices {
   close(): void {
     this.#isClosed = true
     this.roleChanged()
-    this.#queue.wake()
   }
 
   #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
@@ -226,8 +219,7 @@ export class MqttServices {
           const plan = ({ changes }: Entry): unknown => changes.push(['advance', gateway, tokens, cursor])
           this.#sequencer.submit({ clientId: undefined, bytes: 4 * tokens.length, plan, done: () => {} })
         }
-        const nowMs = clock.monotonicMs()
-        const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, nowMs) - nowMs)
+        const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
         this.#updateSweeper()
         return { end: queue.end, ...events }
       },
@@ -256,18 +248,18 @@ export class MqttServices {
     })
   }
 
-  #updateSweeper(): void {
-    const { table, leadership, clock } = this.#deps
-    if (!this.#isClosed && leadership.isReady && (table.isInUse || this.#gateways.size > 0)) {
-      this.#sweeper ??= clock.every(SWEEP_MS, () => this.#sweep())
-    } else {
-      this.#sweeper?.cancel()
-      this.#sweeper = undefined
-    }
+  get #isLeading(): boolean {
+    return !this.#isClosed && this.#deps.leadership.isReady
   }
 
-  #sweep(): void {
-    const dead = this.#gateways.sweep(SWEEP_MS)
+  /** Only a leader with MQTT state needs a timer. */
+  #updateSweeper(): void {
+    const { liveness, size } = this.#gateways
+    if (this.#isLeading && (this.#deps.table.isInUse || size > 0)) liveness.start()
+    else liveness.stop()
+  }
+
+  #sweep(dead: readonly string[]): void {
     this.#shares.dispatch()
     if (this.#sweepJobs > 0) return
     this.#sweepJobs++
@@ -280,7 +272,7 @@ export class MqttServices {
     let count = 0
     // A job that fails is repeated by a later sweep.
     const submit = (clientId: string | undefined, plan: (entry: Entry) => unknown): void => {
-      if (count++ >= JOBS_PER_SWEEP || this.#sweeper === undefined) return
+      if (count++ >= JOBS_PER_SWEEP || !this.#isLeading) return
       this.#sweepJobs++
       const ended = (): void => void this.#sweepJobs--
       this.#submit(clientId, 0, plan).then(ended, ended)

@@ -3,20 +3,22 @@ import type { Clock } from '../../lib/clock.ts'
 import { pace } from '../../lib/pacing.ts'
 import { MQTT_TOPIC } from '../../message/topic-name.ts'
 import type { MessageStore, PullResult } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import { pollDeadline } from '../api/context.ts'
 import { brokerError } from '../common/errors.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { topicConfig } from '../metadata/topics.ts'
+import type { MqttHandlers } from './operations.ts'
 import type { MqttTable } from './table.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
 
 export interface MqttQueueDeps {
   readonly table: MqttTable
-  readonly store: Pick<MessageStore, 'pull' | 'nextQueueOffset'>
-  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly store: Pick<MessageStore, 'nextQueueOffset'>
+  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
   readonly autoCreate: Pick<AutoCreate, 'topic'>
+  readonly polls: Pick<LongPolls, 'wait'>
   readonly clock: Clock
 }
 
@@ -25,12 +27,12 @@ const READ_BYTES = 262_144
 
 export class MqttQueue {
   readonly #deps: MqttQueueDeps
-  readonly #waiters = new Set<() => void>()
 
-  readonly handlers: Pick<Handlers, 'mqttRead' | 'mqttFetch' | 'mqttListRetained'> = {
+  readonly handlers: Pick<MqttHandlers, 'mqttRead' | 'mqttFetch' | 'mqttListRetained'> = {
     mqttRead: async ({ queueOffset, waitMs = 0 }, context) => {
-      const nowMs = this.#deps.clock.monotonicMs()
-      if (queueOffset >= this.end) await this.#wait(pollDeadline(context, waitMs, nowMs) - nowMs)
+      const deadlineMs = pollDeadline(context, waitMs, this.#deps.clock.monotonicMs())
+      if (queueOffset >= this.end && waitMs > 0)
+        await this.#deps.polls.wait({ topics: [MQTT_TOPIC], queueId: 0, queueOffset, deadlineMs })
       const { slices, nextQueueOffset } = await this.read(queueOffset)
       return { slices, nextQueueOffset, end: this.end }
     },
@@ -77,29 +79,9 @@ export class MqttQueue {
 
   /** Skips messages that retention has deleted or that are corrupt on every replica. */
   async read(queueOffset: number, maxCount = READ_COUNT): Promise<Pick<PullResult, 'slices' | 'nextQueueOffset'>> {
-    const { store, corruptMessages } = this.#deps
     if (queueOffset >= this.end) return { slices: [], nextQueueOffset: queueOffset }
     const pull = { topic: MQTT_TOPIC, queueId: 0, queueOffset, maxCount, maxBytes: READ_BYTES }
-    const { slices, nextQueueOffset } = await Promise.resolve(store.pull(pull)).catch((error: unknown) =>
-      corruptMessages.skipLost(pull, error),
-    )
+    const { slices, nextQueueOffset } = await this.#deps.corruptMessages.pull(pull)
     return { slices, nextQueueOffset: Math.max(queueOffset, nextQueueOffset) }
-  }
-
-  /** Completes the reads that are waiting. */
-  wake(): void {
-    for (const wake of this.#waiters) wake()
-  }
-
-  #wait(waitMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        this.#waiters.delete(wake)
-        timer.cancel()
-        resolve()
-      }
-      const timer = this.#deps.clock.after(waitMs, wake)
-      this.#waiters.add(wake)
-    })
   }
 }

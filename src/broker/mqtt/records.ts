@@ -12,7 +12,7 @@ import {
   recordSysFlag,
 } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
-import type { MqttMessage, Qos } from '../api/mqtt-shapes.ts'
+import type { MqttMessage, Qos } from './shapes.ts'
 import { isReserved, isTopicName } from './topics.ts'
 
 const Name = {

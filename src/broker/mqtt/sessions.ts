@@ -7,8 +7,9 @@ import { PropertyName } from '../../message/properties.ts'
 import type { Host } from '../../message/record.ts'
 import { MQTT_TOPIC } from '../../message/topic-name.ts'
 import type { RequestContext } from '../api/context.ts'
-import type { MqttAction, MqttMessage, MqttRejection } from '../api/mqtt-shapes.ts'
-import type { RequestOf } from '../api/operations.ts'
+import type { RequestOf } from '../api/operation.ts'
+import { mqttOperations } from './operations.ts'
+import type { MqttAction, MqttMessage, MqttRejection } from './shapes.ts'
 import { onMqttTopic, type Permission } from '../api/permissions.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import { scopedName, unscopedName } from '../auth/scoped-name.ts'
@@ -109,7 +110,7 @@ export class SessionRules {
   }
 
   /** Throws `BROKER_LIMIT_EXCEEDED` if the owner has no room for the session. */
-  connect(entry: Entry, request: RequestOf<'mqttConnect'>, context: RequestContext): void {
+  connect(entry: Entry, request: RequestOf<typeof mqttOperations.mqttConnect>, context: RequestContext): void {
     const { table, authorizer, options } = this.#deps
     const { gateway, token, packetBytesMax = 2 ** 32 } = request
     if (table.sessionOf(request) !== undefined) return
@@ -152,7 +153,7 @@ export class SessionRules {
   }
 
   /** A request that was already applied changes nothing, so a gateway may repeat it. */
-  update(entry: Entry, request: RequestOf<'mqttUpdate'>, context: RequestContext): void {
+  update(entry: Entry, request: RequestOf<typeof mqttOperations.mqttUpdate>, context: RequestContext): void {
     const { table, queue } = this.#deps
     const session = table.sessionOf(request)
     if (session === undefined) throw takenOver()
@@ -193,7 +194,7 @@ export class SessionRules {
     entry.changes.push(['update', session.clientId, request.sequence, changes, rejections])
   }
 
-  disconnect(entry: Entry, request: RequestOf<'mqttDisconnect'>): void {
+  disconnect(entry: Entry, request: RequestOf<typeof mqttOperations.mqttDisconnect>): void {
     const { table, options } = this.#deps
     const session = table.sessionOf(request)
     if (session === undefined) return
@@ -334,7 +335,7 @@ export class SessionRules {
 
   #isAllowed(context: RequestContext, permissions: readonly Permission[]): boolean {
     try {
-      this.#deps.authorizer.require('mqttUpdate', context, permissions)
+      this.#deps.authorizer.require(mqttOperations.mqttUpdate, context, permissions)
       return true
     } catch (error) {
       if (errorCode(error) === 'BROKER_NO_PERMISSION') return false

@@ -7,7 +7,7 @@
  */
 import { assert, present } from '../../lib/assert.ts'
 import { frameRecordsStart } from '../../message/entry-frame.ts'
-import type { MqttAction, MqttAssignment, MqttDelivery, MqttRejection, MqttSubscription } from '../api/mqtt-shapes.ts'
+import type { MqttAction, MqttAssignment, MqttDelivery, MqttRejection, MqttSubscription } from './shapes.ts'
 import { scopedName } from '../auth/scoped-name.ts'
 import type { AppliedAt, Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'

@@ -56,7 +56,8 @@ export class PeerProofs {
 /** A fixed list of fields: a later version may add others without invalidating proofs during a rolling upgrade. */
 const covered = [
   'formatVersion',
-  'commandVersion',
+  'featureLevel',
+  'supportedLevel',
   'group',
   'clusterId',
   'from',

@@ -1,20 +1,26 @@
 /** The peer handshake messages, and the rules for rejecting a peer. Pure functions. */
-import { between, isCount, isNumber, isObject, isString, literal, maybe, struct } from '../../lib/guards.ts'
+import { isCount, isNumber, isObject, isString, literal, maybe, struct } from '../../lib/guards.ts'
 import { isNodeId } from '../../raft/protocol/message-guards.ts'
-import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
+import { PEER_FORMAT_VERSION } from './peer-wire.ts'
 
 /** The kind of peer connection: Raft messages, or RPCs between nodes. */
 export type LinkKind = 'raft' | 'service'
 
-/** The names under which a node registers. All nodes of a group must agree; earlier versions do not send them. */
+/** The names under which a node registers. All nodes of a group must agree. */
 interface RouteNames {
-  readonly brokerName?: string | undefined
-  readonly brokerClusterName?: string | undefined
+  readonly brokerName: string
+  readonly brokerClusterName: string
 }
 
-export interface Hello extends RouteNames {
+interface FeatureLevels {
+  /** That of the group, as far as the node knows. */
+  readonly featureLevel: number
+  /** The highest that its build supports. */
+  readonly supportedLevel: number
+}
+
+export interface Hello extends RouteNames, FeatureLevels {
   readonly formatVersion: number
-  readonly commandVersion: number
   readonly group: string
   /** Undefined if the node has not joined a cluster yet. */
   readonly clusterId: string | undefined
@@ -31,7 +37,7 @@ export interface Hello extends RouteNames {
   readonly nowMs: number | undefined
 }
 
-export interface Identity extends RouteNames {
+export interface Identity extends RouteNames, FeatureLevels {
   readonly group: string
   readonly id: string
   readonly clusterId: string | undefined
@@ -59,7 +65,8 @@ export interface Rejection {
 export function helloOf(own: Identity, to: string, linkKind: LinkKind): Hello {
   return {
     formatVersion: PEER_FORMAT_VERSION,
-    commandVersion: COMMAND_VERSION,
+    featureLevel: own.featureLevel,
+    supportedLevel: own.supportedLevel,
     group: own.group,
     brokerName: own.brokerName,
     brokerClusterName: own.brokerClusterName,
@@ -76,10 +83,11 @@ export function helloOf(own: Identity, to: string, linkKind: LinkKind): Hello {
 
 const isHello = struct<Hello>({
   formatVersion: isCount,
-  commandVersion: between(1, Number.MAX_SAFE_INTEGER),
+  featureLevel: isCount,
+  supportedLevel: isCount,
   group: isString,
-  brokerName: maybe(isString),
-  brokerClusterName: maybe(isString),
+  brokerName: isString,
+  brokerClusterName: isString,
   clusterId: maybe(isString),
   from: isNodeId,
   to: isString,
@@ -106,13 +114,16 @@ type Reason = readonly [
 ]
 
 const differsIn = (key: keyof RouteNames): Reason => [
-  (own, hello) => hello[key] !== undefined && hello[key] !== own[key],
+  (own, hello) => hello[key] !== own[key],
   (own, hello) =>
     `${key} is ${hello[key]} on ${hello.from} but ${own[key]} on ${own.id}: set the same ${key} on all nodes of a group`,
 ]
 
 /** Whether `reason` is that of a rejection because `brokerName` or `brokerClusterName` differ. */
 export const isNameMismatch = (reason: string): boolean => /^broker(?:Cluster)?Name is /.test(reason)
+
+const outdated = (id: string, { supportedLevel }: FeatureLevels, { featureLevel }: FeatureLevels): string =>
+  `the group is at feature level ${featureLevel}, but the build of ${id} supports only level ${supportedLevel}: upgrade ${id}`
 
 const reasons: readonly Reason[] = [
   [(_, hello) => hello.formatVersion !== PEER_FORMAT_VERSION, (_, hello) => formatMismatch(hello.formatVersion)],
@@ -132,6 +143,8 @@ const reasons: readonly Reason[] = [
     (own, hello) => own.clusterId !== undefined && hello.clusterId !== undefined && own.clusterId !== hello.clusterId,
     (own, hello) => `cluster mismatch: got ${hello.clusterId ?? '?'}, expected ${own.clusterId ?? '?'}`,
   ],
+  [(own, hello) => hello.supportedLevel < own.featureLevel, (own, hello) => outdated(hello.from, hello, own)],
+  [(own, hello) => own.supportedLevel < hello.featureLevel, (own, hello) => outdated(own.id, own, hello)],
   [isRemoved, (own, hello) => removalOf(own, hello.from).reason],
   [isUnknownNode, (own, hello) => `node ${hello.from} is not a member of ${own.group}`],
 ]

@@ -215,9 +215,9 @@ export class Peers {
     this.#links.service(peer)?.send(PeerFrameKind.oneway, { method, meta }, payload)
   }
 
-  /** The highest command version that all `members` support. Peers that never connected count as `own`. */
-  commandVersionOf(members: readonly string[], own: number): number {
-    return Math.min(own, ...members.map((member) => this.#hellos.get(member)?.commandVersion ?? own))
+  /** The highest feature level that `peer` supports. Undefined unless it is connected. */
+  supportedLevelOf(peer: string): number | undefined {
+    return this.isConnected(peer) ? this.#hellos.get(peer)?.supportedLevel : undefined
   }
 
   /** The largest maxUnflushedBytes among `members`. Peers that never connected count as `own`. */

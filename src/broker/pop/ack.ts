@@ -6,18 +6,18 @@
 import type { Clock } from '../../lib/clock.ts'
 import { CHECKPOINT_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
-import type { RequestOf } from '../api/operations.ts'
+import type { RequestOf } from '../api/operation.ts'
 import type { Receipt } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { TruncatedQueues } from '../consume/truncated-queues.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, checkpointKey, popChanges, type PopChange } from './checkpoints.ts'
+import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
-import type { PopHold } from './pop-hold.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { ownerOf } from '../limits/owner.ts'
 
@@ -26,7 +26,7 @@ export interface AckDeps {
   readonly checkpoints: PopCheckpoints
   readonly proposer: PopProposer
   readonly acks: AcksInFlight
-  readonly popHold: PopHold
+  readonly polls: LongPolls
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds'>
@@ -46,7 +46,7 @@ export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
   )
 }
 
-export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
+export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
   const { topics, checkpoints, proposer, leadership, store, clock } = deps
   /** The number of messages in unfinished acknowledgements, by queue key. */
   const acknowledging = new Map<string, number>()
@@ -83,7 +83,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
         const visibleMs = nowMs + invisibleMs
         await proposer.propose(orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted }))
         // The queue may be unblocked sooner than its waiters expect.
-        deps.popHold.wake(queue.topic, queue.group)
+        deps.polls.wake(queue.topic, queue.group)
         return { receipt, invisibleMs: visibleMs - popTimeMs }
       }
       const key = checkpointKey(queue, receipt.start, popTimeMs)
@@ -112,7 +112,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     if (receipt.ordered) {
       await Promise.all(offsets.map((offset) => proposer.propose(orderChanges.ack(queue, receipt.popTimeMs, offset))))
       // The following messages may be popped now.
-      deps.popHold.wake(queue.topic, queue.group)
+      deps.polls.wake(queue.topic, queue.group)
       return
     }
     const key = checkpointKey(queue, receipt.start, receipt.popTimeMs)
@@ -128,7 +128,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     try {
       await change(key, left, popChanges.ack(key, left))
       // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
-      if (hasLeftLimit(queue)) deps.popHold.wake(queue.topic, queue.group)
+      if (hasLeftLimit(queue)) deps.polls.wake(queue.topic, queue.group)
     } finally {
       countAcknowledging(queue, -left.length)
     }
@@ -168,7 +168,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     })
   }
 
-  function checkedQueue({ topic, group, queueId, queueOffset }: RequestOf<'ack'>): PopQueue {
+  function checkedQueue({ topic, group, queueId, queueOffset }: RequestOf<typeof popOperations.ack>): PopQueue {
     const config = topics.get(topic)
     if (config === undefined)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)

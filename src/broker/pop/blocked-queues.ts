@@ -6,8 +6,8 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { collectPaced } from '../../lib/pacing.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import type { PopHold } from './pop-hold.ts'
 import { type OrderedPops, orderChanges, type UnfinishedPop } from './ordered-pops.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
@@ -15,7 +15,7 @@ import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 export interface BlockedQueuesDeps {
   readonly ordered: Pick<OrderedPops, 'unfinished' | 'unblocksAtMs'>
   readonly proposer: Pick<PopProposer, 'propose'>
-  readonly popHold: Pick<PopHold, 'wake'>
+  readonly polls: Pick<LongPolls, 'wake'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Clock
   readonly log: Log
@@ -67,13 +67,13 @@ export class BlockedQueues {
   }
 
   async #unblock(pop: UnfinishedPop, visibleMs: number): Promise<void> {
-    const { proposer, popHold } = this.#deps
+    const { proposer, polls } = this.#deps
     const { popTimeMs, offsets } = pop
     await Promise.all(
       offsets.map((offset) =>
         proposer.propose(orderChanges.move(pop, popTimeMs, { offset, visibleMs, isUncounted: false })),
       ),
     )
-    popHold.wake(pop.topic, pop.group)
+    polls.wake(pop.topic, pop.group)
   }
 }

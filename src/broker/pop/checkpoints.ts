@@ -145,8 +145,20 @@ export class PopCheckpoints implements ReplicatedTable {
     return unknownOperation(TABLE, op)
   }
 
-  /** Called while applying the entry that deletes a topic or a group. */
-  forget(kind: 'topic' | 'group', name: string): void {
+  forgetTopic(topic: string): void {
+    this.#forget('topic', topic)
+  }
+
+  /** Unacknowledged messages lie before the offsets, so their checkpoints are kept for redelivery if the offsets are. */
+  forgetGroup(group: string, withOffsets: boolean): void {
+    if (withOffsets) this.#forget('group', group)
+  }
+
+  offsetReset(queue: PopQueue): void {
+    this.ordered.onOffsetReset(queue)
+  }
+
+  #forget(kind: 'topic' | 'group', name: string): void {
     for (const key of this.#indexes[kind].get(name)) this.#delete(present(this.#rows.get(key), 'an indexed checkpoint'))
     this.ordered.forget(kind, name)
   }

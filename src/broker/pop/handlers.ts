@@ -4,13 +4,15 @@ import { POP_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../message/pop-limi
 import { Perm } from '../../lib/topic-flags.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import type { MessageStore } from '../../store/index.ts'
-import { type Callback, DEFERRED, type Handlers, fail } from '../api/broker-api.ts'
+import { fail } from '../api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../api/context.ts'
+import { type Callback, DEFERRED } from '../api/operation.ts'
 import type { PopResult, PopRequest } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { FilterCache } from '../consume/filter-cache.ts'
-import type { GroupReader } from '../consume/group-reader.ts'
+import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
+import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import type { PullResets } from '../consume/pull-resets.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
@@ -24,7 +26,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import { type Subscription, parseSubscription } from '../sessions/subscription.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { checkInvisibleTime } from './ack.ts'
-import type { PopHold } from './pop-hold.ts'
+import type { PopHandlers } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
 import { ownerOf, type OwnerSource } from '../limits/owner.ts'
@@ -36,7 +38,7 @@ export interface PopHandlersDeps {
   readonly offsets: ConsumerOffsets
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly pops: Pops
-  readonly popHold: PopHold
+  readonly polls: LongPolls
   readonly deliveryThrottle: DeliveryThrottle
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: Pick<PullResets, 'onPop'>
@@ -51,6 +53,8 @@ export interface PopHandlersDeps {
 
 /** Immediate retries of a pop that reads messages but finds none to deliver. */
 const ROUNDS_MAX = 8
+/** RocketMQ popPollingSize. */
+const GROUP_POLLS_MAX = 1_024
 
 interface PendingPop {
   readonly selection: Selection
@@ -61,7 +65,7 @@ interface PendingPop {
 }
 
 export function popHandlers(deps: PopHandlersDeps) {
-  const { topics, offsets, pops, popHold, deliveryThrottle, store, identity, clock, options } = deps
+  const { topics, offsets, pops, polls, deliveryThrottle, store, identity, clock, options } = deps
   const filters = new FilterCache()
 
   return {
@@ -115,7 +119,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
         if (
           shouldWait &&
-          popHold.wait(
+          hold(
             {
               deadlineMs,
               ...awaitedQueues(selection),
@@ -136,7 +140,7 @@ export function popHandlers(deps: PopHandlersDeps) {
 
     countPopWaiters(request) {
       checkAccess(request)
-      return popHold.count(request.topic, request.group, request.queueId)
+      return polls.count(request.topic, request.group, request.queueId)
     },
 
     async peek(request) {
@@ -162,7 +166,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       }
       return { slices, remaining, timestampMs: clock.nowMs() }
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<PopHandlers>
 
   function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
     if (!deps.leadership.isReady) return pop.done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
@@ -179,7 +183,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
         // A served attempt gets no new messages, so it does not wait, and passes its wake-up on.
         const isServed = pops.isServed(pop.selection)
-        if (isServed) popHold.wake(pop.selection.topic, pop.selection.group)
+        if (isServed) polls.wake(pop.selection.topic, pop.selection.group)
         parkOrComplete(pop, mayWait && !isServed, hasMore)
       },
       (error: unknown) => {
@@ -203,7 +207,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       })
     }
     // Other pops could not read these queues in the meantime.
-    if (remaining > 0 || pops.hasPriorities(topic)) popHold.wake(topic, group)
+    if (remaining > 0 || pops.hasPriorities(topic)) polls.wake(topic, group)
     done(undefined, { outcome: 'found', popTimeMs, queues, slices, lease, remaining })
   }
 
@@ -212,7 +216,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     const shouldWait = mayWait && deadlineMs > clock.monotonicMs()
     const isParked =
       shouldWait &&
-      popHold.wait(
+      hold(
         {
           deadlineMs,
           ...awaitedQueues(selection),
@@ -220,7 +224,7 @@ export function popHandlers(deps: PopHandlersDeps) {
           retryAtMs: hasMore ? clock.monotonicMs() + deliveryThrottle.delay(selection.group) : unblockedMs(selection),
           resume: (mayWaitAgain) => {
             // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
-            if (pop.context.session.closed) popHold.wake(selection.topic, selection.group)
+            if (pop.context.session.closed) polls.wake(selection.topic, selection.group)
             else attempt(pop, mayWaitAgain, 0)
           },
         },
@@ -236,6 +240,14 @@ export function popHandlers(deps: PopHandlersDeps) {
       slices: [],
       remaining: 0,
     })
+  }
+
+  function hold(
+    poll: LongPoll & { readonly group: string },
+    context: RequestContext,
+    filter: PopRequest['filter'],
+  ): boolean {
+    return polls.count(poll.topics[0] ?? '', poll.group) < GROUP_POLLS_MAX && polls.hold(poll, context, filter)
   }
 
   /** When a queue that an ordered pop blocks becomes available (RocketMQ enableNotifyAfterPopOrderLockRelease). */

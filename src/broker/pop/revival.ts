@@ -11,12 +11,11 @@ import { draftFrom } from '../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
-import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
 import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
-import type { Claims } from '../replication/claims.ts'
+import { type Claims, whileClaimed } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
@@ -24,16 +23,15 @@ import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 
-export interface PopRevivalDeps {
+export interface PopRevivalDeps extends RetryTables {
   readonly checkpoints: PopCheckpoints
-  readonly tables: RetryTables & { readonly owners: Pick<RowOwners, 'ownerOf'> }
+  readonly owners: Pick<RowOwners, 'ownerOf'>
   /** Redeliveries that this leader has proposed, by `messageKey`. */
   readonly claims: Claims<string>
   /** Messages with an acknowledgement in flight are not redelivered. */
   readonly acks: Pick<AcksInFlight, 'has'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly store: Pick<MessageStore, 'pull'>
-  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
   readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'delivered'>
@@ -109,20 +107,15 @@ export class PopRevival {
       return isPending && !claims.has(messageKey(checkpoint.key, offset)) && !acks.has(checkpoint.key, offset)
     })
     if (left.length === 0 || !leadership.isReady) return
-    const release = claims.take(left.map(({ checkpoint, offset }) => messageKey(checkpoint.key, offset)))
+    const keys = left.map(({ checkpoint, offset }) => messageKey(checkpoint.key, offset))
     const offsetsByCheckpoint = new Map<string, number[]>()
     for (const { checkpoint, offset } of left)
       offsetsByCheckpoint.set(checkpoint.key, [...(offsetsByCheckpoint.get(checkpoint.key) ?? []), offset])
     const drafts = left.flatMap(({ draft }) => (draft === undefined ? [] : [draft]))
-    try {
-      await proposals.commandWithRecords(popCommands.revive([...offsetsByCheckpoint]), drafts)
-      release()
-      stats.delivered(drafts)
-    } catch (error) {
-      // The entry may be in the log, so the claim is kept and this leader does not propose it again.
-      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
-      throw error
-    }
+    await whileClaimed(claims, keys, () =>
+      proposals.commandWithRecords(popCommands.revive([...offsetsByCheckpoint]), drafts),
+    )
+    stats.delivered(drafts)
   }
 
   /**
@@ -148,17 +141,15 @@ export class PopRevival {
    */
   async #draft(checkpoint: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
     const { topic, group, queueId, popTimeMs, isUncounted } = checkpoint
-    const { store, corruptMessages, options, autoCreate, tables } = this.#deps
-    const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
-    const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) =>
-      corruptMessages.skipLost(pull, error),
-    )
-    const record = read.status === 'found' ? read.slices[0] : undefined
+    const { corruptMessages, options, autoCreate, owners } = this.#deps
+    const record = await corruptMessages.recordAt({ topic, queueId, queueOffset: offset })
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
-    const retry = isRetryTopic(topic) ? topic : popRetryDestination(tables, topic, group, options.enableRetryTopicV2)
+    const retry = isRetryTopic(topic)
+      ? topic
+      : popRetryDestination(this.#deps, topic, group, options.enableRetryTopicV2)
     const retryQueueId = options.useSeparateRetryQueue ? queueId : 0
-    await autoCreate.topicWithQueues(retry, retryQueueId + 1, tables.owners.ownerOf('popCheckpoints', checkpoint.key))
+    await autoCreate.topicWithQueues(retry, retryQueueId + 1, owners.ownerOf('popCheckpoints', checkpoint.key))
     return draftFrom(message, {
       topic: retry,
       queueId: retryQueueId,

@@ -1,6 +1,5 @@
 /** Cancels a timer message before it is due (RocketMQ RecallMessageProcessor). */
 import type { Clock } from '../../lib/clock.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
@@ -8,6 +7,7 @@ import { ownerOf } from '../limits/owner.ts'
 import type { Topics } from '../metadata/topics.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { TimerSchedule } from '../schedule/timer-schedule.ts'
+import type { ProduceHandlers } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 
 export interface RecallDeps {
@@ -22,7 +22,7 @@ export interface RecallDeps {
 
 const RECALL_USAGE = { topic: undefined, messages: 1, bytes: 0 }
 
-export function recallHandlers(deps: RecallDeps): Pick<Handlers, 'recall'> {
+export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'> {
   const { topics, timers, deduplicator, identity, clock, options } = deps
   return {
     async recall(request, requester) {

@@ -7,7 +7,6 @@ import { offsetMessageIds } from '../../message/message-id.ts'
 import { encodeProperties, parseProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import type { ClientSession, RequestContext } from '../api/context.ts'
 import { toSend } from '../api/permissions.ts'
 import type { SendRequest } from '../api/shapes.ts'
@@ -16,6 +15,7 @@ import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
 import type { Clients } from '../sessions/clients.ts'
+import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { parseReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
 import type { WritePath } from './write-path.ts'
@@ -43,7 +43,7 @@ const IGNORED_PROPERTIES: ReadonlySet<string> = new Set([
 /** RocketMQ Broker2Client.callClient. */
 const PUSH_TIMEOUT_MS = 10_000
 
-export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
+export function replyHandlers(deps: ReplyDeps): Pick<ProduceHandlers, 'sendReply'> {
   const { writePath, identity, clock, options } = deps
   const { validator } = writePath
   const messageId = offsetMessageIds(identity.storeHost)
@@ -67,7 +67,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
       const isStored =
         options.storeReplyMessageEnable &&
         deliveryError === undefined &&
-        deps.authorizer.allows('send', requester, toSend(request.topic))
+        deps.authorizer.allows(produceOperations.send, requester, toSend(request.topic))
       const stored = isStored ? await store({ ...plain, queueId }, requester).catch(() => undefined) : undefined
       return {
         messageId: stored === undefined ? '0' : messageId(stored.offsets[0] ?? 0),

@@ -4,29 +4,23 @@
  */
 import type { Random } from '../../lib/prng.ts'
 import { Perm, TopicFlag } from '../../lib/topic-flags.ts'
-import { encodeOffsetMessageId } from '../../message/message-id.ts'
-import {
-  findProperty,
-  PropertyName,
-  removeProperty,
-  replaceProperty,
-  setPropertyIfFits,
-} from '../../message/properties.ts'
+import { findProperty, PropertyName } from '../../message/properties.ts'
 import { draftFrom } from '../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../message/record.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
-import type { RequestOf } from '../api/operations.ts'
+import type { RequestOf } from '../api/operation.ts'
 import { toConsume } from '../api/permissions.ts'
 import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
+import { deadLetterOf, failureProperties } from '../delivery/dead-letters.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { groupNotFound, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
 import { isWritable, type TopicConfig } from '../metadata/topics.ts'
 import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
+import { type ProduceHandlers, produceOperations } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../limits/owner.ts'
 
@@ -48,7 +42,7 @@ export interface SendBackDeps {
 /** The delay level of the first retry. Each further retry uses the next level. */
 const FIRST_DELAY_LEVEL = 3
 
-export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'> {
+export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sendBack'> {
   const { autoCreate, identity, options } = deps
   return {
     async sendBack(request, context) {
@@ -65,7 +59,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
       const record = await deps.store.recordAt(request.offset)
       if (record === undefined) throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
-      deps.authorizer.checkMessage('sendBack', context, record, (stored) =>
+      deps.authorizer.checkMessage(produceOperations.sendBack, context, record, (stored) =>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
       const message = decodeRecord(record, 0)
@@ -81,7 +75,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
   }
 
   async function retryDraft(
-    request: RequestOf<'sendBack'>,
+    request: RequestOf<typeof produceOperations.sendBack>,
     message: StoredMessage,
     group: SubscriptionGroup,
     retries: TopicConfig,
@@ -89,48 +83,27 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
   ): Promise<RecordDraft> {
     const isExhausted =
       message.reconsumeTimes >= (request.maxReconsumeTimes ?? group.retryMaxTimes) || request.delayLevel < 0
-    const requestedLevel = request.delayLevel === 0 ? FIRST_DELAY_LEVEL + message.reconsumeTimes : request.delayLevel
-    const delayLevel = isExhausted ? 0 : Math.min(requestedLevel, deps.delayLevels.max)
-    const topic = isExhausted ? await autoCreate.dlqTopic(request.group, owner) : retries
-    // A retry topic that a send created may have more queues than the group is configured with.
-    const queues = isExhausted ? topic.writeQueueNums : Math.min(topic.writeQueueNums, group.retryQueueNums)
     const source = { topic: message.topic, group: request.group, queueId: message.queueId }
     const popTimeMs = deps.checkpoints.popTimeOf(source, message.queueOffset)
+    const reconsumeTimes = incrementReconsumeTimes(message.reconsumeTimes)
+    const { storeHost } = identity
+    if (isExhausted)
+      return {
+        ...(await deadLetterOf(autoCreate, message, { group: request.group, owner, reconsumeTimes, popTimeMs })),
+        storeHost,
+      }
+    const requestedLevel = request.delayLevel === 0 ? FIRST_DELAY_LEVEL + message.reconsumeTimes : request.delayLevel
+    const delayLevel = Math.min(requestedLevel, deps.delayLevels.max)
+    // A retry topic that a send created may have more queues than the group is configured with.
+    const queues = Math.min(retries.writeQueueNums, group.retryQueueNums)
     const draft = draftFrom(message, {
-      topic: topic.topicName,
+      topic: retries.topicName,
       queueId: deps.random.integer(0, Math.max(0, queues - 1)),
-      storeHost: identity.storeHost,
-      reconsumeTimes: incrementReconsumeTimes(message.reconsumeTimes),
+      storeHost,
+      reconsumeTimes,
       preparedTransactionOffset: 0,
-      properties: withPopTime(retryProperties(message, delayLevel), popTimeMs),
+      properties: failureProperties(message, delayLevel, popTimeMs),
     })
     return delayLevel > 0 ? delayedDraft(draft, delayLevel) : draft
   }
-}
-
-/** `1ST_POP_TIME` marks the dead letters of POP consumers, and only those, for a resend (`send-validator.ts`). */
-function withPopTime(properties: Buffer, popTimeMs: number | undefined): Buffer {
-  const name = PropertyName.FIRST_POP_TIME
-  if (popTimeMs === undefined) return removeProperty(properties, name)
-  return findProperty(properties, name) === undefined
-    ? setPropertyIfFits(properties, name, String(popTimeMs))
-    : properties
-}
-
-/** Records the original topic and message id on the first retry. */
-function retryProperties(message: StoredMessage, delayLevel: number): Buffer {
-  // It would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
-  let properties = removeProperty(message.properties, PropertyName.ORIGIN_GROUP)
-  if (findProperty(properties, PropertyName.RETRY_TOPIC) === undefined) {
-    properties = replaceProperty(properties, PropertyName.RETRY_TOPIC, message.topic)
-  }
-  if (findProperty(properties, PropertyName.ORIGIN_MESSAGE_ID) === undefined) {
-    properties = replaceProperty(
-      properties,
-      PropertyName.ORIGIN_MESSAGE_ID,
-      encodeOffsetMessageId(message.storeHost, message.offset),
-    )
-  }
-  properties = replaceProperty(properties, PropertyName.WAIT, 'false')
-  return replaceProperty(properties, PropertyName.DELAY, String(delayLevel))
 }

@@ -8,11 +8,11 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import type { SendId } from '../../message/send-id.ts'
 import { decodeSendParts, type SendPart } from '../../message/send-parts.ts'
-import { type Handlers, DEFERRED } from '../api/broker-api.ts'
 import type { RequestContext } from '../api/context.ts'
-import type { RequestOf } from '../api/operations.ts'
+import { DEFERRED, type RequestOf } from '../api/operation.ts'
 import type { SendRequest, PartResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
+import type { ProduceHandlers, produceOperations } from './operations.ts'
 import { bornHost, type PreparedSend } from './send-validator.ts'
 import { type SendDeps, sendIdOf } from './send.ts'
 import { ownerOf } from '../limits/owner.ts'
@@ -21,7 +21,7 @@ import { ownerOf } from '../limits/owner.ts'
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
 const OFFSET_HEX_DIGITS = 16
 
-export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
+export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMany'> {
   const { writePath, clock, options } = deps
   const { validator } = writePath
   const messageIdPrefix = encodeOffsetMessageId(deps.identity.storeHost, 0).slice(0, -OFFSET_HEX_DIGITS)
@@ -99,7 +99,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
 
   /** Stores the parts whose topics must be created first. They keep their order, because they may share a queue. */
   async function resolveAndStore(
-    request: RequestOf<'sendMany'>,
+    request: RequestOf<typeof produceOperations.sendMany>,
     requester: RequestContext,
     unresolved: readonly { readonly at: number; readonly part: SendPart }[],
     results: PartResults,
@@ -127,7 +127,11 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
 
 type MutableSend = { -readonly [Name in keyof SendRequest]: SendRequest[Name] }
 
-function batchRequest({ parts, defaultTopic, defaultTopicQueueNums }: RequestOf<'sendMany'>): MutableSend {
+function batchRequest({
+  parts,
+  defaultTopic,
+  defaultTopicQueueNums,
+}: RequestOf<typeof produceOperations.sendMany>): MutableSend {
   return {
     topic: '',
     queueId: 0,

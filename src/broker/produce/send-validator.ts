@@ -37,6 +37,7 @@ import type { AckWhen } from '../common/ports.ts'
 import { popRetryDestination } from '../consume/retry-topics.ts'
 import type { CandidateSend, SendWindow } from '../deduplication/deduplicator.ts'
 import { messageKey } from '../deduplication/message-key.ts'
+import { deadLetterTopic, markDiverted } from '../delivery/dead-letters.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
 import { type AutoCreate, retryTopicConfig } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
@@ -64,8 +65,6 @@ export interface SendValidatorDeps {
   readonly random: Random
   /** Generates the UNIQ_KEY of a message that has none. */
   readonly uniqueId: () => string
-  /** False during a rolling upgrade, until every member can read batch records. */
-  readonly supportsBatchRecords: () => boolean
   readonly options: {
     readonly maxMessageSize: number
     readonly packBatchMessageBytesMax: number
@@ -207,9 +206,9 @@ export class SendValidator {
 
   /** Packing saves a fixed cost per message, but most consumers then need a copy of each one (decision 28). */
   #isWorthPacking({ messages, range }: BatchDraft): boolean {
-    const { options, supportsBatchRecords } = this.#deps
+    const { options } = this.#deps
     const isSmall = range.end - range.start <= messages * options.packBatchMessageBytesMax
-    return messages > 1 && isSmall && supportsBatchRecords()
+    return messages > 1 && isSmall
   }
 
   async #createRetryTopic(
@@ -241,7 +240,7 @@ export class SendValidator {
     const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
     const isExhausted =
       times > (request.maxReconsumeTimes ?? group.retryMaxTimes) || (isReturned && locks.isGroupLocked(groupName))
-    if (isExhausted) return autoCreate.dlqTopic(groupName, owner)
+    if (isExhausted) return deadLetterTopic(autoCreate, groupName, owner)
     const popRetries = isReturned ? undefined : this.#popRetryTopic(request.properties ?? '', groupName)
     return popRetries === undefined ? topic : autoCreate.topicWithQueues(popRetries, 1, owner)
   }
@@ -343,8 +342,7 @@ export class SendValidator {
     if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
     if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
     if (topic !== requestedTopic && isDlqTopic(topic)) {
-      properties.set(PropertyName.DELAY, '-1')
-      properties.delete(PropertyName.FIRST_POP_TIME)
+      markDiverted(properties)
     } else if (topic !== requestedTopic) {
       properties.set(PropertyName.ORIGIN_GROUP, requestedTopic.slice(RETRY_TOPIC_PREFIX.length))
     }

@@ -5,13 +5,15 @@ import { errorMessage } from '../../lib/errors.ts'
 import { offsetMessageIds } from '../../message/message-id.ts'
 import { parseSendId, type SendId } from '../../message/send-id.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
-import { type Handlers, fail, DEFERRED, type Callback } from '../api/broker-api.ts'
+import { fail } from '../api/broker-api.ts'
 import type { RequestContext, Requester } from '../api/context.ts'
+import { type Callback, DEFERRED } from '../api/operation.ts'
 import type { SendRequest, SendResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { isBatchQueue, type TopicConfig } from '../metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
+import type { ProduceHandlers } from './operations.ts'
 import { withReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
@@ -25,7 +27,7 @@ export interface SendDeps {
   readonly options: { readonly maxMessageSize: number; readonly proposalTimeoutMs: number }
 }
 
-export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
+export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
   const { writePath } = deps
   const { validator } = writePath
   const unknownOutcomes = new UnknownOutcomes(deps.clock)

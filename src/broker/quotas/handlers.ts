@@ -1,8 +1,8 @@
 /** Sets, deletes and lists quotas. */
 import { DEFAULT_QUOTA, QUOTA_LIMITS } from '../../lib/quota.ts'
 import { groupNameError, topicNameError } from '../../message/topic-name.ts'
-import type { Handlers } from '../api/broker-api.ts'
-import type { QuotaChange } from '../api/quota-shapes.ts'
+import type { QuotaHandlers } from './operations.ts'
+import type { QuotaChange } from './shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
 import { ownerOf } from '../limits/owner.ts'
@@ -31,7 +31,7 @@ export function quotaHandlers({ quotas, proposals, leadership }: QuotaHandlersDe
       await leadership.readBarrier()
       return quotas.page(after, PAGE_ROWS)
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<QuotaHandlers>
 }
 
 function problemOf(change: QuotaChange): string | undefined {

@@ -1,7 +1,7 @@
 /** This node's counters for the rates in the quota table. */
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import { DEFAULT_QUOTA, QUOTA_EXCEEDED, type QuotaType } from '../../lib/quota.ts'
-import { QuotaEntity } from '../api/quota-shapes.ts'
+import { QuotaEntity } from './shapes.ts'
 import type { Command } from '../common/ports.ts'
 import type { QuotaTable } from './quota-table.ts'
 

@@ -9,7 +9,7 @@
 import { assert } from '../../lib/assert.ts'
 import { partitionPoint } from '../../lib/partition-point.ts'
 import { DEFAULT_QUOTA, QUOTA_LIMITS, type QuotaLimitName, type QuotaType } from '../../lib/quota.ts'
-import { QuotaChange, QuotaEntity, QuotaRow } from '../api/quota-shapes.ts'
+import { QuotaChange, QuotaEntity, QuotaRow } from './shapes.ts'
 import { NO_GROWTH, type TableBudget, textBytes } from '../common/budgets.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'

@@ -3,6 +3,7 @@
  * the group's mode after applying it (`ModeSwitch`).
  */
 import type { Command } from '../common/ports.ts'
+import { isFinalization } from '../metadata/feature-level.ts'
 import { isEarlyAckCommand } from '../metadata/losses.ts'
 import { isModeCommand } from '../metadata/group-mode.ts'
 
@@ -10,15 +11,16 @@ import { isModeCommand } from '../metadata/group-mode.ts'
  * Whether `command` starts or ends an override. Only one may be in flight, or the first applied would end the other's.
  */
 export function changesFlush(command: Command | undefined): boolean {
-  return isModeCommand(command) || isEarlyAckCommand(command)
+  return isModeCommand(command) || isFinalization(command) || isEarlyAckCommand(command)
 }
 
 /**
  * Whether `command` must be durable on a quorum, along with everything before it, to commit:
  * - a switch to sync flush;
  * - an announcement of early acknowledgements, which is the next leader's only record of them;
+ * - the finalization of an upgrade, which a power failure must not undo once nodes have raised the level of their directories;
  * - a loss report, after which the node discards its own record that a report is pending.
  */
 export function requiresSyncFlush(command: Command): boolean {
-  return isEarlyAckCommand(command) || (isModeCommand(command) && command.args[0] === 'sync')
+  return isEarlyAckCommand(command) || isFinalization(command) || (isModeCommand(command) && command.args[0] === 'sync')
 }

@@ -25,7 +25,7 @@ import type { ProposalRejection } from '../../raft/core/core.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Command, AckWhen, Proposals, SendReceipt, Stored } from '../common/ports.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
-import { encodeCommand, versionOf } from '../metadata/command-codec.ts'
+import { encodeCommand } from '../metadata/command-codec.ts'
 import { deletedTopic } from './deleted-topic.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
 import { changesFlush } from './flush-changes.ts'
@@ -79,8 +79,8 @@ export interface ProposalsDeps {
   readonly mayBegin: EarlyAcksDeps['mayBegin']
   /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
   readonly proposing: (command: Command) => void
-  /** The highest table command version that every voter supports. */
-  readonly commandVersion: () => number
+  /** The error for a command that the group's feature level does not allow yet. */
+  readonly levelError: (command: Command) => Error | undefined
   readonly clock: Clock
   readonly options: ProposalOptions
 }
@@ -222,7 +222,7 @@ export class LocalProposals implements Proposals {
     receipt?: SendReceipt,
     owner = BROKER_OWNER,
   ): void {
-    const { options, clock, commandVersion } = this.#deps
+    const { options, clock, levelError } = this.#deps
     // This is the decoded size. The encoded one is about half of it.
     const commandBytes = command === undefined ? 0 : dataBytes(command.args)
     const nowMs = clock.monotonicMs()
@@ -236,9 +236,8 @@ export class LocalProposals implements Proposals {
       (command?.owner && this.#commands.of(command.owner) >= OWNER_COMMANDS_MAX
         ? busy(`${OWNER_COMMANDS_MAX} changes of ${command.owner} are waiting for the log`)
         : undefined) ??
-      (command !== undefined && versionOf(command) > commandVersion()
-        ? busy('not all nodes of the group support this command yet; complete the upgrade first')
-        : this.#exclusive.rejection(drafts, command))
+      (command && levelError(command)) ??
+      this.#exclusive.rejection(drafts, command)
     const reservation = rejection ?? (command && this.#deps.owners.admit(command, commandBytes))
     if (reservation instanceof Error) {
       receipt?.resolved()
@@ -354,8 +353,8 @@ export class LocalProposals implements Proposals {
     const receipts = receiptsCommand(items)
     const command =
       first.command === undefined
-        ? receipts && encodeCommand(receipts, versionOf(receipts))
-        : encodeCommand({ receipts: receipts?.args, ...first.command }, this.#deps.commandVersion())
+        ? receipts && encodeCommand(receipts)
+        : encodeCommand({ receipts: receipts?.args, ...first.command })
     if (first.command !== undefined) this.#deps.proposing(first.command)
     const draft: Draft = { entry: { records, queueOffsets, command }, placed: undefined }
     const id = log.propose(draft)

@@ -77,7 +77,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
 
 export function encodeMembership(membership: Membership): Buffer {
   const { voters, outgoing, learners, clusterId, learnersNext = [], removed = [], addresses = {} } = membership
-  // Compact the ids: older leaders list removed members individually, and the log start file is limited to 4 KiB.
+  // Consecutive ids become ranges, because the log start file is limited to 4 KiB.
   const removedIds = withIds(removed, [])
   return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, removedIds, Object.entries(addresses)])
 }

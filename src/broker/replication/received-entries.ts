@@ -22,14 +22,16 @@ import type { MembershipEntry } from '../../raft/protocol/types.ts'
 import { readCommand } from '../metadata/command-codec.ts'
 import { checkMembershipSize, decodeMembership, encodeMembership } from './raft-log.ts'
 
+type Tables = Pick<ReadonlySet<string>, 'has'>
+
 /** Throws `RAFT_BAD_ENTRIES` unless every frame can be decoded and the memberships among them are those `announced`. */
-export function checkReceived(frames: readonly Buffer[], announced: readonly MembershipEntry[]): void {
+export function checkReceived(frames: readonly Buffer[], announced: readonly MembershipEntry[], tables: Tables): void {
   let memberships = 0
   try {
     for (const frame of frames) {
       const kind = frameKind(frame, 0)
       if (kind === FrameKind.membership) checkMembership(frame, announced[memberships++])
-      else if (kind === FrameKind.data) checkData(frame)
+      else if (kind === FrameKind.data) checkData(frame, tables)
       else if (kind === FrameKind.lost) lostMessages(frame)
       if (kind !== FrameKind.data && frameRecordCount(frame, 0) > 0) throw new Error('only data entries have records')
     }
@@ -48,9 +50,10 @@ function checkMembership(frame: Buffer, announced: MembershipEntry | undefined):
   if (!isDeepStrictEqual(stored, expected)) throw new Error('a membership differs from the one announced')
 }
 
-function checkData(frame: Buffer): void {
+function checkData(frame: Buffer, tables: Tables): void {
   const command = frameCommand(frame, 0)
-  if (command !== undefined) readCommand(command)
+  const table = command && readCommand(command).table
+  if (table !== undefined && !tables.has(table)) throw new Error(`this build has no table ${table.slice(0, 100)}`)
   const offset = frameOffset(frame, 0)
   let records = 0
   for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at)) {

@@ -30,16 +30,15 @@ interface PendingMessageService {
 }
 
 export interface ScheduleServicesDeps {
-  readonly tables: {
-    readonly delayOffsets: DelayOffsets
-    readonly halfMessages: PendingHalfMessages
-    readonly topics: Topics
-  }
+  readonly delayOffsets: DelayOffsets
+  readonly halfMessages: PendingHalfMessages
+  readonly topics: Topics
   readonly store: DelayScheduleDeps['store'] & TransactionsDeps['store']
-  readonly timers: TimerScheduleDeps['timers']
+  readonly timerIndex: TimerScheduleDeps['timers']
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly network: Pick<TransactionChecksDeps, 'clients' | 'relay'>
+  readonly clients: TransactionChecksDeps['clients']
+  readonly relay: TransactionChecksDeps['relay']
   readonly authorizer: TransactionChecksDeps['authorizer']
   readonly corruptMessages: CorruptMessages
   readonly autoCreate: AutoCreate
@@ -64,27 +63,20 @@ export class ScheduleServices {
   #services: readonly PendingMessageService[] = []
 
   constructor(deps: ScheduleServicesDeps) {
-    const { tables, store, corruptMessages, options, identity } = deps
+    const { delayOffsets, options, identity } = deps
     this.levels = delayLevels(options.messageDelayLevel)
-    const delays = { offsets: tables.delayOffsets, topics: tables.topics, levels: this.levels, corruptMessages }
+    const delays = { offsets: delayOffsets, levels: this.levels }
     const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
     this.scheduled = scheduled
-    this.timers = new TimerSchedule({ ...deps, topics: tables.topics })
+    this.timers = new TimerSchedule({ ...deps, timers: deps.timerIndex })
     const claims = new Claims<number>(deps.leadership)
     this.claims = claims
-    const { halfMessages, topics } = tables
     const schedule = scheduled.schedule.bind(scheduled)
     const { storeHost, brokerName } = identity
-    this.transactions = new Transactions({ ...deps, halfMessages, topics, claims, schedule, storeHost })
-    const { clients, relay } = deps.network
-    const checks = { ...deps, halfMessages, claims, clients, relay, brokerName }
+    this.transactions = new Transactions({ ...deps, claims, schedule, storeHost })
+    const checks = { ...deps, claims, brokerName }
     this.#createServices = () => [new DelaySchedule({ ...deps, ...delays }), new TransactionChecks(checks)]
-    this.#offsets = new PinnedOffsets({
-      store,
-      delayOffsets: tables.delayOffsets,
-      delayLevels: this.levels,
-      halfMessages,
-    })
+    this.#offsets = new PinnedOffsets({ ...deps, delayLevels: this.levels })
   }
 
   /** Starts delayed message delivery and transaction status checks. */

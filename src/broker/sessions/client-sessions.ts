@@ -7,7 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { TopicFlag } from '../../lib/topic-flags.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import type { ClientSession, RequestContext } from '../api/context.ts'
-import type { ResultOf } from '../api/operations.ts'
+import type { ResultOf } from '../api/operation.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
 import { type AutoCreate, retryTopicConfig } from '../metadata/auto-create.ts'
@@ -15,6 +15,7 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
 import { type Clients, registrantOf } from './clients.ts'
+import type { sessionOperations } from './operations.ts'
 import { usesClassFilter } from './subscription.ts'
 import { findMismatchedTopics } from './subscription-mismatch.ts'
 import { ownerOf } from '../limits/owner.ts'
@@ -84,7 +85,10 @@ export class ClientSessions {
    * Handles a local client's heartbeat. Resolves once its groups and retry topics exist, or with undefined on a
    * follower.
    */
-  async heartbeat(context: RequestContext, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
+  async heartbeat(
+    context: RequestContext,
+    heartbeat: Heartbeat,
+  ): Promise<ResultOf<typeof sessionOperations.heartbeat>> {
     const { clients, relay, leadership } = this.#deps
     const { session } = context
     if (session.closed) return undefined
@@ -115,7 +119,7 @@ export class ClientSessions {
    * Notifies all groups once the routes name this node as the leader. The previous leader may be paused or partitioned
    * while it holds their pulls; the notification makes consumers switch to this node.
    */
-  onLeaderRegistered(): void {
+  leaderRegistered(): void {
     for (const group of this.#deps.clients.consumerGroups()) this.#groupChanged(group)
   }
 

@@ -4,8 +4,9 @@
  * complete. A consumer sends heartbeats to every broker of a route, so one client may be registered over several
  * connections. Lists contain it once.
  */
-import type { Clock, Timer } from '../../lib/clock.ts'
+import type { Clock } from '../../lib/clock.ts'
 import { type Guarded, isString, shape } from '../../lib/guards.ts'
+import { Liveness } from '../../lib/liveness.ts'
 import { Principal, type Requester } from '../api/context.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import type { Budget } from '../limits/ledger.ts'
@@ -40,7 +41,6 @@ export interface Member {
   readonly version: number
   readonly address: string
   readonly location: ClientLocation
-  readonly lastHeartbeatMs: number
   /** Wall-clock time of the last heartbeat, for display. */
   readonly lastHeartbeatAtMs: number
 }
@@ -105,14 +105,23 @@ export class Clients {
   readonly #consumers = new Map<string, Group>()
   readonly #groupsByConnection = new SetMap()
   readonly #producers = new Producers((member) => keyOf(member.location), this.#account.bind(this))
-  readonly #sweep: Timer
+  readonly #liveness: Liveness<Member>
   readonly #changeListeners: ((group: string) => void)[] = []
   readonly #reportListeners: ((heartbeat: Heartbeat, owner: string) => void)[] = []
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps
-    // Timers fire before sockets are read. After a process pause, heartbeats may still be in the socket buffers.
-    this.#sweep = deps.clock.every(SWEEP_PERIOD_MS, () => deps.clock.endOfTurn(() => this.#expire()))
+    this.#liveness = new Liveness({
+      clock: deps.clock,
+      periodMs: SWEEP_PERIOD_MS,
+      peers: () => this.#members(),
+      timeoutMs: () => deps.options.expireMs,
+      checked: (members) => {
+        const expired = new Set(members)
+        if (expired.size > 0) this.#remove((member) => expired.has(member))
+      },
+    })
+    this.#liveness.start()
   }
 
   /** Calls `listener` whenever the members or subscribed topics of a consumer group change. */
@@ -181,7 +190,6 @@ export class Clients {
   heartbeat(heartbeat: Heartbeat, location: ClientLocation, registrant: Registrant): void {
     const { clock, budget } = this.#deps
     const { clientId, language, version, address } = heartbeat
-    const [lastHeartbeatMs, lastHeartbeatAtMs] = [clock.monotonicMs(), clock.nowMs()]
     const owner = ownerOf(registrant)
     const member = {
       registrant,
@@ -191,10 +199,10 @@ export class Clients {
       version,
       address,
       location,
-      lastHeartbeatMs,
-      lastHeartbeatAtMs,
+      lastHeartbeatAtMs: clock.nowMs(),
     }
     budget.check(owner, this.#growth(heartbeat, member))
+    this.#liveness.heardFrom(member)
     for (const data of heartbeat.consumers) this.#joinConsumer(data, member, heartbeat.withoutSubscriptions)
     for (const group of heartbeat.producerGroups) this.#producers.join(group, member)
   }
@@ -271,7 +279,7 @@ export class Clients {
   }
 
   close(): void {
-    this.#sweep.cancel()
+    this.#liveness.stop()
   }
 
   /** What the heartbeat adds to its owner's account. It is 0 for a renewal, which therefore works at the limit too. */
@@ -374,9 +382,9 @@ export class Clients {
     for (const listener of this.#changeListeners) listener(group)
   }
 
-  #expire(): void {
-    const oldestMs = this.#deps.clock.monotonicMs() - this.#deps.options.expireMs
-    this.#remove((member) => member.lastHeartbeatMs < oldestMs)
+  *#members(): Generator<Member> {
+    for (const { members } of this.#consumers.values()) yield* members
+    for (const group of this.producerGroups()) yield* this.producers(group) ?? []
   }
 }
 

@@ -1,9 +1,9 @@
 /** Client registration and group membership (RocketMQ ClientManageProcessor, ConsumerManageProcessor). */
-import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
+import type { SessionHandlers } from './operations.ts'
 import {
   isTagExpression,
   checkExpressionType,
@@ -47,5 +47,5 @@ export function sessionHandlers({ sessions, clients, leadership, options }: Sess
       if (ids.length === 0) throw brokerError('BROKER_REJECTED', `no consumer for this group, ${group}`)
       return ids
     },
-  } satisfies Partial<Handlers>
+  } satisfies Partial<SessionHandlers>
 }

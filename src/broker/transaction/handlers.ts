@@ -5,14 +5,14 @@ import { removeProperty, PropertyName, replaceProperty } from '../../message/pro
 import { decodeRecord, type RecordDraft } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import type { Handlers } from '../api/broker-api.ts'
 import type { RequestContext } from '../api/context.ts'
-import type { RequestOf, ResultOf } from '../api/operations.ts'
+import type { RequestOf, ResultOf } from '../api/operation.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { type TransactionHandlers, transactionOperations } from './operations.ts'
 import type { Transactions } from './transactions.ts'
 
 export interface TransactionHandlersDeps {
@@ -26,7 +26,7 @@ export interface TransactionHandlersDeps {
 
 export function transactionHandlers(
   deps: TransactionHandlersDeps,
-): Pick<Handlers, 'endTransaction' | 'resumeTransactionCheck'> {
+): Pick<TransactionHandlers, 'endTransaction' | 'resumeTransactionCheck'> {
   const { authorizer, store } = deps
   return {
     endTransaction(request, context) {
@@ -49,7 +49,7 @@ export function transactionHandlers(
           'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.',
         )
       }
-      authorizer.checkMessage('resumeTransactionCheck', context, record, (half) =>
+      authorizer.checkMessage(transactionOperations.resumeTransactionCheck, context, record, (half) =>
         onTopic(originalTopic(half), 'Update'),
       )
       const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
@@ -64,9 +64,15 @@ export function transactionHandlers(
   }
 
   async function end(
-    { producerGroup: group, queueOffset, offset, outcome, isFromCheck = false }: RequestOf<'endTransaction'>,
+    {
+      producerGroup: group,
+      queueOffset,
+      offset,
+      outcome,
+      isFromCheck = false,
+    }: RequestOf<typeof transactionOperations.endTransaction>,
     context: RequestContext,
-  ): Promise<ResultOf<'endTransaction'>> {
+  ): Promise<ResultOf<typeof transactionOperations.endTransaction>> {
     // A send is acknowledged when it commits, which can be before it is applied.
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
     const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
@@ -74,7 +80,9 @@ export function transactionHandlers(
     if (half === undefined && authorizer.isEnforced)
       throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
     if (half !== undefined)
-      authorizer.checkMessage('endTransaction', context, half, (message) => onTopic(originalTopic(message), 'Pub'))
+      authorizer.checkMessage(transactionOperations.endTransaction, context, half, (message) =>
+        onTopic(originalTopic(message), 'Pub'),
+      )
     try {
       const isEnded = await deps.transactions.end({
         group,

@@ -40,6 +40,7 @@ import {
   renewedHalf,
   checkRecord,
 } from './half-messages.ts'
+import { transactionOperations } from './operations.ts'
 import type { PendingHalfMessages } from './pending-half-messages.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
 
@@ -249,7 +250,9 @@ export class TransactionChecks {
     const { clients, authorizer } = this.#deps
     const required = onTopic(originalTopic(half), 'Pub')
     const members = clients.producers(findProperty(half.properties, PropertyName.PGROUP) ?? '') ?? []
-    return members.filter(({ registrant }) => authorizer.allows('endTransaction', registrant, required))
+    return members.filter(({ registrant }) =>
+      authorizer.allows(transactionOperations.endTransaction, registrant, required),
+    )
   }
 
   async #rewrite(rewrites: readonly Rewrite[]): Promise<void> {

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
+import { pendingUpgrade } from '../../client/admin/pending-upgrade.ts'
 import { LEADER_ID } from '../../client/core/topic-route.ts'
 import { FollowerList, type FollowerStatus } from '../../remoting/bodies/members.ts'
 import { NamesrvRejections, type NamesrvReport, PeerRejections } from '../../remoting/bodies/namesrv.ts'
@@ -37,6 +38,9 @@ interface NodeStatus {
   readonly pid: number | null
   /** The RaftMQ version of the node. */
   readonly version: string | null
+  /** That of the group, as far as the node has applied the log, and the highest that its build supports. */
+  readonly featureLevel: number | null
+  readonly supportedFeatureLevel: number | null
   readonly address: string
   readonly role: string
   readonly leader: string | null
@@ -92,7 +96,7 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
     io,
     json
       ? `${JSON.stringify({ namesrv, nodes, ...reported, problems })}\n`
-      : `${describe(nodes)}${namesrvReportText(report)}`,
+      : `${describe(nodes)}${upgradeText(brokerNodes)}${namesrvReportText(report)}`,
   )
   if (problems.length > 0) throw new Error(problems.join('; '))
 }
@@ -112,6 +116,8 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     brokerId,
     pid: number('pid'),
     version: text('version'),
+    featureLevel: number('featureLevel'),
+    supportedFeatureLevel: number('supportedFeatureLevel'),
     address,
     role: text('role') ?? inferRole(node),
     leader: text('leader'),
@@ -276,6 +282,19 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
       ),
     ),
   ]
+}
+
+function upgradeText(nodes: readonly BrokerNode[]): string {
+  return [...new Set(nodes.map(({ brokerName }) => brokerName))]
+    .flatMap(
+      (group) =>
+        pendingUpgrade(
+          group,
+          nodes.filter(({ brokerName }) => brokerName === group),
+        ) ?? [],
+    )
+    .map(({ problem, remedy }) => `${problem}. ${remedy}\n`)
+    .join('')
 }
 
 /** Any client can trigger a rejection, so these lines alone do not fail the command. */

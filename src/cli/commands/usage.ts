@@ -1,5 +1,4 @@
 import { Argument, type Command } from 'commander'
-import { tableBudgets } from '../../broker/common/budgets.ts'
 import { type BudgetReport, type Deletions, Usage } from '../../client/admin/usage.ts'
 import { integerArgument, usageError } from '../support/arguments.ts'
 import {
@@ -25,7 +24,7 @@ interface UsageFlags extends ClientFlags {
 const OWNERS_MAX = 100
 const CHARACTERS_SHOWN = 200
 
-const table = (): Argument => new Argument('<table>', 'the name of its budget').choices(Object.keys(tableBudgets))
+const table = (): Argument => new Argument('<table>', 'the name of its budget')
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const usage = program

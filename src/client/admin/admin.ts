@@ -292,6 +292,18 @@ export class Admin {
     })
   }
 
+  /**
+   * Calls a public operation of a broker group by name, such as `describeUpgrade` (docs/reference/operations.md). The request and the
+   * result are JSON values. It is not repeated if its outcome is unknown.
+   */
+  async call(broker: string, operation: string, request: object = {}): Promise<unknown> {
+    checkString('broker', broker)
+    checkString('operation', operation)
+    const call = { code: RaftmqCode.CALL_OPERATION, header: { operation }, body: Buffer.from(JSON.stringify(request)) }
+    const { body } = await this.#connection.leader(await this.#connection.brokerOf(broker), call)
+    return JSON.parse(body.toString())
+  }
+
   /** Returns the Raft membership of a broker group, as reported by its leader. */
   async members(broker: string): Promise<GroupMembers> {
     checkString('broker', broker)

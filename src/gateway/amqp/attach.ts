@@ -1,4 +1,5 @@
 /** Opens the link that an `attach` frame asks for. */
+import { jmsOperations } from '../../broker/jms/operations.ts'
 import {
   type Address,
   parseAddress,
@@ -84,10 +85,10 @@ export async function attachOutgoing(port: Port, attach: Composite): Promise<Att
 }
 
 async function findDurable(peer: Peer, linkName: string, capabilities: readonly string[]): Promise<Reader> {
-  const { client, cluster, containerId } = peer
+  const { client, containerId } = peer
   const name = subscriptionName(linkName, containerId, capabilities)
-  for (const broker of await client.persist(() => cluster.brokerNames())) {
-    const definition = await client.request(broker, 'findSubscription', { name })
+  for (const broker of await client.brokerNames()) {
+    const definition = await client.request(broker, jmsOperations.findSubscription, { name })
     if (definition !== undefined) return recoveredReader(definition)
   }
   throw new AmqpError('not-found', `there is no durable subscription ${quoted(linkName)}`)
@@ -97,6 +98,6 @@ async function createTemporary({ client }: Peer, address: Address): Promise<Temp
   const broker = await client.home()
   const request = { lease: client.lease, topic: address.topic }
   await client.openLease(broker)
-  await client.request(broker, 'createTemporary', request)
-  return { address, delete: () => client.request(broker, 'deleteTemporary', request) }
+  await client.request(broker, jmsOperations.createTemporary, request)
+  return { address, delete: () => client.request(broker, jmsOperations.deleteTemporary, request) }
 }

@@ -1,5 +1,6 @@
 /** The supply of one consumer link from one broker group. */
-import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/api/destination-shapes.ts'
+import { jmsOperations } from '../../broker/jms/operations.ts'
+import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/jms/shapes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
@@ -49,14 +50,14 @@ export class ConsumerFeed implements Feed {
     const { client } = this.#peer
     await client.openLease(this.#broker)
     const request = { lease: client.lease, consumer: this.#id, definition: this.#definition, sinceMs }
-    await client.persist((waitedMs) => client.call(this.#broker, 'openConsumer', { waitedMs, ...request }))
+    await client.request(this.#broker, jmsOperations.openConsumer, { waitedMs: 0, ...request })
   }
 
   async fetch(maxCount: number) {
     await this.#returning
     const attempt = ++this.#attempt
     const request = { consumer: this.#id, topic: this.#definition.topic, attempt, received: this.#received, maxCount }
-    const { messages, hasMore } = await this.#peer.client.call(this.#broker, 'takeDeliveries', request)
+    const { messages, hasMore } = await this.#peer.client.call(this.#broker, jmsOperations.takeDeliveries, request)
     const fetched = messages.map(({ record, failures, isSuspect }) => {
       const stored = decodeRecord(record, 0)
       return { stored, failures, isSuspect, delivery: this.#delivery(stored, attempt) }
@@ -67,17 +68,19 @@ export class ConsumerFeed implements Feed {
 
   wait(): Promise<boolean> {
     const request = { consumer: this.#id, topic: this.#definition.topic, received: this.#received, waitMs: WAIT_MS }
-    return this.#peer.client.call(this.#broker, 'awaitDeliveries', request)
+    return this.#peer.client.call(this.#broker, jmsOperations.awaitDeliveries, request)
   }
 
   async close(): Promise<void> {
     const { client } = this.#peer
     const close = async (): Promise<void> => {
       await client.settled(this.#broker)
-      await client.request(this.#broker, 'closeConsumer', { consumer: this.#id }).catch((error: unknown) => {
-        // Closing the lease frees the messages.
-        if (isTransient(error)) this.#peer.abort(error)
-      })
+      await client
+        .request(this.#broker, jmsOperations.closeConsumer, { consumer: this.#id })
+        .catch((error: unknown) => {
+          // Closing the lease frees the messages.
+          if (isTransient(error)) this.#peer.abort(error)
+        })
     }
     if (this.#enlisted === 0) return close()
     // The client may discharge the transaction later, so the detach cannot wait for it.
@@ -131,14 +134,21 @@ export class BrowserFeed implements Feed {
   }
 
   async open(): Promise<void> {
-    await this.#peer.client.request(this.#broker, 'openDestination', { topic: this.#definition.topic, toSend: false })
+    await this.#peer.client.request(this.#broker, jmsOperations.openDestination, {
+      topic: this.#definition.topic,
+      toSend: false,
+    })
   }
 
   async fetch(maxCount: number) {
     const { topic, selector } = this.#definition
     const request = { topic, selector, positions: this.#positions, maxCount }
     // Retried, because a client takes an empty result for the end of the queue.
-    const { messages, hasMore, positions } = await this.#peer.client.request(this.#broker, 'browseQueue', request)
+    const { messages, hasMore, positions } = await this.#peer.client.request(
+      this.#broker,
+      jmsOperations.browseQueue,
+      request,
+    )
     this.#positions = positions
     const fetched = messages.map(({ record, failures, isSuspect }) => ({
       stored: decodeRecord(record, 0),

@@ -1,4 +1,5 @@
 /** A link on which the client receives: a consumer or a browser. It fetches only as much as it has credit for. */
+import { jmsOperations } from '../../broker/jms/operations.ts'
 import { compileSelector } from '../../filter/jms-selector.ts'
 import { nextTurn, sleep } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
@@ -110,7 +111,8 @@ export class OutgoingLink implements Link {
     this.#releaseFetched()
     await Promise.all(Array.from(this.#supplies.values(), ({ feed }) => feed.close()))
     if (kind !== 'durable' || ending !== 'closed') return
-    for (const broker of this.#supplies.keys()) await client.request(broker, 'deleteSubscription', { name, topic })
+    for (const broker of this.#supplies.keys())
+      await client.request(broker, jmsOperations.deleteSubscription, { name, topic })
   }
 
   async #add(broker: string, sinceMs?: number): Promise<void> {
@@ -127,9 +129,11 @@ export class OutgoingLink implements Link {
     const { client, cluster } = this.#port.peer
     const { name, topic } = this.#reader.definition
     for (const broker of await cluster.brokerNames()) {
-      const found = brokers.includes(broker) ? undefined : await client.call(broker, 'findSubscription', { name })
+      const found = brokers.includes(broker)
+        ? undefined
+        : await client.call(broker, jmsOperations.findSubscription, { name })
       if (found !== undefined && found.topic !== topic)
-        await client.call(broker, 'deleteSubscription', { name, topic: found.topic })
+        await client.call(broker, jmsOperations.deleteSubscription, { name, topic: found.topic })
     }
   }
 

@@ -2,7 +2,8 @@
  * Local transactions (AMQP 1.0 part 4). Their sends and acknowledgements are collected here, and committed as one log
  * entry of one broker group.
  */
-import { TRANSACTION_BYTES_MAX, TRANSACTION_MESSAGES_MAX } from '../../broker/api/destination-shapes.ts'
+import { jmsOperations } from '../../broker/jms/operations.ts'
+import { TRANSACTION_BYTES_MAX, TRANSACTION_MESSAGES_MAX } from '../../broker/jms/shapes.ts'
 import type { SendRequest } from '../../broker/api/shapes.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { Composite, composite, innerOf } from './codec.ts'
@@ -153,20 +154,14 @@ export class Transactions {
       sends: sends.map(({ request, brokers }) => (brokers[0] === broker ? request : { ...request, queueId: 0 })),
       settlements: enlistments.map(({ settlement }) => settlement),
     }
-    const attempts = { hadUnknownOutcome: false }
     try {
       await client.openLease(broker)
-      const { status } = await client.persist(() =>
-        client.call(broker, 'commitTransaction', transaction).catch((error: unknown) => {
-          attempts.hadUnknownOutcome ||= errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
-          throw error
-        }),
-      )
+      const { status } = await client.request(broker, jmsOperations.commitTransaction, transaction)
       if (status === 'stored') return undefined
       return new AmqpError('internal-error', 'the transaction is committed, but no slave confirmed it')
     } catch (error) {
       const { message } = toAmqpError(error)
-      if (!attempts.hadUnknownOutcome) return rolledBack(message)
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') return rolledBack(message)
       return new AmqpError('connection:forced', `the outcome of a commit is unknown: ${message}`)
     }
   }

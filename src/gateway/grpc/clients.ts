@@ -3,11 +3,14 @@
  * reaches a client through its telemetry stream.
  */
 import { randomUUID } from 'node:crypto'
+import { adminOperations } from '../../broker/admin/operations.ts'
 import type { ClientEvent, ClientQuery, ClientReply } from '../../broker/api/context.ts'
 import type { ConsumerInfo, Heartbeat } from '../../broker/api/shapes.ts'
 import { brokerError } from '../../broker/common/errors.ts'
+import { sessionOperations } from '../../broker/sessions/operations.ts'
 import { languageCode, Version } from '../../lib/client-versions.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { Liveness } from '../../lib/liveness.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { decodeRecord } from '../../message/record.ts'
 import { ownerOf } from '../../broker/limits/owner.ts'
@@ -51,7 +54,8 @@ export class Client extends Session {
   /** The announcement in flight, and the one that follows it. */
   announcing: Promise<void> = Promise.resolve()
   isAnnouncementQueued = false
-  expiresAtMs = 0
+  /** How long it is kept without a telemetry stream, since its last request or the end of the stream. */
+  timeoutMs = IDLE_MS
   bytes = 0
   readonly owner: string
   readonly #clock: Clock
@@ -108,16 +112,18 @@ export class Clients {
   readonly #deps: HandlerDeps
   /** A client id is not a secret, so the key includes the user and the address. */
   readonly #clients = new Map<string, Client>()
-  readonly #timer: Timer
+  readonly #liveness: Liveness<Client>
 
   constructor(deps: HandlerDeps) {
     this.#deps = deps
-    this.#timer = deps.clock.every(SCAN_MS, () => {
-      const nowMs = deps.clock.monotonicMs()
-      for (const client of this.#clients.values()) {
-        if (client.telemetry === undefined && client.expiresAtMs <= nowMs) client.close()
-      }
+    this.#liveness = new Liveness({
+      clock: deps.clock,
+      periodMs: SCAN_MS,
+      peers: () => this.#clients.values(),
+      timeoutMs: ({ telemetry, timeoutMs }) => (telemetry === undefined ? timeoutMs : Infinity),
+      checked: (expired) => expired.forEach((client) => client.close()),
     })
+    this.#liveness.start()
   }
 
   get size(): number {
@@ -133,7 +139,7 @@ export class Clients {
     const { clock } = this.#deps
     const key = keyOf(context)
     const client = this.#clients.get(key) ?? this.#add(key, new Client(context, clock))
-    client.expiresAtMs = clock.monotonicMs() + IDLE_MS
+    this.#keep(client, IDLE_MS)
     return client
   }
 
@@ -151,7 +157,7 @@ export class Clients {
     call.onClose(() => {
       if (client.telemetry !== call) return
       client.telemetry = undefined
-      client.expiresAtMs = this.#deps.clock.monotonicMs() + RECONNECT_GRACE_MS
+      this.#keep(client, RECONNECT_GRACE_MS)
     })
     return client
   }
@@ -195,7 +201,7 @@ export class Clients {
     await Promise.allSettled(
       Array.from(topicsByBroker, async ([name, local]) => {
         const checks = (consumer === undefined ? local : []).map((topic) =>
-          callBroker(deps, [name, 'getTopicType'], own, { topic, toSend: true }).then(() => topic),
+          callBroker(deps, [name, adminOperations.getTopicType], own, { topic, toSend: true }).then(() => topic),
         )
         const allowed = (await Promise.allSettled(checks)).flatMap((one) =>
           one.status === 'fulfilled' ? one.value : [],
@@ -209,14 +215,19 @@ export class Clients {
           consumers: consumer === undefined ? [] : [consumer],
           withoutSubscriptions: false,
         }
-        if (!client.closed) await callBroker(deps, [name, 'heartbeat'], own, heartbeat)
+        if (!client.closed) await callBroker(deps, [name, sessionOperations.heartbeat], own, heartbeat)
       }),
     )
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#liveness.stop()
     for (const client of this.#clients.values()) client.close()
+  }
+
+  #keep(client: Client, timeoutMs: number): void {
+    client.timeoutMs = timeoutMs
+    this.#liveness.heardFrom(client)
   }
 
   #add(key: string, client: Client): Client {

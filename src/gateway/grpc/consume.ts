@@ -2,6 +2,8 @@
 import { randomUUID } from 'node:crypto'
 import type { RequestContext } from '../../broker/api/context.ts'
 import type { PopRequest, PopResult } from '../../broker/api/shapes.ts'
+import { popOperations } from '../../broker/pop/operations.ts'
+import { produceOperations } from '../../broker/produce/operations.ts'
 import { sleep } from '../../lib/clock.ts'
 import { retryFlag } from '../../message/pop-retries.ts'
 import { decodeProperties } from '../../message/properties.ts'
@@ -181,7 +183,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const startMs = clock.monotonicMs()
       const waitMs = Math.max(0, Math.floor(untilMs - startMs))
       const isOver = (): boolean => context.session.closed || clock.monotonicMs() + RETRY_MS >= untilMs
-      const result = await callBroker(deps, [brokerName, 'pop'], context, { waitMs, ...pop }).catch(
+      const result = await callBroker(deps, [brokerName, popOperations.pop], context, { waitMs, ...pop }).catch(
         (error: unknown) => {
           if (!isUnavailable(error) || isOver()) throw error
         },
@@ -215,12 +217,16 @@ export function consumeHandlers(deps: ConsumeDeps) {
   }
 
   function ack(context: RequestContext, message: InFlight): Promise<void> {
-    return callBroker(deps, [message.handle.brokerName, 'ack'], context, ackRequest(message))
+    return callBroker(deps, [message.handle.brokerName, popOperations.ack], context, ackRequest(message))
   }
 
   async function deadLetter(context: RequestContext, message: InFlight): Promise<void> {
     const { brokerName, offset } = message.handle
-    await callBroker(deps, [brokerName, 'sendBack'], context, { group: message.group, offset, delayLevel: -1 })
+    await callBroker(deps, [brokerName, produceOperations.sendBack], context, {
+      group: message.group,
+      offset,
+      delayLevel: -1,
+    })
     await ack(context, message)
   }
 }

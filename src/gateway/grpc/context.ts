@@ -1,7 +1,7 @@
 /** What the handlers of all methods share. */
 import { callAsync } from '../../broker/api/broker-api.ts'
 import type { RequestContext } from '../../broker/api/context.ts'
-import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { Operation } from '../../broker/api/operation.ts'
 import type { grpcOptions } from '../../broker/config/options-grpc.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { OptionValues } from '../../lib/options.ts'
@@ -47,12 +47,12 @@ export function header({ headers }: Pick<Call, 'headers'>, name: string): string
 }
 
 /** Calls an operation of the broker group `brokerName`. */
-export function callBroker<Name extends OperationName>(
+export function callBroker<Request, Result>(
   { cluster }: Pick<HandlerDeps, 'cluster'>,
-  [brokerName, operation]: readonly [string, Name],
+  [brokerName, operation]: readonly [string, Operation<Request, Result>],
   context: RequestContext,
-  request: RequestOf<Name>,
-): Promise<ResultOf<Name>> {
+  request: NoInfer<Request>,
+): Promise<Result> {
   return callAsync(cluster.broker(brokerName), operation, context, request)
 }
 

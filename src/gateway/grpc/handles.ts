@@ -1,6 +1,7 @@
 /** Receipt handles and transaction ids. They hold everything that the broker needs, so any gateway accepts them. */
-import type { RequestOf } from '../../broker/api/operations.ts'
+import type { RequestOf } from '../../broker/api/operation.ts'
 import type { Receipt } from '../../broker/api/shapes.ts'
+import type { popOperations } from '../../broker/pop/operations.ts'
 import { popRetryTopic } from '../../message/pop-retries.ts'
 import { StatusError } from './status.ts'
 
@@ -54,7 +55,7 @@ export interface InFlight {
   readonly handle: ReceiptHandle
 }
 
-export function ackRequest({ topic, group, handle }: InFlight): RequestOf<'ack'> {
+export function ackRequest({ topic, group, handle }: InFlight): RequestOf<typeof popOperations.ack> {
   const { retry, queueId, queueOffset, receipt } = handle
   const stored = retry === '0' ? topic : popRetryTopic(topic, group, retry === '2')
   return { topic: stored, group, queueId, queueOffset, receipt }

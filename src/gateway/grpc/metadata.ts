@@ -1,7 +1,8 @@
 /** Routes, topic types and group settings. Asking a broker for them also checks the client's permissions. */
 import { LRUCache } from 'lru-cache'
+import { adminOperations } from '../../broker/admin/operations.ts'
 import type { RequestContext } from '../../broker/api/context.ts'
-import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { Operation, RequestOf } from '../../broker/api/operation.ts'
 import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
@@ -89,28 +90,32 @@ export class Metadata {
     throw proxyError(code, `cannot find broker ${brokerName}`)
   }
 
-  topicType(request: RequestOf<'getTopicType'>, context: RequestContext, freshness: Freshness): Promise<string> {
+  topicType(
+    request: RequestOf<typeof adminOperations.getTopicType>,
+    context: RequestContext,
+    freshness: Freshness,
+  ): Promise<string> {
     return this.#types.get(`${request.topic} ${request.toSend}`, context, freshness, async () =>
-      this.#askAny(brokersOf(await this.route(request.topic)), 'getTopicType', context, request),
+      this.#askAny(brokersOf(await this.route(request.topic)), adminOperations.getTopicType, context, request),
     )
   }
 
-  group(request: RequestOf<'getConsumerSettings'>, context: RequestContext, freshness: Freshness) {
+  group(request: RequestOf<typeof adminOperations.getConsumerSettings>, context: RequestContext, freshness: Freshness) {
     const { cluster } = this.#deps
     const { group, topic } = request
     return this.#groups.get(`${group} ${topic ?? ''}`, context, freshness, async () => {
       const route = topic === undefined ? undefined : await cluster.route(topic)
       const brokers = route === undefined ? await cluster.brokerNames() : brokersOf(route)
-      return this.#askAny(brokers, 'getConsumerSettings', context, request)
+      return this.#askAny(brokers, adminOperations.getConsumerSettings, context, request)
     })
   }
 
-  async #askAny<Name extends 'getTopicType' | 'getConsumerSettings'>(
+  async #askAny<Request, Result>(
     brokers: readonly string[],
-    operation: Name,
+    operation: Operation<Request, Result>,
     context: RequestContext,
-    request: RequestOf<Name>,
-  ): Promise<ResultOf<Name>> {
+    request: NoInfer<Request>,
+  ): Promise<Result> {
     const asked = brokers.slice(0, GROUPS_ASKED_MAX)
     try {
       return await Promise.any(asked.map((name) => callBroker(this.#deps, [name, operation], context, request)))

@@ -1,6 +1,8 @@
 /** `SendMessage`, `EndTransaction` and `RecallMessage` (RocketMQ ProducerProcessor, TransactionProcessor). */
 import type { SendResult } from '../../broker/api/shapes.ts'
+import { produceOperations } from '../../broker/produce/operations.ts'
 import { decodeRecallHandle } from '../../broker/schedule/recall-handle.ts'
+import { transactionOperations } from '../../broker/transaction/operations.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { encodeBatch } from '../../message/batch.ts'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
@@ -73,7 +75,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       const { brokerName, ...half } = decodeTransactionId(request.transactionId)
       await metadata.checkBroker(topic, brokerName)
       const { COMMIT, ROLLBACK } = TransactionResolution
-      await callBroker(deps, [brokerName, 'endTransaction'], context, {
+      await callBroker(deps, [brokerName, transactionOperations.endTransaction], context, {
         producerGroup: topic,
         topic,
         outcome: resolution === COMMIT ? 'commit' : resolution === ROLLBACK ? 'rollback' : 'unknown',
@@ -89,7 +91,10 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       await checkTypes(topic, [{ type: 'DELAY' }], context)
       const brokerName = brokerOfHandle(recallHandle)
       await metadata.checkBroker(topic, brokerName)
-      const { uniqueKey } = await callBroker(deps, [brokerName, 'recall'], context, { topic, recallHandle })
+      const { uniqueKey } = await callBroker(deps, [brokerName, produceOperations.recall], context, {
+        topic,
+        recallHandle,
+      })
       return { status: OK, messageId: uniqueKey }
     },
   } satisfies Partial<MethodHandlers>
@@ -137,7 +142,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     const [first] = messages
     const { brokerName, queueId } = selectQueue(route, first)
     const isBatch = messages.length > 1
-    const result = await callBroker(deps, [brokerName, 'send'], context, {
+    const result = await callBroker(deps, [brokerName, produceOperations.send], context, {
       topic,
       queueId,
       isBatch,

@@ -1,5 +1,6 @@
 /** `PullMessage` and the offset requests. RocketMQ's proxy does not implement them, so they follow the protocol's comments. */
 import type { RequestContext } from '../../broker/api/context.ts'
+import { consumeOperations } from '../../broker/consume/operations.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
 import { callBroker, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
@@ -31,7 +32,7 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
           const startMs = clock.monotonicMs()
           const waitMs = untilMs > startMs ? Math.ceil(untilMs - startMs) : undefined
           const pull = { group, queueOffset, maxCount, waitMs, filter, ...queue }
-          const pulled = await callBroker(deps, [brokerName, 'pull'], polling, pull)
+          const pulled = await callBroker(deps, [brokerName, consumeOperations.pull], polling, pull)
           const hasAdvanced = pulled.nextQueueOffset > queueOffset || clock.monotonicMs() - startMs >= WAIT_MIN_MS
           const mayWait = !polling.session.closed && untilMs - clock.monotonicMs() >= WAIT_MIN_MS
           if (['found', 'offsetMoved'].includes(pulled.outcome) || !hasAdvanced || !mayWait) return pulled
@@ -59,7 +60,7 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
       const group = groupOf(request.group)
       const [brokerName, queue] = await queueOf(request.messageQueue)
       const commit = { group, queueOffset: offsetOf(request.offset), ...queue }
-      const { wasReset } = await callBroker(deps, [brokerName, 'commitOffset'], context, commit)
+      const { wasReset } = await callBroker(deps, [brokerName, consumeOperations.commitOffset], context, commit)
       if (wasReset) throw new StatusError('ILLEGAL_OFFSET', 'the offset was reset; continue at the new one')
       return { status: OK }
     },
@@ -68,13 +69,16 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
       const group = groupOf(request.group)
       const [brokerName, queue] = await queueOf(request.messageQueue)
       const query = { group, committedOnly: true, ...queue }
-      return { status: OK, offset: await callBroker(deps, [brokerName, 'getConsumerOffset'], context, query) }
+      return {
+        status: OK,
+        offset: await callBroker(deps, [brokerName, consumeOperations.getConsumerOffset], context, query),
+      }
     },
 
     async QueryOffset({ messageQueue, queryOffsetPolicy: policy, timestamp }, context) {
       const [brokerName, queue] = await queueOf(messageQueue)
       if (policy === QueryOffsetPolicy.BEGINNING || policy === QueryOffsetPolicy.END) {
-        const { min, max } = await callBroker(deps, [brokerName, 'getQueueBounds'], context, queue)
+        const { min, max } = await callBroker(deps, [brokerName, consumeOperations.getQueueBounds], context, queue)
         return { status: OK, offset: policy === QueryOffsetPolicy.END ? max : min }
       }
       const timestampMs = toMs(timestamp)
@@ -82,7 +86,10 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
         throw new StatusError('BAD_REQUEST', 'the policy must be BEGINNING, END, or TIMESTAMP with a valid timestamp')
       }
       const search = { timestampMs, boundary: 'lower', ...queue } as const
-      return { status: OK, offset: await callBroker(deps, [brokerName, 'searchOffset'], context, search) }
+      return {
+        status: OK,
+        offset: await callBroker(deps, [brokerName, consumeOperations.searchOffset], context, search),
+      }
     },
   } satisfies Partial<MethodHandlers>
 

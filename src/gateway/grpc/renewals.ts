@@ -3,6 +3,7 @@
  * renewal replaces the receipt, but the consumer keeps using the one that it was given.
  */
 import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
+import { popOperations } from '../../broker/pop/operations.ts'
 import type { Timer } from '../../lib/clock.ts'
 import { BudgetedMap } from '../../broker/limits/budgeted-map.ts'
 import { ownerOf } from '../../broker/limits/owner.ts'
@@ -36,7 +37,10 @@ export async function changeInvisibility(
 ): Promise<ReceiptHandle> {
   const { handle } = message
   const request = { invisibleMs, isUncounted, ...ackRequest(message) }
-  return { ...handle, ...(await callBroker(deps, [handle.brokerName, 'changeInvisibility'], context, request)) }
+  return {
+    ...handle,
+    ...(await callBroker(deps, [handle.brokerName, popOperations.changeInvisibility], context, request)),
+  }
 }
 
 /** Returns a message that no consumer is processing. If that fails, its invisibility expires as usual. */

@@ -1,59 +1,30 @@
 /** Calls to the broker group that holds the MQTT state. Every MQTT operation is safe to repeat. */
 import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
 import type { RequestContext } from '../../broker/api/context.ts'
-import type { MqttAction, MqttRejection } from '../../broker/api/mqtt-shapes.ts'
-import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { Operation, ResultOf } from '../../broker/api/operation.ts'
 import { brokerError } from '../../broker/common/errors.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
-import { errorCode, toError } from '../../lib/errors.ts'
+import type { mqttOperations } from '../../broker/mqtt/operations.ts'
+import type { MqttAction, MqttRejection } from '../../broker/mqtt/shapes.ts'
+import { toError } from '../../lib/errors.ts'
 
-const RETRIABLE: ReadonlySet<string | undefined> = new Set([
-  'BROKER_NOT_LEADER',
-  'BROKER_BUSY',
-  'BROKER_OUTCOME_UNKNOWN',
-])
-const RETRY_MS = 100
-
-export interface BrokerLinkDeps {
-  readonly broker: () => BrokerApi
-  /** For the operations that the gateway calls for itself. */
-  readonly context: RequestContext
-  readonly clock: Clock
-  readonly patienceMs: number
+export interface BrokerLink {
+  /** Waits out elections and overload while `isWanted`. By default the gateway calls the operation for itself. */
+  call<Request, Result>(
+    operation: Operation<Request, Result>,
+    request: NoInfer<Request>,
+    requester?: RequestContext,
+    isWanted?: () => boolean,
+  ): Promise<Result>
 }
 
-export class BrokerLink {
-  readonly #deps: BrokerLinkDeps
-
-  constructor(deps: BrokerLinkDeps) {
-    this.#deps = deps
-  }
-
-  /** Retries through elections and overload, for `patienceMs`, while `isWanted` and until the gateway closes. */
-  async call<Name extends OperationName>(
-    operation: Name,
-    request: RequestOf<Name>,
-    context = this.#deps.context,
-    isWanted?: () => boolean,
-  ): Promise<ResultOf<Name>> {
-    const { broker, clock, patienceMs } = this.#deps
-    const deadlineMs = clock.monotonicMs() + patienceMs
-    /** A later "not stored" does not show that the earlier attempt had no effect. */
-    let unknown: unknown
-    for (;;) {
-      if (this.#deps.context.session.closed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
-      try {
-        return await callAsync(broker(), operation, context, request)
-      } catch (error) {
-        const code = errorCode(error)
-        if (code === 'BROKER_OUTCOME_UNKNOWN') unknown = error
-        if (code === 'BROKER_DISK_FULL') throw unknown ?? error
-        if (!RETRIABLE.has(code)) throw error
-        if (clock.monotonicMs() > deadlineMs) throw unknown ?? error
-        await sleep(clock, RETRY_MS)
-        if (isWanted?.() === false) throw error
-      }
-    }
+/** `own` is the context of the gateway. Its session closes when the gateway does. */
+export function brokerLink(broker: () => BrokerApi, own: RequestContext, patienceMs: number): BrokerLink {
+  return {
+    call(operation, request, requester = own, isWanted = () => true) {
+      if (own.session.closed) return Promise.reject(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
+      const patience = { ms: patienceMs, isWanted: () => !own.session.closed && isWanted() }
+      return callAsync(broker(), operation, { patience, ...requester }, request)
+    },
   }
 }
 
@@ -68,7 +39,7 @@ interface Step {
 }
 
 export interface UpdatesListener {
-  send(sequence: number, actions: readonly MqttAction[]): Promise<ResultOf<'mqttUpdate'>>
+  send(sequence: number, actions: readonly MqttAction[]): Promise<ResultOf<typeof mqttOperations.mqttUpdate>>
   /** `bytes` has decreased. */
   onProgress(): void
   onError(error: Error): void
@@ -90,7 +61,7 @@ export class Updates {
   #steps: Step[] = []
   #sequence = 0
   /** Under a quota, a large request would pass as a whole and then block the connection for longer than it waits. */
-  #batchLimit: ResultOf<'mqttUpdate'>['batchLimit'] = FIRST_BATCH
+  #batchLimit: ResultOf<typeof mqttOperations.mqttUpdate>['batchLimit'] = FIRST_BATCH
   #isRunning = false
   #hasFailed = false
 

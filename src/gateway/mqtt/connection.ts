@@ -3,8 +3,9 @@ import { createHmac, randomUUID } from 'node:crypto'
 import type { IConnectPacket, IPublishPacket, ISubscribePacket, Packet } from 'mqtt-packet'
 import type { Principal, RequestContext } from '../../broker/api/context.ts'
 import { CLIENT_ID_LENGTH_MAX } from '../../broker/api/fields.ts'
-import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '../../broker/api/mqtt-shapes.ts'
-import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { RequestOf, ResultOf } from '../../broker/api/operation.ts'
+import { mqttOperations } from '../../broker/mqtt/operations.ts'
+import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '../../broker/mqtt/shapes.ts'
 import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import { NEVER } from '../../broker/mqtt/table.ts'
 import { isShared, isTopicFilter, isTopicName } from '../../broker/mqtt/topics.ts'
@@ -116,7 +117,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   /** The memory held by topic aliases and stalled output at the last sweep. */
   #sweptBytes = 0
   #isEvicted = false
-  #release: Omit<RequestOf<'mqttDisconnect'>, 'gateway' | 'token'> | undefined
+  #release: Omit<RequestOf<typeof mqttOperations.mqttDisconnect>, 'gateway' | 'token'> | undefined
   #chargedBytes = 0
   #unreadResponses = 0
   #isPaused = false
@@ -240,9 +241,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     if (this.closed) this.#deps.onEnded(this)
   }
 
-  send(sequence: number, actions: readonly MqttAction[]): Promise<ResultOf<'mqttUpdate'>> {
+  send(sequence: number, actions: readonly MqttAction[]): Promise<ResultOf<typeof mqttOperations.mqttUpdate>> {
     const { link, gateway } = this.#deps
-    return link.call('mqttUpdate', { gateway, token: this.token, sequence, actions }, this.#context)
+    return link.call(mqttOperations.mqttUpdate, { gateway, token: this.token, sequence, actions }, this.#context)
   }
 
   onError(error: Error): void {
@@ -401,7 +402,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       const problem = `clientId has ${packet.clientId.length} characters; the maximum is ${CLIENT_ID_LENGTH_MAX}`
       throw new ProtocolError('clientIdNotValid', problem)
     }
-    const request: RequestOf<'mqttConnect'> = {
+    const request: RequestOf<typeof mqttOperations.mqttConnect> = {
       gateway,
       token: this.token,
       clientId: packet.clientId || `raftmq-${randomUUID()}`,
@@ -425,7 +426,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     }
     this.#state = 'connecting'
     void this.#open(
-      link.call('mqttConnect', request, this.#context, () => !this.#isSocketClosed),
+      link.call(mqttOperations.mqttConnect, request, this.#context, () => !this.#isSocketClosed),
       packet,
       request.expirySeconds,
     )
@@ -608,7 +609,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     if (this.#isAuthorizing) return false
     this.#isAuthorizing = true
     link
-      .call('mqttAuthorize', { filters: this.outbox?.filters ?? [] }, this.#context)
+      .call(mqttOperations.mqttAuthorize, { filters: this.outbox?.filters ?? [] }, this.#context)
       .then((isAllowed) => {
         if (!isAllowed) throw new ProtocolError('notAuthorized', 'a subscription is no longer permitted')
         this.#isAuthorizing = false
@@ -658,7 +659,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#state = 'released'
     // The cursor may be past deliveries that were not stored. If this call fails, a later poll finds the session.
     const cursor = this.#updates.hasFailed ? undefined : release?.cursor
-    const released = release && link.call('mqttDisconnect', { ...release, cursor, gateway, token: this.token })
+    const released =
+      release && link.call(mqttOperations.mqttDisconnect, { ...release, cursor, gateway, token: this.token })
     await released?.catch(() => undefined)
     this.close()
     if (this.#isSocketClosed) onEnded(this)

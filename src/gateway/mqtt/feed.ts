@@ -2,7 +2,8 @@
  * Reads the MQTT queue for the subscribers of this node. One reader follows the end of the queue for all of them. A subscriber
  * that is behind, because it was offline or is slow, reads on its own until it has caught up, so its backlog stays on disk.
  */
-import type { MqttSubscription } from '../../broker/api/mqtt-shapes.ts'
+import { mqttOperations } from '../../broker/mqtt/operations.ts'
+import type { MqttSubscription } from '../../broker/mqtt/shapes.ts'
 import { MqttRecord, recordsIn } from '../../broker/mqtt/records.ts'
 import { FilterTree } from '../../broker/mqtt/topics.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
@@ -116,7 +117,7 @@ export class Feed {
     while (!this.#routes.isEmpty) {
       const queueOffset = this.#position
       try {
-        const { slices, nextQueueOffset } = await link.call('mqttRead', { queueOffset, waitMs: POLL_MS })
+        const { slices, nextQueueOffset } = await link.call(mqttOperations.mqttRead, { queueOffset, waitMs: POLL_MS })
         if (queueOffset === this.#position) this.#position = this.#dispatch(slices) ?? nextQueueOffset
         await nextTurn(clock)
       } catch (error) {
@@ -177,7 +178,7 @@ export class Feed {
     const queueOffset = subscriber.position
     try {
       // A follower may not have applied the message yet.
-      const { slices, nextQueueOffset } = await link.call('mqttRead', { queueOffset, waitMs: POLL_MS })
+      const { slices, nextQueueOffset } = await link.call(mqttOperations.mqttRead, { queueOffset, waitMs: POLL_MS })
       // A replay may use up a turn, so it reserves one.
       await pace(clock, UNITS_PER_TURN)
       if (subscriber.position === queueOffset) subscriber.position = this.#replay(subscriber, slices) ?? nextQueueOffset

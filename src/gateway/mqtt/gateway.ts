@@ -3,8 +3,9 @@
  * (`broker/mqtt`). Importing this module loads mqtt-packet, so import it dynamically.
  */
 import { randomBytes } from 'node:crypto'
-import type { MqttEvents } from '../../broker/api/mqtt-shapes.ts'
-import type { RequestOf } from '../../broker/api/operations.ts'
+import type { RequestOf } from '../../broker/api/operation.ts'
+import { mqttOperations } from '../../broker/mqtt/operations.ts'
+import type { MqttEvents } from '../../broker/mqtt/shapes.ts'
 import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -14,7 +15,7 @@ import type { Port } from '../../net/listeners.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
 import type { ProtocolGateway, ProtocolGatewayDeps } from '../routing/protocol-gateway.ts'
 import { Session } from '../grpc/session.ts'
-import { BrokerLink } from './broker-link.ts'
+import { brokerLink } from './broker-link.ts'
 import type { Channel } from './channel.ts'
 import { Connection, type ConnectionDeps } from './connection.ts'
 import { Feed } from './feed.ts'
@@ -56,12 +57,7 @@ export class MqttGateway implements ProtocolGateway {
     const warnings = new RateLimitedLogger(deps)
     const brokerName = options.mqttBrokerName || options.brokerName
     const context = { principal: { username: '' }, session: this.#session }
-    const link = new BrokerLink({
-      broker: () => cluster.broker(brokerName),
-      context,
-      clock,
-      patienceMs: 2 * options.mqttNodeTimeoutMs,
-    })
+    const link = brokerLink(() => cluster.broker(brokerName), context, 2 * options.mqttNodeTimeoutMs)
     const onError = (error: Error): void => warnings.warn({ reason: error.message }, 'cannot read MQTT messages')
     const flush = oncePerTurn(clock, () => {
       for (const channel of this.#unflushed.splice(0, FLUSHES_PER_TURN)) channel.flush()
@@ -168,7 +164,12 @@ export class MqttGateway implements ProtocolGateway {
       const position = feed.isIdle ? 0 : feed.position
       const startedAtMs = clock.monotonicMs()
       try {
-        const events = await link.call('mqttPoll', { gateway, receipt, waitMs: POLL_MS, idle: this.#idleSessions() })
+        const events = await link.call(mqttOperations.mqttPoll, {
+          gateway,
+          receipt,
+          waitMs: POLL_MS,
+          idle: this.#idleSessions(),
+        })
         receipt = events.receipt
         this.#dispatch(events)
         if (events.owned === undefined) continue
@@ -201,10 +202,11 @@ export class MqttGateway implements ProtocolGateway {
         connection.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
     }
     for (const token of owned)
-      if (!this.#connections.has(token)) link.call('mqttDisconnect', { gateway, token }).catch(() => undefined)
+      if (!this.#connections.has(token))
+        link.call(mqttOperations.mqttDisconnect, { gateway, token }).catch(() => undefined)
   }
 
-  #idleSessions(): RequestOf<'mqttPoll'>['idle'] {
+  #idleSessions(): RequestOf<typeof mqttOperations.mqttPoll>['idle'] {
     const { feed, clock } = this.#shared
     if (clock.monotonicMs() - this.#cursorsStoredAtMs < CURSOR_INTERVAL_MS) return undefined
     this.#cursorsStoredAtMs = clock.monotonicMs()

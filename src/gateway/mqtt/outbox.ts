@@ -2,13 +2,8 @@
  * The messages to one client (MQTT 5 §4.3, §4.4, §4.9). If its session outlives the connection, each step of a QoS 1 or 2
  * delivery is stored before the packet is sent, so that any node can resume it with the same packet id.
  */
-import type {
-  MqttAssignment,
-  MqttDelivery,
-  MqttSessionState,
-  MqttSubscription,
-  Qos,
-} from '../../broker/api/mqtt-shapes.ts'
+import { mqttOperations } from '../../broker/mqtt/operations.ts'
+import type { MqttAssignment, MqttDelivery, MqttSessionState, MqttSubscription, Qos } from '../../broker/mqtt/shapes.ts'
 import { MqttRecord } from '../../broker/mqtt/records.ts'
 import { deliveryBytes } from '../../broker/mqtt/table.ts'
 import { isShared } from '../../broker/mqtt/topics.ts'
@@ -340,7 +335,7 @@ export class OutgoingMessages implements Subscriber {
   async #listRetained(query: RetainedQuery): Promise<void> {
     const { subscription, from, to } = query
     const { filter, qos, noLocal } = subscription
-    const { queueOffsets, next } = await this.#deps.link.call('mqttListRetained', { filter, from, to })
+    const { queueOffsets, next } = await this.#deps.link.call(mqttOperations.mqttListRetained, { filter, from, to })
     const ids = idsOf(subscription)
     const items = queueOffsets.map(
       (queueOffset): Item => ({
@@ -359,7 +354,7 @@ export class OutgoingMessages implements Subscriber {
     const items = this.#queue
       .slice(0, FETCH_COUNT)
       .filter((item): item is Item => item.source !== 'query' && item.message === undefined)
-    const { records } = await link.call('mqttFetch', {
+    const { records } = await link.call(mqttOperations.mqttFetch, {
       queueOffsets: items.map(({ delivery }) => delivery.queueOffset),
     })
     let bytes = 0

@@ -1,63 +1,60 @@
 /**
- * Forwards remoting requests to the leader's remoting gateway without decoding them. Unlike `ForwardingBroker`, this
- * does not copy bodies, and a node that is still recovering its user table can leave the signature check to the leader.
+ * Forwards remoting requests to the leader's remoting gateway without decoding them. A node that is still recovering its user table
+ * can therefore leave the signature check to the leader.
  */
-import type { Forwardable, Forwarder, RetriableSend } from '../../broker/forwarding/forwarder.ts'
-import { ownerOf } from '../../broker/limits/owner.ts'
-import { fromPeer } from '../../broker/peers/peer-wire.ts'
-import { outcomeUnknown } from '../../broker/replication/proposal-outcomes.ts'
-import { present } from '../../lib/assert.ts'
 import {
-  shape,
-  isInteger,
-  isBoolean,
-  recordOf,
-  isString,
-  between,
-  maybe,
-  either,
-  isNumber,
-  type Guarded,
-} from '../../lib/guards.ts'
+  afterDelivery,
+  type Callback,
+  operationOf,
+  type OperationPolicy,
+  type RequestOf,
+} from '../../broker/api/operation.ts'
+import { noPermissions } from '../../broker/api/permissions.ts'
+import { bytes } from '../../broker/api/shapes.ts'
+import type { Forwarder } from '../../broker/forwarding/forwarder.ts'
+import type { Retrier } from '../../broker/forwarding/retrier.ts'
+import { notLeader } from '../../broker/replication/proposal-outcomes.ts'
+import { present } from '../../lib/assert.ts'
+import { arrayOf, either, isBoolean, isInteger, isNumber, isString, maybe, recordOf, shape } from '../../lib/guards.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { Fields } from '../../remoting/fields.ts'
-import { partsOf } from '../../remoting/frame-writer.ts'
-import type { Call, Reply } from '../../remoting/route.ts'
-import { type RequestFrame, usernameOf } from './bindings/binding.ts'
+import type { Call, Origin, Reply } from '../../remoting/route.ts'
+import { SUCCESS, usernameOf } from './bindings/binding.ts'
 import { errorReply } from './bindings/response-codes.ts'
-import { ForwardedOrigin } from './bindings/session.ts'
+import { ForwardedOrigin, sessionOf } from './bindings/session.ts'
 import { policyOf } from './routes.ts'
 
-export const FORWARD_METHOD = 'forward'
-
-/** The body of the request is the payload. */
-const ForwardedHead = shape({
-  code: isInteger,
-  language: isInteger,
-  version: isInteger,
-  oneway: isBoolean,
-  fields: recordOf(isString),
-  remoteHost: isString,
-  remotePort: between(0, 65_535),
-  /** The forwarding node has authenticated the request. */
-  isChecked: maybe(isBoolean),
-  /** See `RequestFrame.sendId`. */
-  sendId: maybe(isString),
+export const remotingRequest = operationOf('remotingRequest', {
+  request: shape({
+    code: isInteger,
+    language: isInteger,
+    version: isInteger,
+    oneway: isBoolean,
+    fields: recordOf(isString),
+    body: bytes,
+    /** The forwarding node has authenticated the request. */
+    isChecked: isBoolean,
+    /** See `RequestFrame.sendId`. */
+    sendId: maybe(isString),
+  }),
+  result: shape({
+    code: isInteger,
+    remark: maybe(isString),
+    header: maybe(recordOf(maybe(either(isString, either(isNumber, isBoolean))))),
+    body: maybe(either(bytes, arrayOf(bytes))),
+  }),
+  placement: 'leader',
+  isInternal: true,
+  permissions: noPermissions,
 })
 
-const ResponseHead = shape({
-  code: isInteger,
-  remark: maybe(isString),
-  header: maybe(recordOf(maybe(either(isString, either(isNumber, isBoolean))))),
-})
-
-type SendCall = Call & Pick<RequestFrame, 'sendId'>
-
-const sendCodes: ReadonlySet<number> = new Set([
-  RequestCode.SEND_MESSAGE,
-  RequestCode.SEND_MESSAGE_V2,
-  RequestCode.SEND_BATCH_MESSAGE,
-])
+export interface CallForwarderDeps {
+  readonly forwarder: Pick<Forwarder, 'forward' | 'serve'>
+  readonly retrier: Pick<Retrier, 'run'>
+  /** Whether this node can answer a request of this kind itself by now. */
+  readonly servesHere: (policy: OperationPolicy) => boolean
+  readonly dispatch: (call: Call) => void
+}
 
 const storedCodes: ReadonlySet<number> = new Set([
   ResponseCode.SUCCESS,
@@ -65,105 +62,122 @@ const storedCodes: ReadonlySet<number> = new Set([
   ResponseCode.FLUSH_SLAVE_TIMEOUT,
 ])
 
-/** Adapts `call` to the `Forwarder`. A send gets an id, so that it can be retried if the leader fails. */
-export function forwardableCall(
-  call: SendCall,
-  isChecked: boolean,
-  executeHere: (call: Call) => void,
-  forwarder?: Pick<Forwarder, 'retriableSend'>,
-): Forwardable<Reply> {
-  const isSend = sendCodes.has(call.code) && !call.oneway
-  const send = isSend ? forwarder?.retriableSend(call.fields.get('sendId') ?? call.sendId) : undefined
-  return adapt(send === undefined ? call : withSendId(call, send), send, isChecked, executeHere)
-}
+/** A response that rejects a send. As an error, it does not hide that an earlier attempt may have stored the message. */
+class Rejection extends Error {
+  readonly reply: Reply
 
-/** The result has no `release`, because the connection to an abandoned leader may still refer to the body. */
-function withSendId(call: Call, send: RetriableSend): SendCall {
-  const { code, version, language, fields, body, oneway, connection } = call
-  const respond = (reply: Reply): void => {
-    send.end()
-    if (!send.hadUnknownOutcome || storedCodes.has(reply.code)) return call.respond(reply)
-    call.respond(errorReply(outcomeUnknown(`the leader did not respond, and a retry failed with code ${reply.code}`)))
-  }
-  return {
-    code,
-    version,
-    language,
-    fields,
-    body,
-    oneway,
-    connection,
-    sendId: send.sendId,
-    hold: () => call.hold(),
-    respond,
+  constructor(reply: Reply) {
+    super(reply.remark)
+    this.reply = reply
   }
 }
 
-function adapt(
-  call: SendCall,
-  send: RetriableSend | undefined,
-  isChecked: boolean,
-  executeHere: (call: Call) => void,
-): Forwardable<Reply> {
-  const policy = present(policyOf(call.code), 'only requests with a binding are forwarded')
-  return {
-    policy,
-    send,
-    owner: ownerOf({ principal: { username: isChecked ? usernameOf(call) : '' }, session: call.connection }),
-    bytes: call.body.length,
-    isAbandoned: () => !call.oneway && call.connection.closed,
-    encode() {
-      const {
-        code,
-        language,
-        version,
-        connection: { remoteHost, remotePort },
-      } = call
-      // Clients send END_TRANSACTION one-way, but between nodes it needs a response so that it is retried at the next leader.
-      const oneway = call.oneway && code !== RequestCode.END_TRANSACTION
-      const fields = call.fields.toRecord()
-      const meta: Guarded<typeof ForwardedHead> = {
-        code,
-        language,
-        version,
-        oneway,
-        fields,
-        remoteHost,
-        remotePort,
-        ...(isChecked && { isChecked }),
-        ...(send && { sendId: send.sendId }),
-      }
-      return { method: FORWARD_METHOD, meta, payload: call.body.length === 0 ? [] : [call.body] }
-    },
-    decode({ meta, payload }) {
-      if (!ResponseHead(meta)) return undefined
-      const { code, remark, header } = meta
-      return code === ResponseCode.SERVICE_NOT_AVAILABLE ? 'notLeader' : { code, remark, header, body: payload }
-    },
-    executeHere: () => executeHere(call),
-    // `forwarded` signals to the RaftMQ producer that its route is stale. Stock clients ignore it.
-    succeed: (reply) =>
-      call.respond(
-        policy.isUnsafeToRetry === true ? { ...reply, header: { forwarded: true, ...reply.header } } : reply,
-      ),
-    fail: (error) => call.respond(errorReply(error)),
+/** One attempt at a request that is forwarded, or was. It must not be forwarded again. */
+export class AttemptedCall implements Call {
+  readonly code: number
+  readonly version: number
+  readonly language: number
+  readonly fields: Fields
+  readonly body: Buffer
+  readonly oneway: boolean
+  readonly connection: Origin
+  readonly sendId: string | undefined
+  readonly #done: Callback<Reply>
+
+  /** It has no `release`, because the connection to an abandoned leader may still refer to the body. */
+  constructor(call: Omit<Call, 'hold' | 'respond'>, sendId: string | undefined, done: Callback<Reply>) {
+    this.code = call.code
+    this.version = call.version
+    this.language = call.language
+    this.fields = call.fields
+    this.body = call.body
+    this.oneway = call.oneway
+    this.connection = call.connection
+    this.sendId = sendId
+    this.#done = done
+  }
+
+  hold(): void {}
+
+  respond(reply: Reply): void {
+    if (reply.code !== ResponseCode.SERVICE_NOT_AVAILABLE) this.#done(undefined, reply)
+    else this.#done(notLeader('no leader accepted the request before the deadline'))
   }
 }
 
-/** Throws `PEER_BAD_FRAME` if `meta` is malformed. */
-export function decodeForwardedCall(meta: unknown, body: Buffer): Omit<SendCall, 'hold' | 'respond'> {
-  const { code, language, version, oneway, fields, remoteHost, remotePort, isChecked, sendId } = fromPeer(
-    ForwardedHead,
-    meta,
-    'forwarded request',
-  )
-  const connection = new ForwardedOrigin(remoteHost, remotePort, isChecked === true)
-  return { code, version, language, fields: Fields.ofRecord(fields), body, oneway, connection, sendId }
+export class CallForwarder {
+  readonly #deps: CallForwarderDeps
+  /** By request code: `remotingRequest` with the retry policy of that code's operation. */
+  readonly #operations = new Map<number, typeof remotingRequest>()
+
+  constructor(deps: CallForwarderDeps) {
+    this.#deps = deps
+    deps.forwarder.serve(remotingRequest, ({ session }, request, done) => {
+      const connection = new ForwardedOrigin(session.remoteHost, session.remotePort, request.isChecked)
+      const call = { ...request, fields: Fields.ofRecord(request.fields), connection }
+      deps.dispatch(new AttemptedCall(call, request.sendId, done))
+      // The first outcome counts, so this does not hide that the node is not the leader.
+      if (request.oneway) done(undefined, SUCCESS)
+    })
+  }
+
+  /** `failure`: it has just failed on this node, because leadership moved. */
+  forward(call: Call, isChecked: boolean, failure?: Error): void {
+    const { forwarder, retrier, servesHere, dispatch } = this.#deps
+    const { code, language, version, fields, body, connection } = call
+    const policy = present(policyOf(code), 'only requests with a binding are forwarded')
+    const forwarded = this.#operationOf(code, policy)
+    const principal = { username: isChecked ? usernameOf(call) : '' }
+    const context = { principal, session: sessionOf(connection), isOneway: call.oneway }
+    // Clients send END_TRANSACTION one-way, but between nodes it needs a response so that it is retried at the next leader.
+    const oneway = call.oneway && code !== RequestCode.END_TRANSACTION
+    const sendId = forwarded.takesSendId && fields.get('sendId')
+    const request: RequestOf<typeof remotingRequest> = {
+      code,
+      language,
+      version,
+      oneway,
+      fields: fields.toRecord(),
+      body,
+      isChecked,
+      sendId,
+    }
+    const respond: Callback<Reply> = (...[error, reply]) =>
+      call.respond(reply ?? (error instanceof Rejection ? error.reply : errorReply(error)))
+    let firstFailure = failure
+    call.hold()
+    retrier.run(
+      call.oneway ? { ...forwarded, ...ONEWAY } : forwarded,
+      context,
+      request,
+      respond,
+      (attempt, current, done) => {
+        const isHere = servesHere(policy)
+        const settle: Callback<Reply> = (...outcome) => {
+          if (outcome[0] !== undefined) return done(isHere ? afterDelivery(policy, outcome[0]) : outcome[0])
+          // `forwarded` signals to the RaftMQ producer that its route is stale. Stock clients ignore it.
+          const isMarked = !isHere && policy.isUnsafeToRetry === true
+          const reply = isMarked ? { ...outcome[1], header: { forwarded: true, ...outcome[1].header } } : outcome[1]
+          if (policy.storesMessages === true && !storedCodes.has(reply.code)) done(new Rejection(reply))
+          else done(undefined, reply)
+        }
+        const failed = firstFailure
+        firstFailure = undefined
+        if (failed !== undefined) done(afterDelivery(policy, failed))
+        else if (isHere) dispatch(new AttemptedCall(call, current.sendId, settle))
+        else forwarder.forward(forwarded, attempt, current, settle)
+      },
+    )
+  }
+
+  #operationOf(code: number, { isUnsafeToRetry, settlesMessage, storesMessages, takesSendId }: OperationPolicy) {
+    const known = this.#operations.get(code)
+    if (known !== undefined) return known
+    const created = { ...remotingRequest, isUnsafeToRetry, settlesMessage, storesMessages, takesSendId }
+    this.#operations.set(code, created)
+    return created
+  }
 }
 
-export function encodeForwardedReply({ code, remark, header, body }: Reply): {
-  readonly meta: Guarded<typeof ResponseHead>
-  readonly payload: readonly Buffer[]
-} {
-  return { meta: { code, remark, header }, payload: partsOf(body) }
-}
+/** Nobody waits for a one-way send, so it gets no send id and is not repeated after an unknown outcome. */
+const ONEWAY = { takesSendId: undefined }

@@ -2,10 +2,13 @@
  * The remoting gateway of a proxy (RocketMQ RemotingProtocolServer). Clients use the proxy as their name server. Its routes
  * name the proxy as the leader of every group, so each request says which group it is for (`bname`).
  */
-import type { BrokerApi, Callback } from '../../broker/api/broker-api.ts'
+import type { BrokerApi } from '../../broker/api/broker-api.ts'
 import type { Principal } from '../../broker/api/context.ts'
-import { type OperationName, operations, type ResultOf } from '../../broker/api/operations.ts'
+import type { Callback, Operation } from '../../broker/api/operation.ts'
 import { brokerError } from '../../broker/common/errors.ts'
+import { consumeOperations } from '../../broker/consume/operations.ts'
+import { produceOperations } from '../../broker/produce/operations.ts'
+import { sessionOperations } from '../../broker/sessions/operations.ts'
 import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -37,21 +40,21 @@ export interface ProxyGatewayDeps {
 
 /** The requests of producers and consumers. Our producer sends single messages where `sendMany` is not supported. */
 const clientBindings = [...produceBindings, ...consumeBindings, ...popBindings].filter(
-  ({ operation }) => operations[operation].audit === undefined && operation !== 'sendMany',
+  ({ operation }) => operation.audit === undefined && operation !== produceOperations.sendMany,
 )
 
 /** A send's body is relayed as it is. Others are decoded here. */
 const DECODED_CODES: ReadonlySet<number> = new Set(
-  clientBindings.filter(({ operation }) => operation !== 'send').map(({ code }) => code),
+  clientBindings.filter(({ operation }) => operation !== produceOperations.send).map(({ code }) => code),
 )
 
 /** These go to every group, so every group knows every client and the first result is as good as any. */
-const FOR_ALL_GROUPS: ReadonlySet<OperationName> = new Set([
-  'heartbeat',
-  'unregisterClient',
-  'checkFilter',
-  'listConsumerIds',
-  'getAssignment',
+const FOR_ALL_GROUPS: ReadonlySet<Operation> = new Set<Operation>([
+  sessionOperations.heartbeat,
+  sessionOperations.unregisterClient,
+  sessionOperations.checkFilter,
+  sessionOperations.listConsumerIds,
+  consumeOperations.getAssignment,
 ])
 
 export class ProxyGateway {
@@ -214,10 +217,7 @@ function brokerNameOf({ code, fields, body }: Call, request: unknown): string | 
 }
 
 /** Passes on the first success of `count` calls. If all fail, a rejection is more informative than a missing leader. */
-function firstSuccess<Name extends OperationName>(
-  count: number,
-  done: Callback<ResultOf<Name>>,
-): Callback<ResultOf<Name>> {
+function firstSuccess<Result>(count: number, done: Callback<Result>): Callback<Result> {
   let remaining = count
   let failure: Error | undefined
   return (...outcome) => {

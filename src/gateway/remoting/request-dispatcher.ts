@@ -2,23 +2,20 @@
  * The entry point of the remoting gateway. Authenticates each request, then runs its binding on this node or forwards it to
  * the leader, as the operation table prescribes. A request that fails here because leadership has just moved is forwarded too.
  */
-import { type LeadershipState, isForwardedDuringRecovery, dispositionOf } from '../../broker/api/operations.ts'
-import type { Forwarder } from '../../broker/forwarding/forwarder.ts'
-import type { Peers } from '../../broker/peers/peers.ts'
-import type { ServiceHandler } from '../../broker/peers/service-handlers.ts'
+import { dispositionOf, isForwardedDuringRecovery, type LeadershipState } from '../../broker/api/operation.ts'
 import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
 import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { errorCode } from '../../lib/errors.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { isRelayCode, ResponseCode } from '../../remoting/codes.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
 import type { AccessCheck } from './access-check.ts'
-import { refuseExcessConnection, SUCCESS } from './bindings/binding.ts'
+import { refuseExcessConnection } from './bindings/binding.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
-import { FORWARD_METHOD, forwardableCall, decodeForwardedCall, encodeForwardedReply } from './forwarding.ts'
+import { AttemptedCall, CallForwarder, type CallForwarderDeps } from './forwarding.ts'
 import { policyOf } from './routes.ts'
 import { StaleRequestFilter } from './stale-request-filter.ts'
 import { unsupportedReason } from './unsupported-requests.ts'
@@ -27,8 +24,8 @@ export interface RequestDispatcherDeps {
   /** Whether a client that reconnects to the same address can reach another node. */
   readonly hasStableAddress?: boolean
   readonly leadership: LeadershipState
-  readonly forwarder: Forwarder
-  readonly peers: Pick<Peers, 'handle'>
+  readonly forwarder: CallForwarderDeps['forwarder']
+  readonly retrier: CallForwarderDeps['retrier']
   readonly clock: Clock
   readonly log: Log
 }
@@ -51,6 +48,7 @@ export class RequestDispatcher {
   /** For the `RemotingServer`. */
   readonly router: Router
   readonly #deps: RequestDispatcherDeps
+  readonly #forwarder: CallForwarder
   readonly #staleRequests: StaleRequestFilter
   /** Undefined during recovery. */
   #routes: Router | undefined
@@ -73,7 +71,12 @@ export class RequestDispatcher {
         return true
       },
     })
-    deps.peers.handle(FORWARD_METHOD, (_from, meta, payload) => this.#receiveForwarded(meta, payload))
+    this.#forwarder = new CallForwarder({
+      ...deps,
+      servesHere: (policy) =>
+        this.#isClosed || (this.#routes !== undefined && dispositionOf(policy, deps.leadership) !== 'forward'),
+      dispatch: (call) => this.#dispatch(call),
+    })
   }
 
   /** Recovery has finished: requests can be executed on this node. */
@@ -99,15 +102,16 @@ export class RequestDispatcher {
 
   /** Forwards a call that failed with `BROKER_NOT_LEADER`. False: the caller must respond. */
   readonly recover = (error: unknown, call: Call): boolean => {
-    if (errorCode(error) !== 'BROKER_NOT_LEADER' || call.connection instanceof ForwardedOrigin) return false
+    if (errorCode(error) !== 'BROKER_NOT_LEADER' || call instanceof AttemptedCall) return false
     if (policyOf(call.code)?.placement !== 'leader' || this.#isClosed) return false
-    this.#forward(call, true)
+    this.#forward(call, toError(error))
     return true
   }
 
   readonly #dispatch = (call: Call): void => {
     if (this.#isClosed) return call.respond(this.#stopping(call))
     if (this.#routes !== undefined) return this.#routes.dispatch(call)
+    if (call instanceof AttemptedCall) return call.respond(NOT_LEADER)
     const policy = policyOf(call.code)
     if (policy !== undefined && isForwardedDuringRecovery(policy)) return this.#forward(call)
     if (this.#waiting.length >= WAITING_MAX)
@@ -122,10 +126,8 @@ export class RequestDispatcher {
     return canMove && language === LanguageCode.JAVA && version > Version.V5_3_1 ? GO_AWAY : STOPPING
   }
 
-  #forward(call: Call, hasFailedHere = false): void {
-    call.hold()
-    const { forwarder } = this.#deps
-    forwarder.forward(forwardableCall(call, this.#access !== undefined, this.#dispatch, forwarder), hasFailedHere)
+  #forward(call: Call, failure?: Error): void {
+    this.#forwarder.forward(call, this.#access !== undefined, failure)
   }
 
   /** True if the call does not reach its binding now, because it was rejected, delayed or forwarded. */
@@ -137,12 +139,15 @@ export class RequestDispatcher {
     if (disposition === 'execute') return false
     if (disposition === 'diskFull') call.respond(errorReply(diskFull()))
     // A request is forwarded only once: the node that sent it looks for the leader again.
-    else if (call.connection instanceof ForwardedOrigin) call.respond(NOT_LEADER)
+    else if (call instanceof AttemptedCall) call.respond(NOT_LEADER)
     else this.#forward(call)
     return true
   }
 
-  /** The broker authorizes every operation that it executes. Followers also check early, so that they can check twice. */
+  /**
+   * A leader only authenticates here, because its broker authorizes each operation. A follower also authorizes, because its tables
+   * may lag behind a new user or permission: it can then hold a rejected request and check it again (`#recheckLater`).
+   */
   #reject(call: Call, access: Access): boolean {
     if (call.connection instanceof ForwardedOrigin && call.connection.isChecked) return false
     // `RelayServer` checks the proxy, and the credentials of its client.
@@ -165,20 +170,6 @@ export class RequestDispatcher {
       const rejection = this.#isClosed ? this.#stopping(call) : access.precheck(call)
       if (rejection === undefined) this.#dispatch(call)
       else call.respond(rejection)
-    })
-  }
-
-  #receiveForwarded(meta: unknown, payload: Buffer): ReturnType<ServiceHandler> {
-    const received = decodeForwardedCall(meta, payload)
-    return new Promise((resolve) => {
-      const call: Call = {
-        hold: () => undefined,
-        respond: (reply) => resolve(encodeForwardedReply(reply)),
-        ...received,
-      }
-      if (this.#routes === undefined) return call.respond(NOT_LEADER)
-      this.#deps.forwarder.awaitLeadership((isLeader) => (isLeader ? this.#dispatch(call) : call.respond(NOT_LEADER)))
-      if (received.oneway) resolve(encodeForwardedReply(SUCCESS))
     })
   }
 }

@@ -1,5 +1,5 @@
 /** All request codes that a broker serves. */
-import { type OperationPolicy, operations } from '../../broker/api/operations.ts'
+import type { OperationPolicy } from '../../broker/api/operation.ts'
 import type { Route } from '../../remoting/route.ts'
 import { adminBindings } from './bindings/admin.ts'
 import type { Binding, RouteDeps } from './bindings/binding.ts'
@@ -30,8 +30,7 @@ export function bindingOf(code: number): Binding | undefined {
 
 /** Undefined for a code that the broker does not serve. */
 export function policyOf(code: number): OperationPolicy | undefined {
-  const binding = byCode.get(code)
-  return binding && operations[binding.operation]
+  return byCode.get(code)?.operation
 }
 
 export function brokerRoutes(deps: RouteDeps): Route<unknown>[] {

@@ -1,6 +1,12 @@
 /** The whole cluster, as seen by a gateway that serves any topic. It runs in a broker node or in a stateless proxy. */
 import type { BrokerApi } from '../../broker/api/broker-api.ts'
-import type { ClientSession, Principal, ProtocolRequest, SignedCredentials } from '../../broker/api/context.ts'
+import type {
+  ClientSession,
+  Principal,
+  ProtocolRequest,
+  RequestContext,
+  SignedCredentials,
+} from '../../broker/api/context.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 
 export interface ClusterApi {
@@ -17,6 +23,8 @@ export interface ClusterApi {
   /** The names of all broker groups. */
   brokerNames(): Promise<readonly string[]>
 
+  /** Repeats `route` or `brokerNames` while no name server responds, for as long as `context.patience` lasts. */
+  whenAvailable<Result>(context: RequestContext, lookUp: () => Promise<Result>): Promise<Result>
   /**
    * The API of a broker group. A call waits for a leader until `context.deadlineMs`, is retried where that is safe, and
    * fails with `BROKER_NOT_LEADER` if the group has no leader or does not exist. Sends of one session keep their order.

@@ -1,25 +1,34 @@
 /** The implementation of `ClusterApi`, for broker nodes and proxies alike. */
-import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
-import type { ClientSession, Principal, ProtocolRequest, SignedCredentials } from '../../broker/api/context.ts'
+import { type BrokerApi, callAsync, fail, promised } from '../../broker/api/broker-api.ts'
+import type {
+  ClientSession,
+  Principal,
+  ProtocolRequest,
+  RequestContext,
+  SignedCredentials,
+} from '../../broker/api/context.ts'
 import { brokerError } from '../../broker/common/errors.ts'
+import { Retrier } from '../../broker/forwarding/retrier.ts'
+import { sessionOperations } from '../../broker/sessions/operations.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
+import type { Random } from '../../lib/prng.ts'
 import type { BrokerData, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import type { ClusterApi } from './cluster-api.ts'
 import type { LinkDeps } from './member-link.ts'
 import { RemoteBroker } from './remote-broker.ts'
-import { RetryingBroker } from './retrying-broker.ts'
 import { RouteDirectory } from './route-directory.ts'
 
 export interface ClusterClientDeps extends LinkDeps {
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
   readonly namesrvs: () => readonly string[]
-  /** In a broker node: its own group. `broker` must verify credentials. */
+  /** In a broker node: its own group. `broker` must verify credentials and retry. */
   readonly own?: { readonly brokerName: string; readonly broker: BrokerApi }
   /** How long a call without a deadline waits for a leader. */
   readonly holdMs?: number
+  readonly random: Random
 }
 
 export interface GroupStatus {
@@ -41,6 +50,7 @@ interface Verification {
 
 /** Below the 3 s timeout of stock clients, so that they learn whether a send was stored. */
 export const HOLD_MS = 2_800
+const HELD_MAX = { count: 65_536, bytes: 256 * 1024 * 1024 }
 /** Matters only for requests that reach no broker, such as route queries: groups verify every call. */
 const VERIFICATION_MS = 5_000
 const VERIFICATIONS_PER_SESSION = 16
@@ -50,7 +60,9 @@ export class ClusterClient implements ClusterApi {
   readonly #deps: ClusterClientDeps
   readonly #namesrvClient: RemotingClient
   readonly #directory: RouteDirectory
-  readonly #brokers = new Map<string, RetryingBroker>()
+  readonly #brokers = new Map<string, BrokerApi>()
+  /** By group. That of the empty name is for the name servers. */
+  readonly #retriers = new Map<string, Retrier>()
   readonly #remotes = new Map<string, RemoteBroker>()
   /** Every group that a name server has listed. */
   readonly #listed = new Map<string, BrokerData>()
@@ -59,7 +71,7 @@ export class ClusterClient implements ClusterApi {
   #isClosed = false
 
   constructor(deps: ClusterClientDeps) {
-    const { clock, log, sockets, namesrvs, own, holdMs = HOLD_MS } = deps
+    const { clock, log, sockets, namesrvs, own } = deps
     this.#deps = deps
     this.#namesrvClient = new RemotingClient({ clock, log, sockets })
     this.#directory = new RouteDirectory({
@@ -73,7 +85,7 @@ export class ClusterClient implements ClusterApi {
         if (own === undefined) this.broker(group.brokerName)
       },
     })
-    if (own !== undefined) this.#brokers.set(own.brokerName, new RetryingBroker({ broker: own.broker, holdMs, clock }))
+    if (own !== undefined) this.#brokers.set(own.brokerName, own.broker)
   }
 
   /** The groups that are reached over the network. */
@@ -83,7 +95,7 @@ export class ClusterClient implements ClusterApi {
       isConnected,
       hasLeader,
       refusal,
-      heldCount: this.#brokers.get(brokerName)?.heldCount ?? 0,
+      heldCount: this.#retriers.get(brokerName)?.heldCount ?? 0,
     }))
   }
 
@@ -105,6 +117,17 @@ export class ClusterClient implements ClusterApi {
     const connected = this.groups.filter(({ isConnected }) => isConnected).map(({ brokerName }) => brokerName)
     const own = this.#deps.own?.brokerName ?? []
     return [...new Set([...this.#directory.groups.keys(), ...connected].concat(own))].sort()
+  }
+
+  whenAvailable<Result>(context: RequestContext, lookUp: () => Promise<Result>): Promise<Result> {
+    return promised((callback) =>
+      this.#retrierOf('').run({ placement: 'node' }, context, undefined, callback, (_context, _request, done) => {
+        lookUp().then(
+          (result) => done(undefined, result),
+          (error: unknown) => fail(done, error),
+        )
+      }),
+    )
   }
 
   broker(brokerName: string): BrokerApi {
@@ -140,7 +163,7 @@ export class ClusterClient implements ClusterApi {
     this.#isClosed = true
     this.#directory.close()
     this.#namesrvClient.close()
-    for (const broker of this.#brokers.values()) broker.close()
+    for (const retrier of this.#retriers.values()) retrier.close()
     for (const remote of this.#remotes.values()) remote.close()
   }
 
@@ -154,7 +177,7 @@ export class ClusterClient implements ClusterApi {
     for (const name of names) {
       if (errorCode(failure) === 'BROKER_UNAUTHENTICATED' && isReady(name) === 0) break
       try {
-        await callAsync(this.broker(name), 'ping', { principal, session, protocolRequest }, {})
+        await callAsync(this.broker(name), sessionOperations.ping, { principal, session, protocolRequest }, {})
         return principal
       } catch (error) {
         failure = errorCode(failure) === 'BROKER_UNAUTHENTICATED' ? failure : toError(error)
@@ -163,21 +186,28 @@ export class ClusterClient implements ClusterApi {
     throw failure ?? brokerError('BROKER_NOT_LEADER', 'no broker group is registered with the name servers')
   }
 
+  #retrierOf(name: string): Retrier {
+    const retrier =
+      this.#retriers.get(name) ?? new Retrier({ ...this.#deps, holdMs: this.#deps.holdMs ?? HOLD_MS, limits: HELD_MAX })
+    this.#retriers.set(name, retrier)
+    return retrier
+  }
+
   #connect(brokerName: string): BrokerApi | undefined {
     const group = this.#listed.get(brokerName)
     if (group === undefined || this.#isClosed) return undefined
-    const { clock, holdMs = HOLD_MS } = this.#deps
+    const retrier = this.#retrierOf(brokerName)
     const remote = new RemoteBroker({
       ...this.#deps,
       brokerName,
-      onLeader: () => broker.retry(),
+      onLeader: () => retrier.retry(),
       onConnectionLimit: (username, limit) => {
         if (limit === this.connectionLimitOf(username)) return
         if (limit === Infinity) this.#connectionLimits.delete(username)
         else evictOldest(this.#connectionLimits.set(username, limit), CONNECTION_LIMITS_MAX)
       },
     })
-    const broker: RetryingBroker = new RetryingBroker({ broker: remote, holdMs, clock })
+    const broker = retrier.around(remote)
     this.#remotes.set(brokerName, remote)
     this.#brokers.set(brokerName, broker)
     remote.setMembers(group.brokerAddrs.values())

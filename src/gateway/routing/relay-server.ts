@@ -6,8 +6,9 @@
  */
 import type { BrokerApi } from '../../broker/api/broker-api.ts'
 import { type ClientEvent, type ClientQuery, ClientReply, type ClientSession } from '../../broker/api/context.ts'
-import { boundsError, dispositionOf, type OperationName, operations } from '../../broker/api/operations.ts'
+import { afterDelivery, dispositionOf, type Operation } from '../../broker/api/operation.ts'
 import { brokerError } from '../../broker/common/errors.ts'
+import { decodeCall, type DecodedCall } from '../../broker/forwarding/call-codec.ts'
 import type { Leadership } from '../../broker/replication/leadership.ts'
 import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -19,13 +20,12 @@ import { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProofVerifier } from '../../remoting/node-proof.ts'
 import { type Call, type Origin, type Reply, type Route, route } from '../../remoting/route.ts'
-import { isPoll } from './retrying-broker.ts'
+import { isPoll } from '../../broker/forwarding/retrier.ts'
 import {
   type AccessControl,
   messageOf,
   type NodeStatus,
   outcomeOf,
-  RelayedCall,
   relayReply,
   relayRequest,
   SessionClose,
@@ -35,6 +35,8 @@ export interface RelayServerDeps {
   /** Verifies the principal's credentials and executes on this node. */
   readonly broker: BrokerApi
   readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly' | 'isServing' | 'term' | 'onChange'>
+  /** The operations of this build, by name. */
+  readonly operations: ReadonlyMap<string, Operation>
   readonly brokerName: string
   /** A user's connection quota, or Infinity. Proxies learn it from the response to each successful call. */
   readonly connectionLimitOf: (username: string) => number
@@ -128,9 +130,9 @@ export class RelayServer {
     call.hold()
     try {
       const sessions = this.#sessionsOf(call)
-      const relayed = messageOf(RelayedCall, call)
+      const relayed = decodeCall(call.body, (name) => this.#deps.operations.get(name))
       const session = sessions.get(relayed.sessionId) ?? this.#open(sessions, call.connection, relayed)
-      this.#execute(relayed.operation, relayed, session, call)
+      this.#execute(relayed, session, call)
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
       call.respond(relayReply(toError(error)))
@@ -143,23 +145,10 @@ export class RelayServer {
     throw brokerError('BROKER_NO_PERMISSION', 'this connection has not identified itself as a proxy')
   }
 
-  // The type parameter ties the guard of the operation to its request.
-  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters
-  #execute<Name extends OperationName>(
-    operation: Name,
-    relayed: RelayedCall,
-    session: RelayedSession,
-    call: Call,
-  ): void {
+  #execute(relayed: DecodedCall, session: RelayedSession, call: Call): void {
     const { broker, leadership, clock } = this.#deps
-    const { request, principal, protocolRequest, timeoutMs } = relayed
-    const policy = operations[operation]
-    if (!policy.request(request))
-      throw (
-        boundsError(operation, request) ??
-        brokerError('BROKER_INVALID_PARAMETER', `the relayed ${operation} request is invalid`)
-      )
-    const disposition = dispositionOf(policy, leadership)
+    const { operation, request, principal, protocolRequest, timeoutMs } = relayed
+    const disposition = dispositionOf(operation, leadership)
     if (disposition === 'diskFull') throw diskFull()
     if (disposition === 'forward') throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
     const context = { principal, protocolRequest, session, deadlineMs: clock.monotonicMs() + timeoutMs }
@@ -169,14 +158,14 @@ export class RelayServer {
       if (isHeld && !session.polls.delete(call)) return
       const { connection } = call
       const isBackedUp = connection instanceof Connection && connection.outgoingBytes > BACKLOG_BYTES_MAX
-      if (isBackedUp && policy.placement === 'replica') return call.respond(BACKED_UP)
+      if (isBackedUp && operation.placement === 'replica') return call.respond(BACKED_UP)
       const connectionLimit = error === undefined ? this.#deps.connectionLimitOf(principal.username) : Infinity
-      const reply = relayReply(error, result)
+      const reply = relayReply(error && afterDelivery(operation, error), result)
       call.respond(connectionLimit === Infinity ? reply : { header: { connectionLimit }, ...reply })
     })
   }
 
-  #open(sessions: Map<number, RelayedSession>, connection: Origin, relayed: RelayedCall): RelayedSession {
+  #open(sessions: Map<number, RelayedSession>, connection: Origin, relayed: DecodedCall): RelayedSession {
     if (this.#sessionCount >= SESSIONS_MAX)
       throw brokerError('BROKER_BUSY', 'too many clients are connected to proxies')
     const session = new RelayedSession(connection, relayed)
@@ -207,7 +196,7 @@ class RelayedSession implements ClientSession {
   readonly #sessionId: number
   readonly #closeListeners: (() => void)[] = []
 
-  constructor(connection: Origin, { sessionId, remoteHost, remotePort }: RelayedCall) {
+  constructor(connection: Origin, { sessionId, remoteHost, remotePort }: DecodedCall) {
     this.#connection = connection
     this.#sessionId = sessionId
     this.remoteHost = remoteHost

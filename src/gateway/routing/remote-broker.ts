@@ -1,12 +1,13 @@
 /**
  * The `BrokerApi` of a group that runs in other processes (`relay-protocol.ts`). It is connected to every member, and a new
  * leader announces itself, so failover depends on neither name servers nor timeouts. Calls to the previous leader are then
- * abandoned. Each call is attempted once: `RetryingBroker` repeats it.
+ * abandoned. Each call is attempted once: `Retrier` repeats it.
  */
-import type { BrokerApi, Callback } from '../../broker/api/broker-api.ts'
+import type { BrokerApi } from '../../broker/api/broker-api.ts'
 import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
-import { type OperationName, operations, type RequestOf, type ResultOf } from '../../broker/api/operations.ts'
+import type { Callback, Operation } from '../../broker/api/operation.ts'
 import { brokerError } from '../../broker/common/errors.ts'
+import { encodeCall } from '../../broker/forwarding/call-codec.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Connection } from '../../remoting/connection.ts'
@@ -17,15 +18,7 @@ import { BudgetedMap } from '../../broker/limits/budgeted-map.ts'
 import { ownerOf } from '../../broker/limits/owner.ts'
 import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import { type LinkDeps, MemberLink } from './member-link.ts'
-import {
-  messageOf,
-  outcomeOf,
-  type RelayedCall,
-  relayReply,
-  relayRequest,
-  SessionEvent,
-  SessionQuery,
-} from './relay-protocol.ts'
+import { messageOf, outcomeOf, relayReply, relayRequest, SessionEvent, SessionQuery } from './relay-protocol.ts'
 
 export interface RemoteBrokerDeps extends LinkDeps {
   readonly brokerName: string
@@ -126,36 +119,24 @@ export class RemoteBroker implements BrokerApi {
     }
   }
 
-  call<Name extends OperationName>(
-    operation: Name,
+  call<Request, Result>(
+    operation: Operation<Request, Result>,
     context: RequestContext,
-    request: RequestOf<Name>,
-    done: Callback<ResultOf<Name>>,
+    request: NoInfer<Request>,
+    done: Callback<Result>,
   ): void {
     const connection = this.#connection
     if (!this.#hasLeader || connection === undefined || connection.closed) return done(this.#noLeader)
     const { session, principal, protocolRequest, deadlineMs } = context
     const state = this.#stateOf(session)
     const timeoutMs = deadlineMs === undefined ? TIMEOUT_MS : Math.max(0, deadlineMs - this.#deps.clock.monotonicMs())
-    const { remoteHost, remotePort } = session
-    const sessionId = state.id
-    const call: RelayedCall = {
-      operation,
-      request,
-      principal,
-      protocolRequest,
-      sessionId,
-      remoteHost,
-      remotePort,
-      timeoutMs,
-    }
-    const frame = relayRequest(RelayCode.CALL, call)
+    const frame = relayRequest(RelayCode.CALL, encodeCall(operation, context, request, timeoutMs, state.id))
     const frameBytes = frame.body.length
     if (frameBytes > CALL_BYTES_MAX) {
       const message = `the request has ${frameBytes} bytes with its signed content; a proxy relays at most ${CALL_BYTES_MAX}`
       return done(brokerError('BROKER_MESSAGE_ILLEGAL', message))
     }
-    const { result, placement } = operations[operation]
+    const { result, placement } = operation
     connection.invokeCallback(frame, timeoutMs + RESPONSE_GRACE_MS, (error, response) => {
       if (response === undefined) {
         const wasSent = errorCode(error) !== 'REMOTING_TOO_MANY_REQUESTS'

@@ -1,7 +1,6 @@
 /** A `BrokerApi` for principals that are only claimed: it verifies their credentials against this node's users. */
 import { type BrokerApi, fail } from '../../broker/api/broker-api.ts'
 import type { Principal, RequestContext } from '../../broker/api/context.ts'
-import { operations } from '../../broker/api/operations.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 
@@ -19,7 +18,7 @@ const RECHECK_DELAY_MS = 300
 export function verifyingBroker({ broker, verify, leadership, clock }: VerifyingBrokerDeps): BrokerApi {
   return {
     call(operation, context, request, done) {
-      if (operations[operation].isInternal === true) return broker.call(operation, context, request, done)
+      if (operation.isInternal === true) return broker.call(operation, context, request, done)
       const attempt = (isFinal: boolean): void => {
         let principal: Principal
         try {

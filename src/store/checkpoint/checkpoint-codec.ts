@@ -2,7 +2,7 @@
  * Encoding of a checkpoint record. A full record holds the complete state, a delta the changes since the previous
  * record. Payload, big-endian:
  *
- *     1   kind: 3 full, 4 delta; 1 and 2 are older variants without clock history and are still read
+ *     1   kind: 3 full, 4 delta
  *     8   index of the last applied entry       8  its end offset in the CommitLog
  *     8   log start offset (retention)          4  next queue number
  *     8   timestamp of that entry    4  clock step count, then per step: 8 offset, 8 + 8 timestamps before and after
@@ -20,7 +20,7 @@
  * and a delta holds only those that are in neither a page nor an earlier record.
  */
 import { present } from '../../lib/assert.ts'
-import { type ClockHistory, type ClockStep, UNKNOWN_CLOCK_HISTORY } from '../common/clock-steps.ts'
+import type { ClockHistory, ClockStep } from '../common/clock-steps.ts'
 import type { ConsumeQueue, ConsumeQueueState, Tail } from '../consumequeue/consume-queue.ts'
 import { UNIT_BYTES } from '../pages/consume-queue-unit.ts'
 import { ByteReader, ByteWriter } from '../indexes/checkpoint-bytes.ts'
@@ -153,10 +153,10 @@ export class CheckpointReader {
   add(payload: Buffer): boolean {
     const reader = new ByteReader(payload)
     const kind = reader.u8()
-    const isFull = kind === 1 || kind === 3
-    if (!isFull && ((kind !== 2 && kind !== 4) || this.#meta === undefined)) return false
+    const isFull = kind === 3
+    if (!isFull && (kind !== 4 || this.#meta === undefined)) return false
     const meta = { index: reader.i64(), endOffset: reader.i64(), logStart: reader.i64(), nextQueueNumber: reader.u32() }
-    const clockHistory = kind > 2 ? readClockHistory(reader) : UNKNOWN_CLOCK_HISTORY
+    const clockHistory = readClockHistory(reader)
     if (isFull) {
       this.#rows.clear()
       this.#keyParts = []

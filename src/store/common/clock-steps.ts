@@ -21,9 +21,6 @@ export interface ClockHistory {
 }
 
 export const EMPTY_CLOCK_HISTORY: ClockHistory = { lastTimestampMs: 0, steps: [] }
-/** For checkpoints written before steps were recorded: the log is sorted up to there, and the next entry counts as a step. */
-export const UNKNOWN_CLOCK_HISTORY: ClockHistory = { lastTimestampMs: Number.MAX_SAFE_INTEGER, steps: [] }
-
 /** A timestamp this far ahead of the local clock is ordinary skew between machines. */
 export const CLOCK_SKEW_MS = 5_000
 /** Beyond this count the smallest step is dropped, which makes searches near it inexact by its size. */

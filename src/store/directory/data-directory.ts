@@ -20,8 +20,8 @@ import { type LogPosition, asPosition, positionFields } from '../common/log-posi
 import { segmentOffset } from '../segment/segment.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 
-/** The format version of the whole directory. Incremented when older versions can no longer read it. */
-const DIRECTORY_FORMAT = 1
+/** Format 1 was that of development builds. Later changes belong to a feature level, which the identity records. */
+const DIRECTORY_FORMAT = 2
 
 export interface DirectoryOwner {
   readonly nodeId: string
@@ -34,6 +34,8 @@ export interface DataDirectoryDeps {
   /** The segment directory, if it is not `commitlog` in the data directory (RocketMQ storePathCommitLog). */
   readonly segmentDirectory?: string | undefined
   readonly owner: DirectoryOwner
+  /** The highest feature level that this build supports. Default 1. */
+  readonly supportedLevel?: number | undefined
 }
 
 interface Identity {
@@ -41,6 +43,7 @@ interface Identity {
   readonly nodeId: string
   readonly group: string
   readonly clusterId: string | null
+  readonly featureLevel: number
 }
 
 export class DataDirectory {
@@ -51,7 +54,7 @@ export class DataDirectory {
   readonly #lock: DirectoryLock
   #identity: Identity | undefined
   #wasShutDownCleanly = false
-  /** Serializes saves, because `join` may be called concurrently. */
+  /** Serializes saves, because they may be requested concurrently. */
   #saving: Promise<void> = Promise.resolve()
 
   private constructor(deps: DataDirectoryDeps, lock: DirectoryLock, slots: SlotFile, identity: Identity | undefined) {
@@ -65,7 +68,7 @@ export class DataDirectory {
 
   /**
    * Locks and opens the directory, creating it if necessary. Throws `STORE_ROCKETMQ`, `STORE_LOCKED`,
-   * `STORE_WRONG_OWNER`, `STORE_IDENTITY_MISSING`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
+   * `STORE_WRONG_OWNER`, `STORE_IDENTITY_MISSING`, `STORE_OLDER_FORMAT`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
    */
   static async open(deps: DataDirectoryDeps): Promise<DataDirectory> {
     // Locking writes to the directory, so one that is not this node's must be rejected first.
@@ -122,20 +125,36 @@ export class DataDirectory {
   async markInitialized(): Promise<void> {
     assert(this.isNew, 'the directory is already initialized')
     await this.fileSystem.fsyncDirectory(this.path)
-    await this.#save({ format: DIRECTORY_FORMAT, ...this.#deps.owner, clusterId: null })
+    await this.#save({ format: DIRECTORY_FORMAT, ...this.#deps.owner, clusterId: null, featureLevel: 1 })
   }
 
   /** Records the cluster id permanently. Throws `STORE_WRONG_OWNER` if the directory belongs to another cluster. */
   join(clusterId: string): Promise<void> {
-    const joined = this.#saving.then(async () => {
-      const identity = this.#identity
-      assert(identity !== undefined, 'the directory must be initialized before joining a cluster')
-      if (identity.clusterId === clusterId) return
+    return this.#update((identity) => {
+      if (identity.clusterId === clusterId) return identity
       if (identity.clusterId !== null) throw wrongOwnerError(this.path, 'cluster', identity.clusterId, clusterId)
-      await this.#save({ ...identity, clusterId })
+      return { ...identity, clusterId }
     })
-    this.#saving = joined.catch(() => undefined)
-    return joined
+  }
+
+  /** Files in a format of a higher level must not be written, because earlier builds would still open the directory. */
+  get featureLevel(): number {
+    return this.#identity?.featureLevel ?? 1
+  }
+
+  /** Permanently makes builds that do not support `featureLevel` refuse the directory. */
+  raiseFeatureLevel(featureLevel: number): Promise<void> {
+    return this.#update((identity) => (featureLevel > identity.featureLevel ? { ...identity, featureLevel } : identity))
+  }
+
+  #update(change: (identity: Identity) => Identity): Promise<void> {
+    const updated = this.#saving.then(async () => {
+      assert(this.#identity !== undefined, 'the directory must be initialized before its identity changes')
+      const identity = change(this.#identity)
+      if (identity !== this.#identity) await this.#save(identity)
+    })
+    this.#saving = updated.catch(() => undefined)
+    return updated
   }
 
   /** Whether the last shutdown was clean. Valid after `takeCleanMarker`. */
@@ -225,13 +244,22 @@ function directoriesOf({ path, segmentDirectory }: DataDirectoryDeps): readonly 
   return segmentDirectory === undefined ? [path] : [path, segmentDirectory]
 }
 
-function decodeIdentity(value: Buffer, { path, owner }: DataDirectoryDeps): Identity {
+function decodeIdentity(value: Buffer, { path, owner, supportedLevel = 1 }: DataDirectoryDeps): Identity {
   const fields: unknown = JSON.parse(value.toString())
   const format = field(fields, 'format')
-  if (typeof format !== 'number' || format > DIRECTORY_FORMAT) {
+  const featureLevel = field(fields, 'featureLevel')
+  if (typeof format === 'number' && format < DIRECTORY_FORMAT) {
+    throw storeErrors.create(
+      'STORE_OLDER_FORMAT',
+      `${path} was written by a development build (format ${format}), which this version cannot read, and was left unchanged. ` +
+        'Use an empty directory, or run that build until its messages are consumed',
+    )
+  }
+  if (format !== DIRECTORY_FORMAT || typeof featureLevel !== 'number' || featureLevel > supportedLevel) {
     throw storeErrors.create(
       'STORE_NEWER_FORMAT',
-      `${path} has format ${String(format)}, but this version supports only ${DIRECTORY_FORMAT}`,
+      `${path} is at feature level ${String(featureLevel)} (format ${String(format)}), but this build supports only level ` +
+        `${supportedLevel}, and left it unchanged. A finalized upgrade cannot be rolled back: run the newer build`,
     )
   }
   const nodeId = String(field(fields, 'nodeId'))
@@ -248,7 +276,13 @@ function decodeIdentity(value: Buffer, { path, owner }: DataDirectoryDeps): Iden
     const source = 'dLegerGroup, brokerName or by default the host name, which may have changed'
     throw wrongOwnerError(path, 'group', group, `${owner.group} (${source})`)
   }
-  return { format, nodeId, group, clusterId: typeof clusterId === 'string' ? clusterId : null }
+  return {
+    format: DIRECTORY_FORMAT,
+    featureLevel,
+    nodeId,
+    group,
+    clusterId: typeof clusterId === 'string' ? clusterId : null,
+  }
 }
 
 /** Rejects a directory that this node must not use. Only reads. */

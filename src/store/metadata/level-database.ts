@@ -167,7 +167,7 @@ class LevelDatabase implements Database {
     await this.#verifyAll()
   }
 
-  /** Checks all rows against the total. Returns corrections for the partition checksums, which older versions lack. */
+  /** Checks all rows against the total. Returns corrections for partition checksums that are damaged or missing. */
   async #verifyAll(): Promise<Map<string, Buffer | undefined>> {
     const isMarked = this.#isMarked
     const stored = new Map<string, number>()

@@ -7,7 +7,6 @@
  *     k<due><hash><offset>        →  empty
  *
  * Each value ends with `#` and the CRC-32 of the row, because timers are read from disk long after the database was verified.
- * Rows of earlier versions lack it.
  */
 import { crc32 } from 'node:zlib'
 import { javaHashCode, javaHashCodeOfBytes } from '../../message/tags-code.ts'
@@ -60,8 +59,7 @@ export function rowsRemoved(timer: PendingTimer): DatabaseChange[] {
 /** Decodes a timer from any of its rows. Throws `LEVEL_CORRUPTION`. */
 export function timerOf(key: string, value: Buffer): PendingTimer {
   const [text = '', checksum] = value.toString().split('#')
-  const isValid = checksum === undefined ? /^[\d ]*$/.test(text) : checksum === checksumOf(key, text)
-  if (!isValid) throw corruption(`row ${key} does not match its checksum`)
+  if (checksum !== checksumOf(key, text)) throw corruption(`row ${key} does not match its checksum`)
   if (key.startsWith('k')) return { dueMs: numberIn(key, 0), keyHash: numberIn(key, 1), offset: numberIn(key, 2) }
   if (key.startsWith('t')) return { dueMs: numberIn(key, 0), offset: numberIn(key, 1), keyHash: Number(text) }
   const [dueMs = 0, keyHash = 0] = text.split(' ').map(Number)

@@ -1,7 +1,7 @@
 /**
  * The backup file. Big-endian.
  *
- *     8   magic 'RMQBACK1'
+ *     8   magic 'RMQBACK2'
  *     4   header length
  *     n   header: JSON (`BackupHeader`)
  *     …   a snapshot (`store/snapshot/snapshot-format.ts`)
@@ -50,7 +50,7 @@ export interface BackupFile {
 
 export type OnProgress = (doneBytes: number, totalBytes: number) => void
 
-const MAGIC = Buffer.from('RMQBACK1')
+const MAGIC = Buffer.from('RMQBACK2')
 const PREFIX_BYTES = MAGIC.length + 4
 const HEADER_BYTES_MAX = 65_536
 const CHECKSUM_BYTES = 32
@@ -130,6 +130,8 @@ export class BackupReader {
   async #header(): Promise<BackupHeader> {
     const prefix = await this.#take(PREFIX_BYTES)
     const length = prefix.readUInt32BE(MAGIC.length)
+    if (prefix.toString('latin1', 0, MAGIC.length) === 'RMQBACK1')
+      throw this.#damaged('a development build wrote it; restore it with that build, and consume its messages there')
     if (!prefix.subarray(0, MAGIC.length).equals(MAGIC) || length > HEADER_BYTES_MAX)
       throw this.#damaged('it does not begin like a backup of this version')
     const header = parsed((await this.#take(length)).toString())
@@ -194,8 +196,8 @@ export function verifyBackup(file: BackupFile, onProgress?: OnProgress): Promise
 function contentError(frame: Buffer, index: number): string | undefined {
   if (frameIndex(frame, 0) !== index) return `index ${frameIndex(frame, 0)}`
   try {
-    // A restore discards the old memberships.
-    if (frameKind(frame, 0) !== FrameKind.membership) checkReceived([frame], [])
+    // A restore discards the old memberships. A table of a later feature level is refused when the node starts.
+    if (frameKind(frame, 0) !== FrameKind.membership) checkReceived([frame], [], { has: () => true })
     return undefined
   } catch (error) {
     return errorMessage(error)

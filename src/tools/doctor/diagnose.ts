@@ -1,6 +1,7 @@
 /** The checks of `raftmq doctor`: pure functions from an observation to findings (docs/operations/deployment.md). */
 import { brokerOptionTable } from '../../broker/config/options-table.ts'
 import { parseAddress } from '../../broker/config/options-values.ts'
+import { pendingUpgrade } from '../../client/admin/pending-upgrade.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
@@ -281,6 +282,8 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
     yield skipped(`cannot read the configuration of ${unread.map(nameOf).join(', ')}`, 'Run as an administrator.')
   }
   for (const [group, members] of groupBy(nodes, ({ brokerName }) => brokerName)) {
+    const upgrade = pendingUpgrade(group, members)
+    if (upgrade !== undefined) yield warning(upgrade.problem, upgrade.remedy)
     for (const [key, values] of differences(members, nameOf)) {
       const option = Object.hasOwn(table, key) ? table[key] : undefined
       yield (option?.scope === 'group' ? error : warning)(

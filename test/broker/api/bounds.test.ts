@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { boundsError, isOperationName, operations } from '../../../src/broker/api/operations.ts'
+import { isOperationName, operations } from '../../../testkit/operations.ts'
 import { type Description, describe } from '../../../src/lib/guards.ts'
 import { createHarness } from '../../gateway/remoting/bindings/harness.ts'
 
@@ -65,8 +65,8 @@ test('every string, list, record and byte field of every request has a bound', (
 
 test('a field at its bound is accepted, and a longer one is named with its length and the maximum', () => {
   for (const { name, path, max, build } of parts) {
-    expect(boundsError(name, build(max)), name + path).toBeUndefined()
-    expect(boundsError(name, build(max + 1))?.message.replace(/ (characters|bytes|items);/, ';')).toBe(
+    expect(operations[name].boundsError(build(max)), name + path).toBeUndefined()
+    expect(operations[name].boundsError(build(max + 1))?.message.replace(/ (characters|bytes|items);/, ';')).toBe(
       `${path.slice(1)} has ${max + 1}; the maximum is ${max}`,
     )
   }

@@ -1,12 +1,17 @@
 import { describe, expect, test } from 'vitest'
-import { callAsync } from '../../../src/broker/api/broker-api.ts'
 import type { RequestContext } from '../../../src/broker/api/context.ts'
-import { isOperationName, type OperationName, operations, type RequestOf } from '../../../src/broker/api/operations.ts'
+import {
+  callAsync,
+  isOperationName,
+  type OperationName,
+  operations,
+  type RequestOf,
+} from '../../../testkit/operations.ts'
 import { BudgetedMap } from '../../../src/broker/limits/budgeted-map.ts'
 import { standaloneBudgets } from '../../../src/broker/limits/registries.ts'
-import { aclCommands } from '../../../src/broker/metadata/acls.ts'
+import { aclCommands } from '../../../src/broker/auth/acls.ts'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
-import { userCommands } from '../../../src/broker/metadata/users.ts'
+import { userCommands } from '../../../src/broker/auth/users.ts'
 import { sendIdOf } from '../../../src/broker/produce/send.ts'
 import { sessionOf } from '../../../src/gateway/remoting/bindings/session.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
@@ -78,7 +83,7 @@ test('a user without an ACL is denied every operation that is not explicitly exe
     .filter((name) => {
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- built from the operation's own description
       const request = emptiest(describeGuard(operations[name].request)) as never
-      return harness.authorizer.denial(name, nobody.context, () => request) === undefined
+      return harness.authorizer.denial<unknown, unknown>(operations[name], nobody.context, () => request) === undefined
     })
   expect(
     allowed.filter((name) => (operations[name].anyUser ?? operations[name].checkedByHandler) === undefined),

@@ -71,7 +71,7 @@ export class Leader implements Proposals {
     this.harness.leadership.isReady = false
     if (deps.fromSnapshot) this.#loadSnapshot()
     this.catchUp()
-    const { delayOffsets: offsets, delayLevels: levels, timers, pop } = this.harness
+    const { delayOffsets: offsets, delayLevels: levels, services } = this.harness
     const delays = { ...this.harness, offsets, proposals: this, levels, log: silentLog }
     const relay: TransactionChecksDeps['relay'] = {
       notify: (member, request) => {
@@ -82,7 +82,7 @@ export class Leader implements Proposals {
     const checks = { ...this.harness, proposals: this, relay, brokerName, log: silentLog }
     this.delays = new DelaySchedule(delays)
     this.checks = new TransactionChecks(checks)
-    this.#closing = [timers, pop, this.delays, this.checks]
+    this.#closing = [services, this.delays, this.checks]
   }
 
   get isLeader(): boolean {

@@ -55,7 +55,6 @@ test('a node is ready only once it has caught up with its group', async () => {
   expect(await reasonOf({}, { lagEntries: 1_000 })).toBe('this node is catching up with the leader')
 })
 
-test('a follower is ready if its leader is too old to support the RPC, but not if the leader is unreachable', async () => {
-  expect(await reasonOf({}, peerErrors.create('PEER_FAILED', 'unknown peer method caughtUp'))).toBeUndefined()
+test('a follower is not ready if its leader is unreachable', async () => {
   expect(await reasonOf({}, peerErrors.create('PEER_TIMEOUT', 'late'))).toBe('the leader is not responding')
 })

@@ -126,7 +126,7 @@ test.each([
     leadership: { isReady: true, term: 1 },
     topics: { get: (name: string) => (name === topic ? { readQueueNums: 1, attributes: {} } : undefined) },
     store: { queueBounds: () => ({ min: count, max: count }) },
-    wake: (name: string) => woken.add(name),
+    polls: { wake: (name: string) => woken.add(name) },
   }
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only these dependencies are used
   const { deliveries } = new DestinationServices(deps as DestinationServicesDeps)

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
-import { callAsync } from '../../../src/broker/api/broker-api.ts'
 import { ForwardedSession } from '../../../src/broker/api/context.ts'
-import type { OperationName, RequestOf } from '../../../src/broker/api/operations.ts'
+import { callAsync, type OperationName, type RequestOf } from '../../../testkit/operations.ts'
 import { createHarness } from '../../gateway/remoting/bindings/harness.ts'
 import { until } from '../../support/until.ts'
 

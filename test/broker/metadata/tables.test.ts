@@ -95,8 +95,6 @@ const command: fc.Arbitrary<Command> = fc.oneof(
       },
     )
     .map((commits) => offsetCommands.commit(commits)),
-  name.map((topic) => offsetCommands.removeTopic(topic)),
-  name.map((group) => offsetCommands.removeGroup(group)),
   fc
     .record({
       op: fc.constantFrom('lock', 'unlock'),
@@ -253,7 +251,7 @@ test('tracks reset and deleted offsets until the group commits, so that the next
     [1, 0],
   ])
   // Its consumers may still be running with the deleted topic.
-  replica.apply(offsetCommands.removeGroup('g'), 5)
+  replica.offsets.forgetGroup('g')
   expect(moved()).toEqual([[0, undefined]])
 })
 

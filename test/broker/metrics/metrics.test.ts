@@ -44,10 +44,8 @@ const empty = new Histogram()
 
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
-  meters: { throttled: () => [] },
   owners: { ownerOf: () => '' },
   ledger: { usage: () => [] },
-  reader: { allStats: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
   stats: {
     sums: () => [],

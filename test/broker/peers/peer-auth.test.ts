@@ -24,6 +24,10 @@ const identityOf = (id: string): Identity => ({
   clusterId: 'c',
   incarnation: id,
   peerAddress: undefined,
+  brokerName: 'broker-a',
+  brokerClusterName: 'DefaultCluster',
+  featureLevel: 1,
+  supportedLevel: 1,
   maxUnflushedBytes: 1,
   nowMs: 0,
 })
@@ -89,12 +93,12 @@ describe('an attacker connecting to a node', () => {
     await fixture.settle()
     for (const nonce of [[], [newNonce()]]) {
       const { socket, frames } = await fixture.dial(0)
-      socket.send(PeerFrameKind.hello, { ...hello, commandVersion: 1, clusterId: 'guess' }, nonce)
+      socket.send(PeerFrameKind.hello, { ...hello, supportedLevel: 7, clusterId: 'guess' }, nonce)
       for (let id = 0; id < 2; id++) socket.send(PeerFrameKind.request, { id, method: 'record' }, [])
       expect(frames.at(-1)).toMatchObject({ kind: PeerFrameKind.rejection, payload: empty })
       expect(frames.at(-1)?.meta).toMatchObject({ reason: expect.stringMatching(/^authentication failed/) })
     }
-    expect([events, a.commandVersionOf(['n1'], 2), b.isReachable('n0')]).toEqual([[], 2, true])
+    expect([events, a.supportedLevelOf('n1'), b.isReachable('n0')]).toEqual([[], 1, true])
     expect(fixture.log.texts).toEqual(['a connection to the peer port failed authentication'])
   })
 

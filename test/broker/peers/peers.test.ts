@@ -42,6 +42,10 @@ function node(
     clusterId: more.clusterId,
     incarnation: more.incarnation ?? `${id}-1`,
     peerAddress: `${listen.host}:${listen.port}`,
+    brokerName: 'broker-a',
+    brokerClusterName: 'DefaultCluster',
+    featureLevel: 1,
+    supportedLevel: 1,
     maxUnflushedBytes: more.maxUnflushedBytes ?? 1,
   }
   const known = more.known ?? addresses
@@ -274,6 +278,10 @@ describe('Peers', () => {
         id: 'n0',
         clusterId: undefined,
         peerAddress: 'a:1',
+        brokerName: 'broker-a',
+        brokerClusterName: 'DefaultCluster',
+        featureLevel: 1,
+        supportedLevel: 1,
         maxUnflushedBytes: 1,
         nowMs: 0,
       }
@@ -302,6 +310,10 @@ describe('Peers', () => {
       id: 'n0',
       clusterId: undefined,
       peerAddress: 'a:1',
+      brokerName: 'broker-a',
+      brokerClusterName: 'DefaultCluster',
+      featureLevel: 1,
+      supportedLevel: 1,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
@@ -461,6 +473,10 @@ describe('the peer handshake', () => {
     clusterId: 'c1',
     incarnation: 'i',
     peerAddress: 'a:1',
+    brokerName: 'broker-a',
+    brokerClusterName: 'DefaultCluster',
+    featureLevel: 1,
+    supportedLevel: 1,
     maxUnflushedBytes: 1,
     nowMs: 0,
   }
@@ -470,6 +486,8 @@ describe('the peer handshake', () => {
   test.each([
     ['another group', { ...hello, group: 'h' }],
     ['another cluster', { ...hello, clusterId: 'c2' }],
+    ['a feature level that this build does not support', { ...hello, featureLevel: 2, supportedLevel: 2 }],
+    ['a build below the feature level of the group', { ...hello, supportedLevel: 0 }],
     ['another format', { ...hello, formatVersion: 99 }],
     ['an unknown node without a cluster id', { ...hello, from: 'n7', clusterId: undefined }],
     ['a removed node', { ...hello, from: 'n8' }],

@@ -1,7 +1,7 @@
 /** Quotas on a single node with a manual clock. */
 import { describe, expect, test } from 'vitest'
 import type { RequestContext } from '../../../src/broker/api/context.ts'
-import type { QuotaChange } from '../../../src/broker/api/quota-shapes.ts'
+import type { QuotaChange } from '../../../src/broker/quotas/shapes.ts'
 import { subscriptionGroup } from '../../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { DeliveryThrottle } from '../../../src/broker/quotas/delivery-throttle.ts'
@@ -11,6 +11,7 @@ import { WAITING_BYTES_MAX } from '../../../src/broker/quotas/write-throttle.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { decodeRecords } from '../../../src/message/record.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
+import { operations } from '../../../testkit/operations.ts'
 import { TestSession } from '../../gateway/contract/drivers.ts'
 import { createHarness, pullHeader, sendHeader, type TestReply } from '../../gateway/remoting/bindings/harness.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -42,9 +43,14 @@ async function setUp(...quotas: readonly QuotaChange[]) {
     send(this: void, count: number, { topic = 'T', bytes = 1, queueId = 0, context = first } = {}): void {
       for (let left = count; left > 0; left--) {
         const at = outcomes.push(undefined) - 1
-        harness.broker.call('send', context, { topic, queueId, body: Buffer.alloc(bytes), bornMs: 1 }, (...outcome) => {
-          outcomes[at] = outcome[0] === undefined ? outcome[1].queueOffset : errorCode(outcome[0])
-        })
+        harness.broker.call(
+          operations.send,
+          context,
+          { topic, queueId, body: Buffer.alloc(bytes), bornMs: 1 },
+          (...outcome) => {
+            outcomes[at] = outcome[0] === undefined ? outcome[1].queueOffset : errorCode(outcome[0])
+          },
+        )
       }
     },
     async pass(this: void, ms: number, each = (): void => {}): Promise<void> {

@@ -63,7 +63,7 @@ class Fixture {
       replication: () => this.mode,
       mayBegin: () => true,
       proposing: () => {},
-      commandVersion: () => 2,
+      levelError: () => undefined,
       clock: this.clock,
       options: {
         maxInFlightBytes: 100_000,

@@ -1,27 +1,15 @@
 import { expect, test } from 'vitest'
 import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
 import { popChanges } from '../../../src/broker/pop/checkpoints.ts'
-import { firstVersions } from '../../../src/broker/metadata/command-codec.ts'
 import { lossCommands } from '../../../src/broker/metadata/losses.ts'
 import { offsetCommands } from '../../../src/broker/metadata/consumer-offsets.ts'
-import { QueueLocks } from '../../../src/broker/metadata/queue-locks.ts'
 import { subscriptionGroup } from '../../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
-import { TimerRemovals } from '../../../src/broker/schedule/timer-removals.ts'
 import type { Command } from '../../../src/broker/common/ports.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { NodeTables } from '../../../src/server/node-tables.ts'
-import { defaultLimits } from '../../support/limits.ts'
+import { detachedTables } from '../../support/tables.ts'
 
-function nodeTables(): NodeTables {
-  const locks = new QueueLocks({
-    proposals: { commandWithRecords: () => Promise.reject(new Error('not used')) },
-    clock: new ManualClock(),
-    leaseMs: 60_000,
-  })
-  const timers = new TimerRemovals(() => undefined)
-  return new NodeTables({ options: defaultLimits, locks, timers, beforeTopicDeleted: () => {}, topicDeleted: () => {} })
-}
+const nodeTables = () => detachedTables(new ManualClock())
 
 test.each([
   ['a switch to sync replication accounts for its leader’s early acknowledgements', 4, { replication: 'sync' }, 0],
@@ -40,15 +28,11 @@ test.each([
     tables.begin({ index: at + 1, term: entryTerm })
     tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })
   }
-  expect(tables.losses.early.term).toBe(earlyTerm)
-})
-
-test('every table that takes commands has a minimum command version', () => {
-  expect(Object.keys(firstVersions).sort()).toEqual([...nodeTables().byName.keys()].sort())
+  expect(tables.tables.losses.early.term).toBe(earlyTerm)
 })
 
 test('deleting a topic removes only its own queue locks', () => {
-  const { locks, topics } = nodeTables()
+  const { locks, topics } = nodeTables().tables
   locks.apply('lock', ['CG', 'c1', ['T@0', 'T@1', 'Other@0']])
   const { op, args } = topics.commands.delete('T')
   topics.apply(op, args, { timestampMs: 0 })
@@ -58,7 +42,7 @@ test('deleting a topic removes only its own queue locks', () => {
 test.each([true, false])(
   'deleting a group removes its POP checkpoints only together with its offsets: %s',
   (withOffsets) => {
-    const { groups, checkpoints } = nodeTables()
+    const { groups, checkpoints } = nodeTables().tables
     const popped = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
     checkpoints.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, popped)]])
     const { op, args } = groups.commands.delete('CG', withOffsets)
@@ -72,7 +56,7 @@ test.each(['topic', 'group'])('a recreated %s does not inherit an offset committ
   const apply = ({ table, op, args }: Command): void => {
     tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })
   }
-  const { topics, groups, offsets } = tables
+  const { topics, groups, offsets } = tables.tables
   const commit = offsetCommands.commit([{ topic: 'T', group: 'CG', offsets: new Map([[0, 9]]) }])
   const [create, remove] =
     kind === 'topic'

@@ -1,6 +1,5 @@
 /** Proposals over a log that accepts everything, with a record of their outcomes. */
 import type { Draft } from '../../../src/broker/replication/proposal-flight.ts'
-import { COMMAND_VERSION } from '../../../src/broker/peers/peer-wire.ts'
 import { LocalProposals } from '../../../src/broker/replication/proposals.ts'
 import { QueueCounters } from '../../../src/broker/replication/queue-counters.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
@@ -25,7 +24,7 @@ interface Setup {
   readonly outcomes: string[]
   readonly send: (topic: string, count?: number, bytes?: number) => void
   mode: 'sync' | 'async'
-  commandVersion: number
+  levelError: Error | undefined
 }
 
 export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
@@ -39,7 +38,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     leadership,
     outcomes,
     mode: 'sync',
-    commandVersion: COMMAND_VERSION,
+    levelError: undefined,
     send: (topic, count = 1, bytes = 10) => {
       const drafts = Array.from({ length: count }, () => record(topic, 0, bytes))
       proposals.records(drafts, (error, stored) => {
@@ -70,7 +69,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     replication: () => fixture.mode,
     mayBegin: () => true,
     proposing: (command) => log.proposing.push(command.table),
-    commandVersion: () => fixture.commandVersion,
+    levelError: () => fixture.levelError,
     clock,
     options: {
       maxInFlightBytes: 100_000,

@@ -23,9 +23,9 @@ function frame(kind: FrameKind, command: Uint8Array, trailingBytes = 0): Buffer 
 test('accepts well-formed entries', () => {
   const frames = [
     frame(FrameKind.membership, encodeMembership(membership)),
-    frame(FrameKind.data, pack([1, 'topics', 'initialize', [[]]])),
+    frame(FrameKind.data, pack(['topics', 'initialize', [[]]])),
   ]
-  expect(() => checkReceived(frames, announced)).not.toThrow()
+  expect(() => checkReceived(frames, announced, new Set(['topics']))).not.toThrow()
 })
 
 test.each([
@@ -38,9 +38,11 @@ test.each([
   ['an undecodable membership', frame(FrameKind.membership, pack(7)), announced],
   ['a missing announced membership', frame(FrameKind.empty, Buffer.alloc(0)), announced],
   ['an undecodable command', frame(FrameKind.data, Buffer.from([0xc1])), []],
-  ['a command for an unknown table', frame(FrameKind.data, pack([1, 'nothing', 'x', []])), []],
+  ['a command for an unknown table', frame(FrameKind.data, pack(['nothing', 'x', []])), []],
   ['a malformed record', frame(FrameKind.data, Buffer.alloc(0), 200), []],
   ['a lost-entry marker without its message list', frame(FrameKind.lost, pack('x'), 4), []],
 ])('rejects %s', (_, bytes, memberships) => {
-  expect(() => checkReceived([bytes], memberships)).toThrow(expect.objectContaining({ code: 'RAFT_BAD_ENTRIES' }))
+  expect(() => checkReceived([bytes], memberships, new Set(['topics']))).toThrow(
+    expect.objectContaining({ code: 'RAFT_BAD_ENTRIES' }),
+  )
 })

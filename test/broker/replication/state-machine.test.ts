@@ -53,7 +53,7 @@ function machine(entries: readonly AppliedEntry[], tablesIndex = 0, read?: Read)
   return { subject, events, clock }
 }
 
-const command = encodeCommand({ table: 't', op: 'put', args: [1] }, 1)
+const command = encodeCommand({ table: 't', op: 'put', args: [1] })
 
 describe('StateMachine', () => {
   test('stops immediately during a pending read, and ignores that read’s result', async () => {

@@ -13,7 +13,6 @@ const member = (clientId: string): Member => ({
   version: 0,
   address: '10.0.0.7:1',
   location: { node: undefined, connectionId: 1 },
-  lastHeartbeatMs: 0,
   lastHeartbeatAtMs: 0,
 })
 
@@ -36,10 +35,10 @@ describe('GroupMembers', () => {
     members.set('/other', member('b'))
     const ids = members.clientIds()
     expect(ids).toEqual(['a', 'b'])
-    members.set('/a', { ...member('a'), lastHeartbeatMs: 5 })
+    members.set('/a', { ...member('a'), lastHeartbeatAtMs: 5 })
     members.delete('/other')
     expect(members.clientIds()).toBe(ids)
-    expect([...members].map((one) => one.lastHeartbeatMs)).toEqual([0, 5])
+    expect([...members].map((one) => one.lastHeartbeatAtMs)).toEqual([0, 5])
     members.set('/c', member('c'))
     expect(members.clientIds()).toEqual(['a', 'b', 'c'])
   })

@@ -1,5 +1,4 @@
 /** gRPC has no administration or queue locks, and hides CommitLog offsets. Those come from the broker API. */
-import { callAsync } from '../../../src/broker/api/broker-api.ts'
 import type { Receipt } from '../../../src/broker/api/shapes.ts'
 import { type BrokerErrorCode, brokerError } from '../../../src/broker/common/errors.ts'
 import {
@@ -13,6 +12,7 @@ import { encodeOffsetMessageId } from '../../../src/message/message-id.ts'
 import { parseProperties } from '../../../src/message/properties.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
+import { callAsync } from '../../../testkit/operations.ts'
 import { GrpcClient, message, type Outcome } from '../../../testkit/grpc-client.ts'
 import { until } from '../../support/until.ts'
 import { apiDriver, BROKER_NAME as brokerName, type Driver, PASSWORD, type Queue, TestSession } from './drivers.ts'

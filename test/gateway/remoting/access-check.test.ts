@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { Acls, type PolicyEntry } from '../../../src/broker/metadata/acls.ts'
-import { Users } from '../../../src/broker/metadata/users.ts'
+import { Acls, type PolicyEntry } from '../../../src/broker/auth/acls.ts'
+import { Users } from '../../../src/broker/auth/users.ts'
 import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts.ts'
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'

@@ -1,7 +1,6 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { encodeForwardedReply, forwardableCall } from '../../../src/gateway/remoting/forwarding.ts'
-import { RequestDispatcher, type RequestDispatcherDeps } from '../../../src/gateway/remoting/request-dispatcher.ts'
-import { LeaderLocator } from '../../../src/broker/group/leader-locator.ts'
+import { brokerError } from '../../../src/broker/common/errors.ts'
+import { RequestDispatcher } from '../../../src/gateway/remoting/request-dispatcher.ts'
 import { withClientFallbacks } from '../../../src/gateway/remoting/client-fallbacks.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
@@ -12,12 +11,10 @@ import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Call, type Reply, route } from '../../../src/remoting/route.ts'
 import { RemotingServer } from '../../../src/remoting/server.ts'
+import { FORWARD_TIMEOUT_MS, forwardingNode, type ForwardingOptions } from '../../support/forwarding.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode, Version } from '../../../src/lib/client-versions.ts'
-import { type ForwarderDeps, Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
-
-const TIMEOUT_MS = 2_500
 
 function callOf({
   code,
@@ -43,25 +40,7 @@ function callOf({
 }
 
 /** The dispatcher of a starting node that knows no leader. */
-function createDispatcher({
-  clock,
-  leadership = { isReady: false, isAlone: false, isReadOnly: false },
-  isDiskFull = () => false,
-}: Pick<RequestDispatcherDeps, 'clock'> & Partial<RequestDispatcherDeps & ForwarderDeps>): RequestDispatcher {
-  const forwarder = new Forwarder({
-    ownId: 'n0',
-    locator: new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 }),
-    peers: {
-      request() {
-        throw new Error('there is no leader')
-      },
-    },
-    isDiskFull,
-    clock,
-    options: { withinMs: TIMEOUT_MS, maxInFlight: 1, maxInFlightBytes: 1_000 },
-  })
-  return new RequestDispatcher({ leadership, forwarder, peers: { handle() {} }, clock, log: silentLog })
-}
+const createDispatcher = (options: ForwardingOptions): RequestDispatcher => forwardingNode(options).dispatcher
 
 /** The response that a client receives if no leader is found within the forwarding timeout. */
 function responseWithoutLeader({
@@ -74,11 +53,11 @@ function responseWithoutLeader({
   readonly isDiskFull?: boolean
 } = {}): Reply | undefined {
   const clock = new ManualClock()
-  const dispatcher = createDispatcher({ clock, isDiskFull: () => isDiskFull })
+  const dispatcher = createDispatcher({ clock, isDiskFull })
   const replies: Reply[] = []
   const call = callOf({ code, language, respond: (reply) => replies.push(reply) })
   dispatcher.router.dispatch(call)
-  clock.advance(TIMEOUT_MS - 100)
+  clock.advance(FORWARD_TIMEOUT_MS - 100)
   expect(replies).toEqual([])
   clock.advance(200)
   return replies[0]
@@ -189,34 +168,29 @@ describe('client fallbacks', () => {
   })
 })
 
-/**
- * A follower of n1. `requests` records the forwarded body sizes and `targets` the peers. Without `responseFrom`, peers never
- * respond.
- */
-function follower(responseFrom?: (peer: string) => Reply) {
+/** A follower of n1 that is still recovering. Without `responseFrom`, peers never respond. */
+function follower(responseFrom?: (peer: string) => Reply | undefined) {
   const clock = new ManualClock()
-  const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
-  const requests: number[] = []
-  const targets: string[] = []
-  const forwarder = new Forwarder({
-    ownId: 'n0',
-    locator,
-    peers: {
-      request(peer, { payload = [] }, done) {
-        targets.push(peer)
-        requests.push(payload[0]?.byteLength ?? 0)
-        if (responseFrom !== undefined)
-          done(undefined, { meta: encodeForwardedReply(responseFrom(peer)).meta, payload: Buffer.alloc(0) })
-      },
-    },
-    isDiskFull: () => false,
-    clock,
-    options: { withinMs: TIMEOUT_MS, maxInFlight: 2, maxInFlightBytes: 1_000 },
-  })
-  locator.learn('n1', { role: 'leader', leader: 'n1', term: 2 })
-  const forwarding = { forward: (call: Call) => forwarder.forward(forwardableCall(call, false, () => undefined)) }
-  return { clock, forwarding, locator, requests, targets }
+  const respond: ForwardingOptions['respond'] = ({ peer }) => {
+    const reply = responseFrom?.(peer)
+    return reply && (reply.code === 14 ? [brokerError('BROKER_NOT_LEADER', '')] : [undefined, reply])
+  }
+  const { dispatcher, elect, forwarded } = forwardingNode({ clock, limits: { count: 2, bytes: 1_000 }, respond })
+  elect('n1', 2)
+  const forward = (call: Call): void => dispatcher.router.dispatch(call)
+  return { clock, forward, elect, requests: forwarded, targets: () => forwarded.map(({ peer }) => peer) }
 }
+
+test('a rejected retry of a send does not hide that the first attempt may have stored it', () => {
+  const { clock, forward, elect, requests } = follower((peer) => (peer === 'n2' ? { code: 2 } : undefined))
+  const replies: Reply[] = []
+  forward(callOf({ code: RequestCode.SEND_MESSAGE_V2, respond: (reply) => replies.push(reply) }))
+  clock.turn()
+  elect('n2', 3)
+  clock.advance(300)
+  expect(requests[1]?.request).toEqual(requests[0]?.request)
+  expect(replies).toMatchObject([{ code: 1, remark: expect.stringMatching(/^UNKNOWN/) }])
+})
 
 test.each([
   [
@@ -226,9 +200,9 @@ test.each([
   ],
   ['END_TRANSACTION is forwarded even if its client disconnected', RequestCode.END_TRANSACTION, 2],
 ])('%s', (_what, code, forwardedCount) => {
-  const { clock, forwarding, requests } = follower()
+  const { clock, forward, requests } = follower()
   const [connected, disconnected] = [new FakeOrigin(), new FakeOrigin()]
-  for (const connection of [connected, disconnected]) forwarding.forward(callOf({ code, connection }))
+  for (const connection of [connected, disconnected]) forward(callOf({ code, connection }))
   disconnected.close()
   clock.turn()
   expect(requests).toHaveLength(forwardedCount)
@@ -238,36 +212,36 @@ test.each([
   [RequestCode.SEND_MESSAGE_V2, { forwarded: true, queueId: 3 }],
   [RequestCode.GET_MAX_OFFSET, { queueId: 3 }],
 ])('the response to request %i is marked as forwarded only for sends: %o', (code, header) => {
-  const { clock, forwarding } = follower(() => ({ code: 0, header: { queueId: 3 } }))
+  const { clock, forward } = follower(() => ({ code: 0, header: { queueId: 3 } }))
   const headers: unknown[] = []
-  forwarding.forward(callOf({ code, respond: (reply) => headers.push(reply.header) }))
+  forward(callOf({ code, respond: (reply) => headers.push(reply.header) }))
   clock.turn()
   expect(headers).toEqual([header])
 })
 
 test('a request rejected by a stale leader is retried after a backoff, or immediately at a new leader', () => {
-  const { clock, forwarding, locator, targets } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
+  const { clock, forward, elect, targets } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
   const replies: Reply[] = []
-  forwarding.forward(callOf({ code: RequestCode.GET_MAX_OFFSET, respond: (reply) => replies.push(reply) }))
+  forward(callOf({ code: RequestCode.GET_MAX_OFFSET, respond: (reply) => replies.push(reply) }))
   clock.advance(49)
-  expect(targets).toEqual(['n1'])
+  expect(targets()).toEqual(['n1'])
   clock.advance(1)
-  expect(targets).toEqual(['n1', 'n1'])
-  locator.learn('n2', { role: 'leader', leader: 'n2', term: 3 })
-  expect([targets, replies.map(({ code }) => code)]).toEqual([['n1', 'n1', 'n2'], [0]])
+  expect(targets()).toEqual(['n1', 'n1'])
+  elect('n2', 3)
+  expect([targets(), replies.map(({ code }) => code)]).toEqual([['n1', 'n1', 'n2'], [0]])
   clock.advance(200)
-  expect(targets).toHaveLength(3)
+  expect(targets()).toHaveLength(3)
 })
 
 test('a request larger than the in-flight byte limit is forwarded alone', () => {
-  const { clock, forwarding, requests } = follower()
+  const { clock, forward, requests } = follower()
   const replies: Reply[] = []
   const respond = (reply: Reply): unknown => replies.push(reply)
   for (const length of [2_000, 1]) {
-    forwarding.forward(callOf({ code: RequestCode.SEND_MESSAGE_V2, body: Buffer.alloc(length), respond }))
+    forward(callOf({ code: RequestCode.SEND_MESSAGE_V2, body: Buffer.alloc(length), respond }))
   }
   clock.turn()
-  expect(requests).toEqual([2_000])
+  expect(requests).toMatchObject([{ request: { body: Buffer.alloc(2_000) } }])
   expect(replies).toMatchObject([{ code: 2 }])
 })
 

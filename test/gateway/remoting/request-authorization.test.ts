@@ -1,17 +1,13 @@
 import { expect, test } from 'vitest'
-import { FORWARD_METHOD } from '../../../src/gateway/remoting/forwarding.ts'
-import { RequestDispatcher } from '../../../src/gateway/remoting/request-dispatcher.ts'
-import { LeaderLocator } from '../../../src/broker/group/leader-locator.ts'
-import type { ServiceHandler } from '../../../src/broker/peers/service-handlers.ts'
-import { silentLog } from '../../../src/lib/log.ts'
+import { remotingRequest } from '../../../src/gateway/remoting/forwarding.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Reply, route } from '../../../src/remoting/route.ts'
+import { forwardingNode } from '../../support/forwarding.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
-import { Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
 const rejection = { code: 16, remark: 'check signature failed.' }
 const success = { code: 0 }
@@ -20,25 +16,9 @@ const { GET_TOPIC_CONFIG: LEADER_REQUEST, GET_BROKER_CONFIG: LOCAL_REQUEST } = R
 /** A node that rejects all credentials until `state.isKnown` is set. The leader is this node or n1. */
 function createNode({ isLeader }: { readonly isLeader: boolean }) {
   const clock = new ManualClock()
-  const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
-  const leader = isLeader ? 'n0' : 'n1'
-  locator.learn(leader, { role: 'leader', term: 1, leader })
-  const services = new Map<string, ServiceHandler>()
-  const forwarded: unknown[] = []
-  const dispatcher = new RequestDispatcher({
-    leadership: { isReady: isLeader, isAlone: false, isReadOnly: false },
-    forwarder: new Forwarder({
-      ownId: 'n0',
-      locator,
-      peers: { request: (_peer, { meta }) => void forwarded.push(meta) },
-      isDiskFull: () => false,
-      clock,
-      options: { withinMs: 1_000, maxInFlight: 9, maxInFlightBytes: 1_000 },
-    }),
-    peers: { handle: (method, handler) => void services.set(method, handler) },
-    clock,
-    log: silentLog,
-  })
+  const leadership = { isReady: isLeader, isAlone: false, isReadOnly: false }
+  const { dispatcher, forwarded, elect, receive } = forwardingNode({ clock, leadership })
+  elect(isLeader ? 'n0' : 'n1', 1)
   const state = { isKnown: false, checks: 0 }
   const check = () => (state.checks++, state.isKnown ? undefined : rejection)
   const open = (): void => {
@@ -55,17 +35,9 @@ function createNode({ isLeader }: { readonly isLeader: boolean }) {
     dispatcher.router.dispatch({ ...parts, body, oneway: false, connection: new FakeOrigin(), hold() {}, respond })
     return replies
   }
-  const fromPeer = async (isChecked?: boolean): Promise<unknown> => {
-    const head = {
-      code: LEADER_REQUEST,
-      language: 0,
-      version: 479,
-      oneway: false,
-      fields: {},
-      remoteHost: 'h',
-      remotePort: 1,
-    }
-    return (await services.get(FORWARD_METHOD)?.('n1', { ...head, isChecked }, Buffer.alloc(0)))?.meta
+  const fromPeer = async (isChecked = false): Promise<unknown> => {
+    const head = { code: LEADER_REQUEST, language: 0, version: 479, oneway: false, fields: {} }
+    return (await receive(remotingRequest, { ...head, body: Buffer.alloc(0), isChecked }))[1]
   }
   return { clock, state, forwarded, open, dispatch, fromPeer }
 }
@@ -97,8 +69,7 @@ test('a forwarded request is marked as checked, except during recovery', () => {
   state.isKnown = true
   open()
   dispatch(LEADER_REQUEST)
-  expect(forwarded).toMatchObject([{ code: LEADER_REQUEST }, { code: LEADER_REQUEST, isChecked: true }])
-  expect(forwarded[0]).not.toHaveProperty('isChecked')
+  expect(forwarded).toMatchObject([false, true].map((isChecked) => ({ request: { code: LEADER_REQUEST, isChecked } })))
 })
 
 test('a request that waited for recovery is checked afterwards', () => {

@@ -86,7 +86,7 @@ test('only the offsets of messages can be looked up, and the id of a batch finds
   ])
 })
 
-test('a record of an earlier version with the batch bits of sysFlag remains one message', async () => {
+test('a record with the batch bits of sysFlag remains one message', async () => {
   const harness = await StoreHarness.create()
   const body = encodeBatch([0, 1].map((flag) => ({ flag, body: Buffer.from('x'), properties: '' })))
   const properties = Buffer.from('INNER_NUM\u00012\u0002')
@@ -136,14 +136,14 @@ test('a follower rejects a malformed batch record, and a leader clears magic cod
   batch.writeUInt32BE(0xdaa320a7, 4)
   const packed = asBatchRecord(batchDraft(draft(), batch, { start: 0, end: batch.length }), Buffer.alloc(0))
   const frame = new MemoryLog().append([packed], [0, 1])
-  expect(() => checkReceived([frame], [])).not.toThrow()
+  expect(() => checkReceived([frame], [], new Set())).not.toThrow()
   const record = frameRecordsStart(frame, 0)
   const member = recordBodyStart(frame, record)
   // The message count, the transaction type, and a message's size, magic code and body length.
   for (const at of [15, record + 39, member + 3, member + 7, member + 19]) {
     const changed = Buffer.from(frame)
     changed[at] = (changed[at] ?? 0) ^ 4
-    expect(() => checkReceived([changed], []), `byte ${at}`).toThrow('invalid entry')
+    expect(() => checkReceived([changed], [], new Set()), `byte ${at}`).toThrow('invalid entry')
   }
 })
 

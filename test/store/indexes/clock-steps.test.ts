@@ -1,7 +1,6 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { CheckpointReader, encodeCheckpoint } from '../../../src/store/checkpoint/checkpoint-codec.ts'
-import { EMPTY_CLOCK_HISTORY, UNKNOWN_CLOCK_HISTORY, withEntry } from '../../../src/store/common/clock-steps.ts'
+import { EMPTY_CLOCK_HISTORY, withEntry } from '../../../src/store/common/clock-steps.ts'
 import { datedSegments, RetentionClock } from '../../../src/store/commitlog/retention.ts'
 import { StoreHarness } from '../consumequeue/store-harness.ts'
 
@@ -102,16 +101,6 @@ test.prop([fc.array(burst, { minLength: 1, maxLength: 10 })], { numRuns: 25 })(
   },
   60_000,
 )
-
-test('a checkpoint without a clock history is read, and the next entry ends its sorted run', () => {
-  const meta = { index: 7, endOffset: 900, logStart: 0, nextQueueNumber: 1, clockHistory: EMPTY_CLOCK_HISTORY }
-  const draft = { isFull: true, meta, removed: [], queues: [], keyPart: Buffer.alloc(0), queueCount: 0, unitBytes: 0 }
-  const bytes = encodeCheckpoint(draft)
-  const reader = new CheckpointReader()
-  expect(reader.add(Buffer.concat([Buffer.of(1), bytes.subarray(1, 29), bytes.subarray(41)]))).toBe(true)
-  expect(reader.image()).toMatchObject({ ...meta, clockHistory: UNKNOWN_CLOCK_HISTORY })
-  expect(withEntry(UNKNOWN_CLOCK_HISTORY, 900, 5).steps).toMatchObject([{ offset: 900, toMs: 5 }])
-})
 
 test('a flapping clock leaves a bounded history that keeps the largest steps', () => {
   let history = withEntry(withEntry(EMPTY_CLOCK_HISTORY, 0, YEAR_MS), 1, HOUR_MS)

@@ -175,12 +175,12 @@ test('tables that became corrupt while open are not sent to a follower', async (
   await expect(store.read(() => Promise.resolve())).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
 })
 
-test('timer rows are verified when they are read; rows without a checksum are accepted', () => {
+test('timer rows are verified when they are read', () => {
   const timer = { dueMs: 1_000, offset: 64, keyHash: 7 }
   for (const row of rowsAdded(timer)) {
     if (row.type !== 'put') throw new Error('adding a timer only puts rows')
     expect(timerOf(row.key, row.value)).toEqual(timer)
-    expect(timerOf(row.key, row.value.subarray(0, row.value.indexOf('#')))).toEqual(timer)
+    expect(() => timerOf(row.key, row.value.subarray(0, row.value.indexOf('#')))).toThrow('checksum')
     expect(() => timerOf(`${row.key.slice(0, -1)}1`, row.value)).toThrow('checksum')
     expect(() => timerOf(row.key, Buffer.concat([Buffer.from('1'), row.value]))).toThrow('checksum')
   }
@@ -348,11 +348,11 @@ describe('lazy verification of a large timer index', () => {
     expect(failures).toEqual([])
   })
 
-  test('adds partition checksums to the index of an earlier version', async () => {
+  test('restores missing partition checksums', async () => {
     const { directory, open } = await create((level) => level.clear({ gte: '!partition/', lt: '!partition0' }))
-    const migrated = await open()
-    expect(await migrated.due(1e12, 100)).toEqual(timers)
-    await migrated.close()
+    const restored = await open()
+    expect(await restored.due(1e12, 100)).toEqual(timers)
+    await restored.close()
     const level = new Level(directory)
     await level.del(dueKey(timerAt(19)))
     await level.close()

@@ -1,4 +1,6 @@
 /** Administration of topics, groups, offsets, messages and clients. */
+import { adminOperations } from '../../../broker/admin/operations.ts'
+import type { RequestOf } from '../../../broker/api/operation.ts'
 import { encodeLarge } from '../../../net/large-body.ts'
 import type { ClientReply } from '../../../broker/api/context.ts'
 import type { ClientInfo } from '../../../broker/api/shapes.ts'
@@ -134,7 +136,7 @@ const relayReply = ({ status, message, fields, body }: ClientReply): Reply => ({
 const TAG_INDEX = 'T'
 
 const topicBindings: readonly Binding[] = [
-  bind('updateTopics', {
+  bind(adminOperations.updateTopics, {
     code: RequestCode.UPDATE_AND_CREATE_TOPIC,
     header: CreateTopicRequestHeader,
     decode({
@@ -158,26 +160,26 @@ const topicBindings: readonly Binding[] = [
       return { topics: [{ ...topicConfig(topic, settings), attributes: parseAttributeChanges(attributes) }] }
     },
   }),
-  bind('updateTopics', {
+  bind(adminOperations.updateTopics, {
     code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
     header: EmptyHeader,
     decode: (_header, { body }) => ({
       topics: CreateTopicListRequestBody.decode(body).topicConfigList.map(topicFromBody),
     }),
   }),
-  bind('deleteTopic', {
+  bind(adminOperations.deleteTopic, {
     code: RequestCode.DELETE_TOPIC_IN_BROKER,
     header: DeleteTopicRequestHeader,
     invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
     decode: (header) => header,
   }),
-  bind('getTopic', {
+  bind(adminOperations.getTopic, {
     code: RequestCode.GET_TOPIC_CONFIG,
     header: GetTopicConfigRequestHeader,
     decode: (header) => header,
     encode: (topic) => withBody(TopicConfigAndQueueMapping.encode({ ...topicBody(topic), mappingDetail: undefined })),
   }),
-  bind('listTopics', {
+  bind(adminOperations.listTopics, {
     code: RequestCode.GET_ALL_TOPIC_CONFIG,
     header: GetAllTopicConfigRequestHeader,
     decode: ({ topic, topicSeq, maxTopicNum }) => ({ name: topic, from: topicSeq, count: maxTopicNum }),
@@ -192,13 +194,13 @@ const topicBindings: readonly Binding[] = [
       })),
     }),
   }),
-  bind('listSystemTopics', {
+  bind(adminOperations.listSystemTopics, {
     code: RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_BROKER,
     header: EmptyHeader,
     decode: () => ({}),
     encode: (topicList) => withBody(TopicList.encode({ brokerAddr: undefined, topicList })),
   }),
-  bind('getTopicStats', {
+  bind(adminOperations.getTopicStats, {
     code: RequestCode.GET_TOPIC_STATS_INFO,
     header: GetTopicStatsInfoRequestHeader,
     decode: (header) => header,
@@ -210,7 +212,7 @@ const topicBindings: readonly Binding[] = [
         })),
       ),
   }),
-  bind('listGroupsOfTopic', {
+  bind(adminOperations.listGroupsOfTopic, {
     code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
     header: QueryTopicConsumeByWhoRequestHeader,
     decode: (header) => header,
@@ -219,28 +221,28 @@ const topicBindings: readonly Binding[] = [
 ]
 
 const groupBindings: readonly Binding[] = [
-  bind('updateGroups', {
+  bind(adminOperations.updateGroups, {
     code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
     header: EmptyHeader,
     decode: (_header, { body }) => ({ groups: [groupFromBody(SubscriptionGroupConfig.decode(body))] }),
   }),
-  bind('updateGroups', {
+  bind(adminOperations.updateGroups, {
     code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
     header: EmptyHeader,
     decode: (_header, { body }) => ({ groups: SubscriptionGroupList.decode(body).groupConfigList.map(groupFromBody) }),
   }),
-  bind('deleteGroup', {
+  bind(adminOperations.deleteGroup, {
     code: RequestCode.DELETE_SUBSCRIPTIONGROUP,
     header: DeleteSubscriptionGroupRequestHeader,
     decode: ({ groupName, cleanOffset }) => ({ group: groupName, withOffsets: cleanOffset }),
   }),
-  bind('getGroup', {
+  bind(adminOperations.getGroup, {
     code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG,
     header: GetSubscriptionGroupConfigRequestHeader,
     decode: (header) => header,
     encode: (group) => withBody(SubscriptionGroupConfig.encode(groupBody(group))),
   }),
-  bind('listGroups', {
+  bind(adminOperations.listGroups, {
     code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
     header: GetAllSubscriptionGroupRequestHeader,
     decode: ({ group, groupSeq, maxGroupNum }) => ({ name: group, from: groupSeq, count: maxGroupNum }),
@@ -259,13 +261,13 @@ const groupBindings: readonly Binding[] = [
       ),
     }),
   }),
-  bind('setGroupReadable', {
+  bind(adminOperations.setGroupReadable, {
     code: RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN,
     header: UpdateGroupForbiddenRequestHeader,
     decode: (header) => header,
     encode: (readable, { group, topic }) => withBody(GroupForbidden.encode({ group, topic, readable })),
   }),
-  bind('getGroupProgress', {
+  bind(adminOperations.getGroupProgress, {
     code: RequestCode.GET_CONSUME_STATS,
     header: GetConsumeStatsRequestHeader,
     decode: ({ consumerGroup, topic, topicList }) => ({ group: consumerGroup, topic, topics: split(topicList, ';') }),
@@ -277,7 +279,7 @@ const groupBindings: readonly Binding[] = [
         })),
       ),
   }),
-  bind('listGroupProgress', {
+  bind(adminOperations.listGroupProgress, {
     code: RequestCode.GET_BROKER_CONSUME_STATS,
     header: GetConsumeStatsInBrokerRequestHeader,
     decode: ({ isOrder }) => ({ orderedOnly: isOrder }),
@@ -294,13 +296,13 @@ const groupBindings: readonly Binding[] = [
       )
     },
   }),
-  bind('listTopicsOfGroup', {
+  bind(adminOperations.listTopicsOfGroup, {
     code: RequestCode.QUERY_TOPICS_BY_CONSUMER,
     header: QueryTopicsByConsumerRequestHeader,
     decode: (header) => header,
     encode: (topicList, _header, { address }) => withBody(TopicList.encode({ brokerAddr: address, topicList })),
   }),
-  bind('getSubscription', {
+  bind(adminOperations.getSubscription, {
     code: RequestCode.QUERY_SUBSCRIPTION_BY_CONSUMER,
     header: QuerySubscriptionByConsumerRequestHeader,
     decode: (header) => header,
@@ -310,7 +312,7 @@ const groupBindings: readonly Binding[] = [
 ]
 
 const offsetBindings: readonly Binding[] = [
-  bind('resetOffsets', {
+  bind(adminOperations.resetOffsets, {
     code: RequestCode.INVOKE_BROKER_TO_RESET_OFFSET,
     header: ResetOffsetRequestHeader,
     decode: ({ group, topic, timestamp, queueId, offset, isForce }) => ({
@@ -323,12 +325,12 @@ const offsetBindings: readonly Binding[] = [
     }),
     encode: (offsetTable) => withBody(ResetOffsetBody.encode({ offsetTable })),
   }),
-  bind('cloneOffsets', {
+  bind(adminOperations.cloneOffsets, {
     code: RequestCode.CLONE_GROUP_OFFSET,
     header: CloneGroupOffsetRequestHeader,
     decode: ({ srcGroup, destGroup, topic, offline }) => ({ fromGroup: srcGroup, group: destGroup, topic, offline }),
   }),
-  bind('listConsumerOffsets', {
+  bind(adminOperations.listConsumerOffsets, {
     code: RequestCode.GET_ALL_CONSUMER_OFFSET,
     header: EmptyHeader,
     decode: () => ({}),
@@ -343,20 +345,20 @@ const offsetBindings: readonly Binding[] = [
         ),
       ),
   }),
-  bind('listDelayOffsets', {
+  bind(adminOperations.listDelayOffsets, {
     code: RequestCode.GET_ALL_DELAY_OFFSET,
     header: EmptyHeader,
     decode: () => ({}),
     encode: (offsets) =>
       withBody(DelayOffsetSerializeWrapper.encode({ dataVersion: noDataVersion, offsetTable: new Map(offsets) })),
   }),
-  bind('getConsumeTimeSpans', {
+  bind(adminOperations.getConsumeTimeSpans, {
     code: RequestCode.QUERY_CONSUME_TIME_SPAN,
     header: QueryConsumeTimeSpanRequestHeader,
     decode: (header) => header,
     encode: (consumeTimeSpanSet) => withBody(QueryConsumeTimeSpanBody.encode({ consumeTimeSpanSet })),
   }),
-  bind('getCorrectionOffsets', {
+  bind(adminOperations.getCorrectionOffsets, {
     code: RequestCode.QUERY_CORRECTION_OFFSET,
     header: QueryCorrectionOffsetRequestHeader,
     decode: ({ topic, compareGroup, filterGroups }) => ({
@@ -369,7 +371,7 @@ const offsetBindings: readonly Binding[] = [
 ]
 
 const messageBindings: readonly Binding[] = [
-  bind('readConsumeQueue', {
+  bind(adminOperations.readConsumeQueue, {
     code: RequestCode.QUERY_CONSUME_QUEUE,
     header: QueryConsumeQueueRequestHeader,
     decode: ({ topic = '', queueId = 0, index = 0, count = 0, consumerGroup }) => ({
@@ -403,11 +405,12 @@ const messageBindings: readonly Binding[] = [
       )
     },
   }),
-  bind('queryMessages', {
+  bind(adminOperations.queryMessages, {
     code: RequestCode.QUERY_MESSAGE,
     header: QueryMessageRequestHeader,
     decode({ topic, key, maxNum, beginTimestamp, endTimestamp, indexType }, { fields }) {
-      const by = fields.get('_UNIQUE_KEY_QUERY') === 'true' ? 'uniqueKey' : indexType === TAG_INDEX ? 'tag' : 'key'
+      const by: RequestOf<typeof adminOperations.queryMessages>['by'] =
+        fields.get('_UNIQUE_KEY_QUERY') === 'true' ? 'uniqueKey' : indexType === TAG_INDEX ? 'tag' : 'key'
       return { topic, by, key, maxCount: maxNum, beginMs: beginTimestamp, endMs: endTimestamp }
     },
     encode: ({ records, lastIndexedMs, lastIndexedOffset }) => ({
@@ -415,7 +418,7 @@ const messageBindings: readonly Binding[] = [
       body: records,
     }),
   }),
-  bind('viewMessage', {
+  bind(adminOperations.viewMessage, {
     code: RequestCode.VIEW_MESSAGE_BY_ID,
     header: ViewMessageRequestHeader,
     decode: (header) => header,
@@ -424,7 +427,7 @@ const messageBindings: readonly Binding[] = [
 ]
 
 const clientBindings: readonly Binding[] = [
-  bind('describeConsumers', {
+  bind(adminOperations.describeConsumers, {
     code: RequestCode.GET_CONSUMER_CONNECTION_LIST,
     header: GetConsumerConnectionListRequestHeader,
     decode: ({ consumerGroup }) => ({ group: consumerGroup }),
@@ -441,13 +444,13 @@ const clientBindings: readonly Binding[] = [
       )
     },
   }),
-  bind('describeProducers', {
+  bind(adminOperations.describeProducers, {
     code: RequestCode.GET_PRODUCER_CONNECTION_LIST,
     header: GetProducerConnectionListRequestHeader,
     decode: (header) => header,
     encode: (members) => withBody(ProducerConnection.encode({ connectionSet: members.map(connectionBody) })),
   }),
-  bind('listProducers', {
+  bind(adminOperations.listProducers, {
     code: RequestCode.GET_ALL_PRODUCER_INFO,
     header: EmptyHeader,
     decode: () => ({}),
@@ -460,7 +463,7 @@ const clientBindings: readonly Binding[] = [
     },
   }),
   // The administrator's signature is removed from relayed fields, because the consumer could replay it.
-  bind('getConsumerRunningInfo', {
+  bind(adminOperations.getConsumerRunningInfo, {
     code: RequestCode.GET_CONSUMER_RUNNING_INFO,
     header: GetConsumerRunningInfoRequestHeader,
     decode: ({ consumerGroup, clientId }, { fields, body }) => ({
@@ -471,7 +474,7 @@ const clientBindings: readonly Binding[] = [
     }),
     encode: relayReply,
   }),
-  bind('consumeMessageDirectly', {
+  bind(adminOperations.consumeMessageDirectly, {
     code: RequestCode.CONSUME_MESSAGE_DIRECTLY,
     header: ConsumeMessageDirectlyResultRequestHeader,
     decode: ({ consumerGroup, clientId, topic, msgId = '' }, { fields }) => ({
@@ -483,7 +486,7 @@ const clientBindings: readonly Binding[] = [
     }),
     encode: relayReply,
   }),
-  bind('getClientOffsets', {
+  bind(adminOperations.getClientOffsets, {
     code: RequestCode.INVOKE_BROKER_TO_GET_CONSUMER_STATUS,
     header: GetConsumerStatusRequestHeader,
     decode: ({ topic, group, clientAddr }) => ({ topic, group, clientId: clientAddr }),

@@ -7,7 +7,7 @@ import type {
   ClientSession,
   Principal,
 } from '../../../broker/api/context.ts'
-import type { OperationName, RequestOf, ResultOf } from '../../../broker/api/operations.ts'
+import type { Operation } from '../../../broker/api/operation.ts'
 import type { Authorizer } from '../../../broker/auth/authorizer.ts'
 import type { BrokerIdentity } from '../../../broker/common/identity.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -30,15 +30,15 @@ export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
     readonly sendId?: string | undefined
   }
 
-export interface BindingSpec<Name extends OperationName, Header> {
+export interface BindingSpec<Request, Result, Header> {
   readonly code: number
   readonly header: HeaderSchema<Header>
   /** The response code for an invalid header. Default SYSTEM_ERROR. */
   readonly invalidHeaderCode?: number
-  readonly decode: (header: Header, frame: RequestFrame) => RequestOf<Name>
+  readonly decode: (header: Header, frame: RequestFrame) => NoInfer<Request>
   /** Default: SUCCESS without content. */
   readonly encode?: (
-    result: ResultOf<Name>,
+    result: Result,
     header: Header,
     identity: RouteDeps['identity'],
     clock: RouteDeps['clock'],
@@ -49,7 +49,7 @@ export interface BindingSpec<Name extends OperationName, Header> {
    * Set for sends, whose frames are many and large. They count towards flow control even when one-way, and their buffers are
    * reused if this returns true for the result.
    */
-  readonly releasesFrame?: (result: ResultOf<Name>) => boolean
+  readonly releasesFrame?: (result: Result) => boolean
 }
 
 export interface RouteDeps {
@@ -65,7 +65,7 @@ export interface RouteDeps {
 
 export interface Binding {
   readonly code: number
-  readonly operation: OperationName
+  readonly operation: Operation
   /** Checks authorization without executing the request. Throws if the request must be decoded and is malformed. */
   denial(authorizer: Authorizer, requester: Requester, frame: RequestFrame): string | undefined
   route(deps: RouteDeps): Route<unknown>
@@ -75,7 +75,10 @@ export const SUCCESS: Reply = { code: ResponseCode.SUCCESS }
 export const withHeader = (header: HeaderRecord): Reply => ({ code: ResponseCode.SUCCESS, header })
 export const withBody = (body: Body): Reply => ({ code: ResponseCode.SUCCESS, body })
 
-export function bind<Name extends OperationName, Header>(operation: Name, spec: BindingSpec<Name, Header>): Binding {
+export function bind<Request, Result, Header>(
+  operation: Operation<Request, Result>,
+  spec: BindingSpec<Request, Result, Header>,
+): Binding {
   const { code, decode, encode, encodeError, releasesFrame } = spec
   return {
     code,

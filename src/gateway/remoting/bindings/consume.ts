@@ -1,6 +1,9 @@
 /** Pulls, offsets, locks, assignment and heartbeats. */
-import type { RequestOf } from '../../../broker/api/operations.ts'
+import type { RequestOf } from '../../../broker/api/operation.ts'
 import type { PullResult, Heartbeat } from '../../../broker/api/shapes.ts'
+import { consumeOperations } from '../../../broker/consume/operations.ts'
+import { produceOperations } from '../../../broker/produce/operations.ts'
+import { sessionOperations } from '../../../broker/sessions/operations.ts'
 import { CLASS_FILTER, isTagExpression } from '../../../broker/sessions/subscription.ts'
 import { LanguageCode } from '../../../lib/client-versions.ts'
 import {
@@ -39,13 +42,17 @@ const PULL_CODES: Readonly<Record<PullResult['outcome'], number>> = {
   offsetMoved: ResponseCode.PULL_OFFSET_MOVED,
 }
 
-function filterOf({ sysFlag, expressionType, subscription }: PullMessageRequestHeader): RequestOf<'pull'>['filter'] {
+function filterOf({
+  sysFlag,
+  expressionType,
+  subscription,
+}: PullMessageRequestHeader): RequestOf<typeof consumeOperations.pull>['filter'] {
   if ((sysFlag & PullFlag.classFilter) !== 0) return { type: CLASS_FILTER, expression: subscription }
   return (sysFlag & PullFlag.subscription) === 0 ? undefined : { type: expressionType, expression: subscription }
 }
 
 const pull = (code: number): Binding =>
-  bind('pull', {
+  bind(consumeOperations.pull, {
     code,
     header: PullMessageRequestHeader,
     decode: (header, { language }) => ({
@@ -79,7 +86,7 @@ const pull = (code: number): Binding =>
     }),
   })
 
-function decodeLocks(_header: unknown, { body }: RequestFrame): RequestOf<'lockQueues'> {
+function decodeLocks(_header: unknown, { body }: RequestFrame): RequestOf<typeof consumeOperations.lockQueues> {
   const { consumerGroup, clientId, mqSet } = LockBatchRequestBody.decode(body)
   return { group: consumerGroup, clientId, queues: mqSet }
 }
@@ -128,7 +135,7 @@ function encodeConsumerIds(consumerIdList: readonly string[]): Reply {
 export const consumeBindings: readonly Binding[] = [
   pull(RequestCode.PULL_MESSAGE),
   pull(RequestCode.LITE_PULL_MESSAGE),
-  bind('sendBack', {
+  bind(produceOperations.sendBack, {
     code: RequestCode.CONSUMER_SEND_MSG_BACK,
     header: ConsumerSendMsgBackRequestHeader,
     decode: ({ group, offset, delayLevel, maxReconsumeTimes, unitMode }) => ({
@@ -139,7 +146,7 @@ export const consumeBindings: readonly Binding[] = [
       unitMode,
     }),
   }),
-  bind('getConsumerOffset', {
+  bind(consumeOperations.getConsumerOffset, {
     code: RequestCode.QUERY_CONSUMER_OFFSET,
     header: QueryConsumerOffsetRequestHeader,
     decode: ({ consumerGroup: group, topic, queueId, setZeroIfNotFound }) => ({
@@ -150,7 +157,7 @@ export const consumeBindings: readonly Binding[] = [
     }),
     encode: (offset) => withHeader({ offset }),
   }),
-  bind('commitOffset', {
+  bind(consumeOperations.commitOffset, {
     code: RequestCode.UPDATE_CONSUMER_OFFSET,
     header: UpdateConsumerOffsetRequestHeader,
     invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
@@ -163,43 +170,43 @@ export const consumeBindings: readonly Binding[] = [
     }),
     encode: ({ wasReset }) => (wasReset ? { ...SUCCESS, remark: 'Offset has been previously reset' } : SUCCESS),
   }),
-  bind('searchOffset', {
+  bind(consumeOperations.searchOffset, {
     code: RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,
     header: SearchOffsetRequestHeader,
     decode: ({ topic, queueId, timestamp, boundaryType }) => ({
       topic,
       queueId,
       timestampMs: timestamp,
-      boundary: boundaryType?.toUpperCase() === 'UPPER' ? 'upper' : 'lower',
+      boundary: boundaryType?.toUpperCase() === 'UPPER' ? ('upper' as const) : ('lower' as const),
     }),
     encode: (offset) => withHeader({ offset }),
   }),
-  bind('getQueueBounds', {
+  bind(consumeOperations.getQueueBounds, {
     code: RequestCode.GET_MAX_OFFSET,
     header: GetMaxOffsetRequestHeader,
     decode: (header) => header,
     encode: ({ max }) => withHeader({ offset: max }),
   }),
-  bind('getQueueBounds', {
+  bind(consumeOperations.getQueueBounds, {
     code: RequestCode.GET_MIN_OFFSET,
     header: GetMinOffsetRequestHeader,
     decode: (header) => header,
     encode: ({ min }) => withHeader({ offset: min }),
   }),
-  bind('getEarliestStoreTime', {
+  bind(consumeOperations.getEarliestStoreTime, {
     code: RequestCode.GET_EARLIEST_MSG_STORETIME,
     header: GetEarliestMsgStoretimeRequestHeader,
     decode: (header) => header,
     encode: (timestamp) => withHeader({ timestamp }),
   }),
-  bind('lockQueues', {
+  bind(consumeOperations.lockQueues, {
     code: RequestCode.LOCK_BATCH_MQ,
     header: EmptyHeader,
     decode: decodeLocks,
     encode: (lockOKMQSet) => withBody(LockBatchResponseBody.encode({ lockOKMQSet })),
   }),
-  bind('unlockQueues', { code: RequestCode.UNLOCK_BATCH_MQ, header: EmptyHeader, decode: decodeLocks }),
-  bind('getAssignment', {
+  bind(consumeOperations.unlockQueues, { code: RequestCode.UNLOCK_BATCH_MQ, header: EmptyHeader, decode: decodeLocks }),
+  bind(consumeOperations.getAssignment, {
     code: RequestCode.QUERY_ASSIGNMENT,
     header: EmptyHeader,
     decode(_header, { body }) {
@@ -213,7 +220,7 @@ export const consumeBindings: readonly Binding[] = [
       return withBody(QueryAssignmentResponseBody.encode({ messageQueueAssignments }))
     },
   }),
-  bind('setRequestMode', {
+  bind(consumeOperations.setRequestMode, {
     code: RequestCode.SET_MESSAGE_REQUEST_MODE,
     header: EmptyHeader,
     decode(_header, { body }) {
@@ -221,7 +228,7 @@ export const consumeBindings: readonly Binding[] = [
       return { group: consumerGroup, ...rest }
     },
   }),
-  bind('listRequestModes', {
+  bind(consumeOperations.listRequestModes, {
     code: RequestCode.GET_ALL_MESSAGE_REQUEST_MODE,
     header: EmptyHeader,
     decode: () => ({}),
@@ -234,7 +241,7 @@ export const consumeBindings: readonly Binding[] = [
       return withBody(MessageRequestModeSerializeWrapper.encode({ messageRequestModeMap }))
     },
   }),
-  bind('heartbeat', {
+  bind(sessionOperations.heartbeat, {
     code: RequestCode.HEART_BEAT,
     header: EmptyHeader,
     decode: (_header, frame) => decodeHeartbeat(frame),
@@ -248,12 +255,12 @@ export const consumeBindings: readonly Binding[] = [
         subscribedApart: spaceSeparated(result?.mismatchedTopics),
       }),
   }),
-  bind('unregisterClient', {
+  bind(sessionOperations.unregisterClient, {
     code: RequestCode.UNREGISTER_CLIENT,
     header: UnregisterClientRequestHeader,
     decode: ({ clientID, producerGroup, consumerGroup }) => ({ clientId: clientID, producerGroup, consumerGroup }),
   }),
-  bind('checkFilter', {
+  bind(sessionOperations.checkFilter, {
     code: RequestCode.CHECK_CLIENT_CONFIG,
     header: EmptyHeader,
     decode(_header, { body }) {
@@ -261,7 +268,7 @@ export const consumeBindings: readonly Binding[] = [
       return { type: expressionType, expression: subString }
     },
   }),
-  bind('listConsumerIds', {
+  bind(sessionOperations.listConsumerIds, {
     code: RequestCode.GET_CONSUMER_LIST_BY_GROUP,
     header: GetConsumerListByGroupRequestHeader,
     decode: ({ consumerGroup }) => ({ group: consumerGroup }),

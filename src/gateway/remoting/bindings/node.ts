@@ -1,6 +1,10 @@
 /** Administration of users, ACLs, the node and its Raft group. */
+import { adminOperations } from '../../../broker/admin/operations.ts'
 import type { UserDetails, AclDetails } from '../../../broker/api/shapes.ts'
+import { authOperations } from '../../../broker/auth/operations.ts'
 import { brokerError } from '../../../broker/common/errors.ts'
+import { groupOperations } from '../../../broker/group/operations.ts'
+import { maintenanceOperations } from '../../../broker/maintenance/operations.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { raftErrors } from '../../../raft/protocol/errors.ts'
 import { UserInfo, AclInfo, UserInfoList, AclInfoList } from '../../../remoting/bodies/auth.ts'
@@ -68,48 +72,60 @@ function encodeRaftError(error: Error): Reply | undefined {
 const encodedRuntimeInfo = new WeakMap<object, Buffer>()
 
 export const nodeBindings: readonly Binding[] = [
-  bind('createUser', { code: RequestCode.AUTH_CREATE_USER, header: UserRequestHeader, decode: decodeUser }),
-  bind('updateUser', { code: RequestCode.AUTH_UPDATE_USER, header: UserRequestHeader, decode: decodeUser }),
-  bind('deleteUser', {
+  bind(authOperations.createUser, {
+    code: RequestCode.AUTH_CREATE_USER,
+    header: UserRequestHeader,
+    decode: decodeUser,
+  }),
+  bind(authOperations.updateUser, {
+    code: RequestCode.AUTH_UPDATE_USER,
+    header: UserRequestHeader,
+    decode: decodeUser,
+  }),
+  bind(authOperations.deleteUser, {
     code: RequestCode.AUTH_DELETE_USER,
     header: UserRequestHeader,
     decode: ({ username = '' }) => ({ username }),
   }),
-  bind('getUser', {
+  bind(authOperations.getUser, {
     code: RequestCode.AUTH_GET_USER,
     header: UserRequestHeader,
     decode: ({ username = '' }) => ({ username }),
     encode: (user) => (user === undefined ? SUCCESS : withBody(UserInfo.encode(userBody(user)))),
   }),
-  bind('listUsers', {
+  bind(authOperations.listUsers, {
     code: RequestCode.AUTH_LIST_USER,
     header: ListUsersRequestHeader,
     decode: (header) => header,
     encode: (users) => (users.length === 0 ? SUCCESS : withBody(UserInfoList.encode(users.map(userBody)))),
   }),
-  bind('updateAcl', { code: RequestCode.AUTH_CREATE_ACL, header: AclRequestHeader, decode: decodeAcl }),
-  bind('updateAcl', { code: RequestCode.AUTH_UPDATE_ACL, header: AclRequestHeader, decode: decodeAcl }),
-  bind('deleteAcl', { code: RequestCode.AUTH_DELETE_ACL, header: DeleteAclRequestHeader, decode: (header) => header }),
-  bind('getAcl', {
+  bind(authOperations.updateAcl, { code: RequestCode.AUTH_CREATE_ACL, header: AclRequestHeader, decode: decodeAcl }),
+  bind(authOperations.updateAcl, { code: RequestCode.AUTH_UPDATE_ACL, header: AclRequestHeader, decode: decodeAcl }),
+  bind(authOperations.deleteAcl, {
+    code: RequestCode.AUTH_DELETE_ACL,
+    header: DeleteAclRequestHeader,
+    decode: (header) => header,
+  }),
+  bind(authOperations.getAcl, {
     code: RequestCode.AUTH_GET_ACL,
     header: AclRequestHeader,
     decode: (header) => header,
     encode: (acl) => (acl === undefined ? SUCCESS : withBody(AclInfo.encode(aclBody(acl)))),
   }),
-  bind('listAcls', {
+  bind(authOperations.listAcls, {
     code: RequestCode.AUTH_LIST_ACL,
     header: ListAclsRequestHeader,
     decode: (header) => header,
     encode: (acls) => (acls.length === 0 ? SUCCESS : withBody(AclInfoList.encode(acls.map(aclBody)))),
   }),
 
-  bind('getConfig', {
+  bind(adminOperations.getConfig, {
     code: RequestCode.GET_BROKER_CONFIG,
     header: EmptyHeader,
     decode: () => ({}),
     encode: ({ text, version }) => ({ ...withHeader({ version: JSON.stringify(version) }), body: Buffer.from(text) }),
   }),
-  bind('updateConfig', {
+  bind(adminOperations.updateConfig, {
     code: RequestCode.UPDATE_BROKER_CONFIG,
     header: EmptyHeader,
     decode: (_header, { body }) => ({ text: body.toString() }),
@@ -118,7 +134,7 @@ export const nodeBindings: readonly Binding[] = [
         ? SUCCESS
         : { code: ResponseCode.SYSTEM_ERROR, remark: saveError, header: { applied: 'true' } },
   }),
-  bind('getRuntimeInfo', {
+  bind(adminOperations.getRuntimeInfo, {
     code: RequestCode.GET_BROKER_RUNTIME_INFO,
     header: EmptyHeader,
     decode: () => ({}),
@@ -128,27 +144,27 @@ export const nodeBindings: readonly Binding[] = [
       return withBody(body)
     },
   }),
-  bind('getStatistic', {
+  bind(adminOperations.getStatistic, {
     code: RequestCode.VIEW_BROKER_STATS_DATA,
     header: ViewBrokerStatsDataRequestHeader,
     decode: ({ statsName, statsKey }) => ({ name: statsName, key: statsKey }),
     encode: ({ minute, hour, day }) =>
       withBody(BrokerStatsData.encode({ statsMinute: minute, statsHour: hour, statsDay: day })),
   }),
-  bind('deleteExpiredSegments', {
+  bind(maintenanceOperations.deleteExpiredSegments, {
     code: RequestCode.DELETE_EXPIRED_COMMITLOG,
     header: EmptyHeader,
     decode: () => ({}),
   }),
   ...[RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE, RequestCode.CLEAN_UNUSED_TOPIC, RequestCode.POP_ROLLBACK].map((code) =>
-    bind('cleanUp', { code, header: EmptyHeader, decode: () => ({}) }),
+    bind(maintenanceOperations.cleanUp, { code, header: EmptyHeader, decode: () => ({}) }),
   ),
 
-  bind('listPendingMessages', {
+  bind(adminOperations.listPendingMessages, {
     code: RaftmqCode.LIST_PENDING_MESSAGES,
     header: ListPendingRequestHeader,
     decode({ kind, topic, maxCount }) {
-      if (kind === 'scheduled' || kind === 'transaction') return { kind, topic, maxCount }
+      if (kind === 'scheduled' || kind === 'transaction') return { kind, topic, maxCount } as const
       throw brokerError('BROKER_INVALID_PARAMETER', `kind must be scheduled or transaction, got ${kind}`)
     },
     encode: ({ messages, isTruncated }) => ({
@@ -160,54 +176,58 @@ export const nodeBindings: readonly Binding[] = [
       body: Buffer.concat(messages.map(({ record }) => record)),
     }),
   }),
-  bind('listConnections', {
+  bind(adminOperations.listConnections, {
     code: RaftmqCode.LIST_CONNECTIONS,
     header: defineHeader({ search: optional(name) }),
     decode: (header) => header,
     encode: (result) => withBody(Buffer.from(JSON.stringify(result))),
   }),
-  bind('getMetadataDigest', {
+  bind(adminOperations.getMetadataDigest, {
     code: RaftmqCode.GET_TABLES_STATE,
     header: EmptyHeader,
     decode: () => ({}),
     encode: (state) => withHeader({ ...state }),
   }),
-  bind('openBackup', {
+  bind(maintenanceOperations.openBackup, {
     code: RaftmqCode.OPEN_BACKUP,
     header: EmptyHeader,
     decode: () => ({}),
     encode: (backup) => withHeader({ ...backup }),
   }),
-  bind('readBackup', {
+  bind(maintenanceOperations.readBackup, {
     code: RaftmqCode.READ_BACKUP,
     header: ReadBackupRequestHeader,
     decode: (header) => header,
     encode: ({ bytes }) => withBody(bytes),
   }),
-  bind('closeBackup', { code: RaftmqCode.CLOSE_BACKUP, header: CloseBackupRequestHeader, decode: (header) => header }),
-  bind('transferLeadership', {
+  bind(maintenanceOperations.closeBackup, {
+    code: RaftmqCode.CLOSE_BACKUP,
+    header: CloseBackupRequestHeader,
+    decode: (header) => header,
+  }),
+  bind(groupOperations.transferLeadership, {
     code: RaftmqCode.TRANSFER_LEADERSHIP,
     header: TransferLeadershipRequestHeader,
     decode: (header) => header,
   }),
-  bind('acceptUntrustedVotes', {
+  bind(groupOperations.acceptUntrustedVotes, {
     code: RaftmqCode.ACCEPT_UNTRUSTED_VOTES,
     header: AcceptUntrustedVotesRequestHeader,
     decode: ({ voters }) => ({ voters: voters.split(',') }),
   }),
-  bind('listMembers', {
+  bind(groupOperations.listMembers, {
     code: RaftmqCode.GET_MEMBERS,
     header: EmptyHeader,
     decode: () => ({}),
     encode: (members) => withBody(Buffer.from(JSON.stringify(members))),
   }),
-  bind('changeMembers', {
+  bind(groupOperations.changeMembers, {
     code: RaftmqCode.CHANGE_MEMBERS,
     header: ChangeMembersRequestHeader,
     decode: (header) => header,
     encodeError: encodeRaftError,
   }),
-  bind('joinMaster', {
+  bind(groupOperations.joinMaster, {
     code: RaftmqCode.JOIN_MASTER,
     header: JoinMasterRequestHeader,
     decode: (header) => header,

@@ -7,10 +7,11 @@
  *     msgOffsetInfo     retryFlag queueId offset,offset,…;…
  *     orderCountInfo    retryFlag qo<queueId>%<offset> count;…
  */
-import type { RequestOf } from '../../../broker/api/operations.ts'
+import type { RequestOf } from '../../../broker/api/operation.ts'
 import type { Receipt, PopResult, PoppedQueue } from '../../../broker/api/shapes.ts'
 import { brokerError } from '../../../broker/common/errors.ts'
 import { ACKS_MAX } from '../../../broker/pop/ack.ts'
+import { popOperations } from '../../../broker/pop/operations.ts'
 import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
 import { BatchAckMessageRequestBody } from '../../../remoting/bodies/queue.ts'
@@ -48,11 +49,11 @@ function decodeAck({
   queueId,
   offset,
   extraInfo,
-}: AckMessageRequestHeader): RequestOf<'ack'> {
+}: AckMessageRequestHeader): RequestOf<typeof popOperations.ack> {
   return { group, topic, queueId, queueOffset: offset, receipt: parseReceipt(extraInfo) }
 }
 
-function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<'ackBatch'> {
+function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<typeof popOperations.ackBatch> {
   // One entry over the limit is enough for the broker to reject the batch.
   const entries = body.length === 0 ? [] : BatchAckMessageRequestBody.decode(body).acks.slice(0, ACKS_MAX + 1)
   let messages = 0
@@ -126,7 +127,7 @@ function orderCountInfo(queues: readonly PoppedQueue[]): string | undefined {
 }
 
 export const popBindings: readonly Binding[] = [
-  bind('pop', {
+  bind(popOperations.pop, {
     code: RequestCode.POP_MESSAGE,
     header: PopMessageRequestHeader,
     decode: (header) => ({
@@ -137,14 +138,14 @@ export const popBindings: readonly Binding[] = [
       extendedMaxCount: header.raftmqMaxMsgNums,
       invisibleMs: header.invisibleTime,
       waitMs: header.pollTime,
-      initMode: header.initMode === 1 ? 'max' : 'min',
+      initMode: header.initMode === 1 ? ('max' as const) : ('min' as const),
       ordered: header.order,
       attemptId: header.attemptId,
       filter: { type: header.expType, expression: header.exp },
     }),
     encode: encodePop,
   }),
-  bind('peek', {
+  bind(popOperations.peek, {
     code: RequestCode.PEEK_MESSAGE,
     header: PeekMessageRequestHeader,
     decode: ({ consumerGroup: group, topic, queueId, maxMsgNums }) => ({ group, topic, queueId, maxCount: maxMsgNums }),
@@ -154,7 +155,7 @@ export const popBindings: readonly Binding[] = [
       return { code: ResponseCode.SUCCESS, remark: 'FOUND', header, body: slices }
     },
   }),
-  bind('waitForMessages', {
+  bind(popOperations.waitForMessages, {
     code: RequestCode.NOTIFICATION,
     header: NotificationRequestHeader,
     decode: ({ consumerGroup: group, topic, queueId, pollTime, order, attemptId, expType, exp }) => ({
@@ -168,15 +169,15 @@ export const popBindings: readonly Binding[] = [
     }),
     encode: ({ hasMessages, tooManyWaiters }) => withHeader({ hasMsg: hasMessages, pollingFull: tooManyWaiters }),
   }),
-  bind('countPopWaiters', {
+  bind(popOperations.countPopWaiters, {
     code: RequestCode.POLLING_INFO,
     header: PollingInfoRequestHeader,
     decode: ({ consumerGroup: group, topic, queueId }) => ({ group, topic, queueId }),
     encode: (pollingNum) => withHeader({ pollingNum }),
   }),
-  bind('ack', { code: RequestCode.ACK_MESSAGE, header: AckMessageRequestHeader, decode: decodeAck }),
-  bind('ackBatch', { code: RequestCode.BATCH_ACK_MESSAGE, header: EmptyHeader, decode: decodeAckBatch }),
-  bind('changeInvisibility', {
+  bind(popOperations.ack, { code: RequestCode.ACK_MESSAGE, header: AckMessageRequestHeader, decode: decodeAck }),
+  bind(popOperations.ackBatch, { code: RequestCode.BATCH_ACK_MESSAGE, header: EmptyHeader, decode: decodeAckBatch }),
+  bind(popOperations.changeInvisibility, {
     code: RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
     header: ChangeInvisibleTimeRequestHeader,
     decode: (header) => ({ ...decodeAck(header), invisibleMs: header.invisibleTime, isUncounted: header.suspend }),

@@ -1,7 +1,9 @@
 /** Sends, replies, recalls and transactions. */
-import type { RequestOf } from '../../../broker/api/operations.ts'
+import type { RequestOf } from '../../../broker/api/operation.ts'
 import type { SendStatus, SendRequest, PartResult } from '../../../broker/api/shapes.ts'
 import { brokerError } from '../../../broker/common/errors.ts'
+import { produceOperations } from '../../../broker/produce/operations.ts'
+import { transactionOperations } from '../../../broker/transaction/operations.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { type PartResponse, encodePartResults } from '../../../message/send-parts.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
@@ -26,11 +28,12 @@ const SEND_CODES: Readonly<Record<SendStatus, number>> = {
   slaveTimeout: ResponseCode.FLUSH_SLAVE_TIMEOUT,
 }
 
-const TRANSACTION_OUTCOMES: ReadonlyMap<number, RequestOf<'endTransaction'>['outcome']> = new Map([
-  [0, 'unknown'],
-  [SysFlag.transactionCommit, 'commit'],
-  [SysFlag.transactionRollback, 'rollback'],
-] as const)
+const TRANSACTION_OUTCOMES: ReadonlyMap<number, RequestOf<typeof transactionOperations.endTransaction>['outcome']> =
+  new Map([
+    [0, 'unknown'],
+    [SysFlag.transactionCommit, 'commit'],
+    [SysFlag.transactionRollback, 'rollback'],
+  ] as const)
 
 function decodeSend(header: SendMessageRequestHeader, { body, sendId }: RequestFrame): SendRequest {
   return {
@@ -54,7 +57,7 @@ function decodeSend(header: SendMessageRequestHeader, { body, sendId }: RequestF
 }
 
 const send = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Binding =>
-  bind('send', {
+  bind(produceOperations.send, {
     code,
     header,
     decode: decodeSend,
@@ -81,7 +84,7 @@ const send = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Bin
   })
 
 const sendReply = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Binding =>
-  bind('sendReply', {
+  bind(produceOperations.sendReply, {
     code,
     header,
     decode: decodeSend,
@@ -103,7 +106,7 @@ export const produceBindings: readonly Binding[] = [
   send(RequestCode.SEND_BATCH_MESSAGE, SendMessageRequestHeader.short),
   sendReply(RequestCode.SEND_REPLY_MESSAGE, SendMessageRequestHeader),
   sendReply(RequestCode.SEND_REPLY_MESSAGE_V2, SendMessageRequestHeader.short),
-  bind('sendMany', {
+  bind(produceOperations.sendMany, {
     code: RaftmqCode.SEND_TO_MANY_QUEUES,
     header: SendToManyQueuesRequestHeader,
     decode: ({ defaultTopic, defaultTopicQueueNums, sendId }, { body }) => ({
@@ -122,13 +125,13 @@ export const produceBindings: readonly Binding[] = [
         : undefined,
     releasesFrame: ({ retainsRequest }) => !retainsRequest,
   }),
-  bind('recall', {
+  bind(produceOperations.recall, {
     code: RequestCode.RECALL_MESSAGE,
     header: RecallMessageRequestHeader,
     decode: ({ topic, recallHandle }) => ({ topic, recallHandle }),
     encode: ({ uniqueKey }, _header, { regionId }) => withHeader({ msgId: uniqueKey, MSG_REGION: regionId }),
   }),
-  bind('endTransaction', {
+  bind(transactionOperations.endTransaction, {
     code: RequestCode.END_TRANSACTION,
     header: EndTransactionRequestHeader,
     decode({ producerGroup, topic, commitLogOffset, tranStateTableOffset, commitOrRollback, fromTransactionCheck }) {
@@ -149,7 +152,7 @@ export const produceBindings: readonly Binding[] = [
       remark: wasAlreadyEnded ? 'the transaction has already ended' : undefined,
     }),
   }),
-  bind('resumeTransactionCheck', {
+  bind(transactionOperations.resumeTransactionCheck, {
     code: RequestCode.RESUME_CHECK_HALF_MESSAGE,
     header: ResumeCheckHalfMessageRequestHeader,
     decode: ({ topic, msgId = '' }) => ({ topic, messageId: msgId }),

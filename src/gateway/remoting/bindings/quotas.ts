@@ -1,5 +1,6 @@
 /** Quotas, a RaftMQ extension. */
-import type { QuotaEntity } from '../../../broker/api/quota-shapes.ts'
+import { quotaOperations } from '../../../broker/quotas/operations.ts'
+import type { QuotaEntity } from '../../../broker/quotas/shapes.ts'
 import { brokerError } from '../../../broker/common/errors.ts'
 import { parseQuotaLimit, QUOTA_LIMIT_MAX, QUOTA_TYPES } from '../../../lib/quota.ts'
 import { QuotaList } from '../../../remoting/bodies/quota.ts'
@@ -28,7 +29,7 @@ function limitOf(field: string, text: string | undefined) {
 }
 
 export const quotaBindings: readonly Binding[] = [
-  bind('setQuota', {
+  bind(quotaOperations.setQuota, {
     code: RaftmqCode.SET_QUOTA,
     header: SetQuotaRequestHeader,
     decode: (header) => ({
@@ -38,13 +39,13 @@ export const quotaBindings: readonly Binding[] = [
       connections: limitOf('connections', header.connections),
     }),
   }),
-  bind('deleteQuota', {
+  bind(quotaOperations.deleteQuota, {
     code: RaftmqCode.DELETE_QUOTA,
     header: DeleteQuotaRequestHeader,
     decode: entityOf,
     encode: (existed) => withHeader({ existed }),
   }),
-  bind('listQuotas', {
+  bind(quotaOperations.listQuotas, {
     code: RaftmqCode.LIST_QUOTAS,
     header: ListQuotasRequestHeader,
     decode: ({ after }) => ({ after }),

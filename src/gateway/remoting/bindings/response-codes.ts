@@ -41,6 +41,7 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
   BROKER_NOT_FOUND: { code: ResponseCode.QUERY_NOT_FOUND },
   BROKER_CONSUMER_OFFLINE: { code: ResponseCode.CONSUMER_NOT_ONLINE },
   BROKER_CLIENT_TIMEOUT: { code: ResponseCode.CONSUME_MSG_TIMEOUT },
+  BROKER_UPGRADE_REQUIRED: { code: ResponseCode.SYSTEM_ERROR },
   BROKER_UNSUPPORTED: { code: ResponseCode.SYSTEM_ERROR },
   BROKER_ILLEGAL_OPERATION: { code: ResponseCode.ILLEGAL_OPERATION },
   BROKER_REMOVED: { code: ResponseCode.SERVICE_NOT_AVAILABLE },

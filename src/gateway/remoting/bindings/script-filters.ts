@@ -1,13 +1,14 @@
 /** Script filters, a RaftMQ extension. The source is the request body, in UTF-8. */
 import { isUtf8 } from 'node:buffer'
 import { brokerError } from '../../../broker/common/errors.ts'
+import { scriptFilterOperations } from '../../../broker/script-filters/operations.ts'
 import { ScriptFilterList } from '../../../remoting/bodies/group.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
 import { GetScriptFiltersRequestHeader, ScriptFilterRequestHeader } from '../../../remoting/headers/group.ts'
 import { type Binding, bind, withBody, withHeader } from './binding.ts'
 
 export const scriptFilterBindings: readonly Binding[] = [
-  bind('setScriptFilter', {
+  bind(scriptFilterOperations.setScriptFilter, {
     code: RaftmqCode.SET_SCRIPT_FILTER,
     header: ScriptFilterRequestHeader,
     decode({ group }, { body }) {
@@ -15,13 +16,13 @@ export const scriptFilterBindings: readonly Binding[] = [
       return { group, source: body.toString() }
     },
   }),
-  bind('deleteScriptFilter', {
+  bind(scriptFilterOperations.deleteScriptFilter, {
     code: RaftmqCode.DELETE_SCRIPT_FILTER,
     header: ScriptFilterRequestHeader,
     decode: ({ group }) => ({ group }),
     encode: (existed) => withHeader({ existed }),
   }),
-  bind('listScriptFilters', {
+  bind(scriptFilterOperations.listScriptFilters, {
     code: RaftmqCode.GET_SCRIPT_FILTERS,
     header: GetScriptFiltersRequestHeader,
     decode: ({ group }) => ({ group }),

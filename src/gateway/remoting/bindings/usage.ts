@@ -1,23 +1,24 @@
 /** Budgets and the rows that are charged to them, a RaftMQ extension. */
+import { adminOperations } from '../../../broker/admin/operations.ts'
 import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../../remoting/bodies/usage.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
 import { EmptyHeader } from '../../../remoting/header.ts'
 import { type Binding, bind, withBody } from './binding.ts'
 
 export const usageBindings: readonly Binding[] = [
-  bind('getUsage', {
+  bind(adminOperations.getUsage, {
     code: RaftmqCode.GET_USAGE,
     header: EmptyHeader,
     decode: (_header, { body }) => UsageQuery.decode(body),
     encode: (budgets) => withBody(UsageReport.encode({ budgets })),
   }),
-  bind('listRows', {
+  bind(adminOperations.listRows, {
     code: RaftmqCode.LIST_ROWS,
     header: EmptyHeader,
     decode: (_header, { body }) => RowQuery.decode(body),
     encode: (page) => withBody(RowPage.encode(page)),
   }),
-  bind('deleteRows', {
+  bind(adminOperations.deleteRows, {
     code: RaftmqCode.DELETE_ROWS,
     header: EmptyHeader,
     decode: (_header, { body }) => RowKeys.decode(body),

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { createHarness } from './harness.ts'
-import { operations, isOperationName, type OperationName } from '../../../../src/broker/api/operations.ts'
+import { operations, isOperationName, type OperationName } from '../../../../testkit/operations.ts'
 import type { Permission } from '../../../../src/broker/api/permissions.ts'
 
 const topic = { topic: 'T', defaultTopic: 'TBW102', readQueueNums: 4, writeQueueNums: 4, perm: 6 }

@@ -154,7 +154,7 @@ describe('the consumers of a group', () => {
     await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
     await harness.sendRequest(34, {}, heartbeatBody('c2', 'BG', { messageModel: 'BROADCASTING' }), { origin: other })
     harness.leadership.isReady = true
-    harness.sessions.onLeaderRegistered()
+    harness.sessions.leaderRegistered()
     await harness.turn()
     expect([notificationCount(one), notificationCount(other)]).toEqual([1, 1])
   })

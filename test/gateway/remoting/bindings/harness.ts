@@ -1,26 +1,24 @@
 /** A single-node broker without Raft, disk or sockets: the real routes, handlers and tables on an in-memory store. */
+import { type AnyFeature, defineFeature } from '../../../../src/broker/api/feature.ts'
+import { createTables, features, type Services, type Tables } from '../../../../src/broker/features.ts'
+import { groupFeature } from '../../../../src/broker/group/feature.ts'
+import { groupHandlers } from '../../../../src/broker/group/handlers.ts'
+import { groupOperations } from '../../../../src/broker/group/operations.ts'
+import { maintenanceFeature } from '../../../../src/broker/maintenance/feature.ts'
+import { maintenanceOperations } from '../../../../src/broker/maintenance/operations.ts'
+import { RunningFeatures } from '../../../../src/broker/node/running-features.ts'
 import { type Log, silentLog } from '../../../../src/lib/log.ts'
 import { seededRandom } from '../../../../src/lib/prng.ts'
 import { RateLimitedLogger } from '../../../../src/lib/rate-limited-logger.ts'
 import { Fields } from '../../../../src/remoting/fields.ts'
 import { type Call, type Origin, type Reply, Router } from '../../../../src/remoting/route.ts'
-import { Admission } from '../../../../src/broker/replication/admission.ts'
 import type { SlaveAcks } from '../../../../src/broker/replication/slave-acks.ts'
-import { AutoCreate } from '../../../../src/broker/metadata/auto-create.ts'
 import { Clients } from '../../../../src/broker/sessions/clients.ts'
-import { ClientServices } from '../../../../src/broker/consume/client-services.ts'
-import { CorruptMessages } from '../../../../src/broker/maintenance/corrupt-messages.ts'
-import { GroupReader } from '../../../../src/broker/consume/group-reader.ts'
 import { ThreadSandbox } from '../../../../src/filter/script/thread-sandbox.ts'
-import { PopServices } from '../../../../src/broker/pop/pop-services.ts'
-import { TopicQueues } from '../../../../src/broker/consume/topic-queues.ts'
 import type { BrokerIdentity } from '../../../../src/broker/common/identity.ts'
 import type { Proposals } from '../../../../src/broker/common/ports.ts'
-import { QueueLocks } from '../../../../src/broker/metadata/queue-locks.ts'
 import { systemGroups } from '../../../../src/broker/metadata/subscription-groups.ts'
 import { systemTopics } from '../../../../src/broker/metadata/topics.ts'
-import { ScheduleServices } from '../../../../src/broker/schedule/schedule-services.ts'
-import { TimerRemovals } from '../../../../src/broker/schedule/timer-removals.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { registryBudgets } from '../../../../src/broker/limits/registries.ts'
 import { FakeOrigin, FakeRelay } from './fakes.ts'
@@ -28,26 +26,14 @@ import { MemoryLog } from './memory-log.ts'
 import { MemoryStore } from './memory-store.ts'
 import { MemoryTimers } from './memory-timers.ts'
 import { LanguageCode } from '../../../../src/lib/client-versions.ts'
-import { BrokerStats } from '../../../../src/broker/stats/broker-stats.ts'
-import { NodeTables } from '../../../../src/server/node-tables.ts'
 import { brokerRoutes } from '../../../../src/gateway/remoting/routes.ts'
 import { AuthThrottle } from '../../../../src/net/auth-throttle.ts'
-import { WritePath } from '../../../../src/broker/produce/write-path.ts'
-import { Deduplicator } from '../../../../src/broker/deduplication/deduplicator.ts'
-import { Backups } from '../../../../src/broker/admin/backups.ts'
+import { Backups } from '../../../../src/broker/maintenance/backups.ts'
 import { brokerError } from '../../../../src/broker/common/errors.ts'
-import type { MqttHandlers } from '../../../../src/broker/mqtt/mqtt-services.ts'
-import { LocalBroker } from '../../../../src/broker/local-broker.ts'
-import { Authorizer } from '../../../../src/broker/auth/authorizer.ts'
-import { handlerDeps } from '../../../../src/server/handler-deps.ts'
 import { errorReplies } from '../../../../src/gateway/remoting/bindings/response-codes.ts'
 import type { BrokerApi } from '../../../../src/broker/api/broker-api.ts'
-import { boundsError, operations } from '../../../../src/broker/api/operations.ts'
 import { assert } from '../../../../src/lib/assert.ts'
 import { defaultLimits } from '../../../support/limits.ts'
-import { DeliveryThrottle } from '../../../../src/broker/quotas/delivery-throttle.ts'
-import { Meters } from '../../../../src/broker/quotas/meters.ts'
-import { WriteThrottle } from '../../../../src/broker/quotas/write-throttle.ts'
 
 export { FakeOrigin } from './fakes.ts'
 export { pullHeader, sendHeader } from './request-headers.ts'
@@ -112,15 +98,17 @@ export function createHarness(
     readBarrier: () => Promise.resolve(),
   }
   const timerIndex = new MemoryTimers()
-  const tables = new NodeTables({
+  const replicated = createTables({
     options: defaultLimits,
-    locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
-    timers: new TimerRemovals(() => timerIndex),
-    beforeTopicDeleted: (topic) => clientServices.beforeTopicDeleted(topic),
-    topicDeleted: () => undefined,
+    proposals,
+    clock,
+    timerIndex: () => timerIndex,
+    deletingTopic: (topic) => services.deletingTopic(topic),
+    topicDeleted() {},
   })
-  for (const [name, table] of tables.byName) log.tables.set(name, table)
-  const { topics, groups, offsets, delayOffsets, halfMessages, requestModes, checkpoints, locks, access } = tables
+  const { tables, ledger, owners } = replicated
+  for (const [name, table] of replicated.byName) log.tables.set(name, table)
+  const { topics, groups } = tables
   const autoCreateTopicEnable = overrides.autoCreate ?? true
   const system = systemTopics({
     clusterName: identity.clusterName,
@@ -136,20 +124,18 @@ export function createHarness(
   topics.apply('initialize', [system], { timestampMs: clock.nowMs() })
   groups.apply('initialize', [systemGroups()], { timestampMs: clock.nowMs() })
   const random = seededRandom(1)
-  const budgets = registryBudgets(tables.ledger, { maxHeldPulls: 0 })
-  const stats = new BrokerStats({ clock, clusterName: identity.clusterName, budget: budgets.statistics })
+  const budgets = registryBudgets(ledger, { maxHeldPulls: 0 })
   const clients = new Clients({ clock, budget: budgets.clients, options: { expireMs: 120_000 } })
   const relay = new FakeRelay(clients)
-  const autoCreate = new AutoCreate({
-    checkRoom: () => {},
-    topics,
-    groups,
-    proposals,
-    options: { autoCreateTopicEnable, autoCreateSubscriptionGroup: true },
-  })
   const dropped: number[] = []
-  const admission = new Admission({ max: overrides.maxSends ?? 1_000, label: 'sends' })
   const options = {
+    brokerName: identity.brokerName,
+    brokerClusterName: identity.clusterName,
+    autoCreateTopicEnable,
+    autoCreateSubscriptionGroup: true,
+    maxWaitingSends: overrides.maxSends ?? 1_000,
+    deduplicationMaxKeys: 1_000,
+    authenticationWhitelist: [],
     authorizationEnabled: false,
     authenticationEnabled: false,
     aclEnable: false,
@@ -200,35 +186,7 @@ export function createHarness(
   }
   /** Other nodes that have a replica of the log. */
   const peers: string[] = []
-  const corrupt = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
-  const shared = { clock, random, log: silentLog, tables, store, corruptMessages: corrupt, stats }
-  const authThrottle = new AuthThrottle({ clock, log: silentLog })
-  const authorizer = new Authorizer({
-    ...access,
-    authThrottle,
-    options: { authenticationWhitelist: [], ...options, brokerClusterName: identity.clusterName },
-  })
   const responses = { isBackedUp: false }
-  const createSandbox = () => new ThreadSandbox(clock)
-  const reader = new GroupReader({ ...shared, scriptFilters: tables.scriptFilters, createSandbox, options })
-  const common = { ...shared, budgets, authorizer, reader, proposals, leadership, autoCreate, options, responses }
-  const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedUncleanly: () => true })
-  const { hold, commits, truncatedQueues, sessions } = clientServices
-  // Not started: tests start and stop the scheduled jobs individually.
-  const schedule = new ScheduleServices({
-    ...common,
-    timers: timerIndex,
-    network: { clients, relay },
-    identity,
-  })
-  log.onStored = (draft, { queueOffset, offset }) => {
-    timerIndex.stored(draft, offset)
-    hold.arrived(draft.topic, draft.queueId, queueOffset + 1)
-    pop.popHold.arrived(draft.topic, draft.queueId)
-  }
-  // There are no other broker groups.
-  const inheritance = { complete: () => Promise.resolve() }
-  const pop = new PopServices({ ...common, inheritance })
   let unique = 0
   const configuration = {
     text: 'a=b\n',
@@ -251,88 +209,73 @@ export function createHarness(
     lossTerm: 0,
     more: { 'raftmq.nodeId': 'n0' },
   }
-  const warnings = new RateLimitedLogger({ clock, log: overrides.log ?? silentLog })
-  const deduplicator = new Deduplicator({
-    table: tables.sends,
-    halfMessages,
-    isSupported: () => false,
-    leadership,
-    clock,
-    options: { deduplicationMaxKeys: 1_000 },
-  })
-  const meters = new Meters(tables.quotas)
-  const throttle = new WriteThrottle({ quotas: tables.quotas, meters, clock })
-  const noPeers = { ids: [], handle: () => undefined, sendRequest: unsupported }
-  const writePath = new WritePath({
-    throttle,
-    ...common,
-    topics,
-    groups,
-    locks,
-    scheduledMessages: schedule.scheduled,
-    admission,
-    deduplicator,
-    slaveAcks: overrides.slaveAcks,
-    appliedIndex: () => 0,
-    supportsBatchRecords: () => true,
-    uniqueId: () => `GENERATED_${unique++}`,
-    identity,
-    warnings,
-  })
-  const broker = new LocalBroker({
-    masterHost: () => Promise.resolve(identity.storeHost),
-    timerIndex,
-    budgets,
-    deliveryThrottle: new DeliveryThrottle({ meters, peers: noPeers, clock }),
-    authorizer,
-    inheritance,
-    mqtt: { handlers: noMqtt, endSession: noMqttState, endShare: noMqttState, deleteRetained: noMqttState },
-    ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
-    metadataDigest: () => tables.digest(clock),
-    stats,
-    reader,
-    clients,
-    autoCreate,
-    admission,
-    topicQueues: new TopicQueues({
-      lookUpRoute: () => Promise.resolve(undefined),
-      topics,
-      brokerName: identity.brokerName,
-      clock,
+  const shared = { clock, identity, leadership, options, log: overrides.log ?? silentLog }
+  /** Stand-ins for the features that need Raft or log files. */
+  const standIns = defineFeature({
+    operations: { ...groupOperations, ...maintenanceOperations },
+    services: () => ({
+      retention: { rejectsSends: false },
+      group: { changeMode: () => Promise.resolve() },
     }),
-    deleteExpiredSegments: () => Promise.resolve(void dropped.push(clock.nowMs())),
-    proposals,
-    leadership,
-    responses,
-    store,
-    identity,
+    handlers: () => ({
+      ...groupHandlers({
+        identity,
+        members,
+        group: { transferLeadership: unsupported, slaves: { join: unsupported } },
+        replica: { acceptUntrustedVotes() {} },
+      }),
+      ...new Backups({ ...shared, ...tables, openBackup: unsupported }).handlers,
+      deleteExpiredSegments: () => void dropped.push(clock.nowMs()),
+      cleanUp: () => undefined,
+    }),
+  })
+  const members = {
+    list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
+    change: unsupported,
+    followerFor: (brokerId: number) => brokerId,
+  }
+  const context = {
+    ...shared,
+    ...tables,
     random,
-    clock,
-    log: overrides.log ?? silentLog,
+    proposals,
+    store,
+    timerIndex,
+    ledger,
+    owners,
+    budgets,
+    clients,
     relay,
+    responses,
+    members,
     configuration,
+    peers: { ids: [], handle() {}, sendRequest: unsupported },
+    replica: { status: () => ({ electedUncleanly: true }) },
+    machine: { appliedIndex: 0 },
+    slaveAcks: overrides.slaveAcks,
+    authThrottle: new AuthThrottle({ clock, log: silentLog }),
+    warnings: new RateLimitedLogger(shared),
+    createSandbox: () => new ThreadSandbox(clock),
+    uniqueId: () => `GENERATED_${unique++}`,
+    isOnlyCopy: () => peers.length === 0,
+    // There are no name servers and no other broker groups.
+    lookUpRoute: () => Promise.resolve(undefined),
+    brokersOf: () => Promise.resolve([]),
+    masterHost: () => Promise.resolve(identity.storeHost),
+    metadataDigest: () => replicated.digest(),
     nodeRuntime: () => Promise.resolve(runtime),
-    changeMode: () => Promise.resolve(),
-    transferLeadership: () => Promise.reject(new Error('not supported in a single-node group')),
-    acceptUntrustedVotes: () => {},
-    members: {
-      list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
-      change: () => Promise.reject(new Error('not supported in a single-node group')),
-      followerFor: (brokerId) => brokerId,
-    },
-    slaves: { join: () => Promise.reject(new Error('slaves are not supported in this harness')) },
-    backups: new Backups({
-      openBackup: () => Promise.reject(brokerError('BROKER_UNSUPPORTED', 'this harness has no log files')),
-      access,
-      leadership,
-      identity,
-      clock,
-      options,
-    }),
-    writePath,
-    deduplicator,
-    options,
-  })
+  }
+  const replaced: readonly AnyFeature[] = [maintenanceFeature, groupFeature]
+  // Not started: tests start and stop the scheduled jobs individually.
+  const services = new RunningFeatures<Tables & Services>(
+    [standIns, ...features.filter((one) => !replaced.includes(one))],
+    context,
+  )
+  const { broker, provided } = services
+  log.onStored = (draft, { queueOffset, offset }) => {
+    timerIndex.stored(draft, offset)
+    services.arrived(draft.topic, draft.queueId, queueOffset + 1)
+  }
   const routes = brokerRoutes({
     broker: checkingShapes(broker),
     identity,
@@ -391,46 +334,22 @@ export function createHarness(
   }
 
   return {
+    ...provided,
+    services,
     broker,
     budgets,
-    authorizer,
     clock,
     log,
-    access,
-    truncatedQueues,
     proposals,
-    checkpoints,
-    reader,
-    requestModes,
-    pop,
     dropped,
     store,
     leadership,
     responses,
-    offsets,
-    locks,
-    topics,
-    groups,
-    commits,
-    hold,
-    stats,
     peers,
-    corruptMessages: corrupt,
     clients,
     relay,
-    sessions,
-    admission,
-    meters,
-    throttle,
-    autoCreate,
-    delayLevels: schedule.levels,
-    delayOffsets,
-    halfMessages,
     timerIndex,
-    schedule,
-    timers: schedule.timers,
-    claims: schedule.claims,
-    transactions: schedule.transactions,
+    claims: provided.schedule.claims,
     options,
     routes,
     origin,
@@ -438,7 +357,7 @@ export function createHarness(
     sendRequest,
     turn,
     /** Simulates a leadership change on this node. */
-    elected: () => clientServices.roleChanged(),
+    elected: () => services.emit('roleChanged'),
   }
 }
 
@@ -446,32 +365,22 @@ export function createHarness(
 function checkingShapes(broker: BrokerApi): BrokerApi {
   return {
     call(operation, context, args, done) {
-      const spec = operations[operation]
       assert(
-        spec.request(args) || boundsError(operation, args) !== undefined,
+        operation.request(args) || operation.boundsError(args) !== undefined,
         'the request of % has its declared shape',
-        operation,
+        operation.name,
       )
       broker.call(operation, context, args, (...outcome) => {
-        assert(outcome[0] !== undefined || spec.result(outcome[1]), 'the result of % has its declared shape', operation)
+        assert(
+          outcome[0] !== undefined || operation.result(outcome[1]),
+          'the result of % has its declared shape',
+          operation.name,
+        )
         done(...outcome)
       })
     },
   }
 }
 
-function unsupported(): never {
-  throw brokerError('BROKER_UNSUPPORTED', 'no remoting request maps to an MQTT operation')
-}
-
-const noMqttState = (): Promise<void> => Promise.resolve()
-const noMqtt: MqttHandlers = {
-  mqttConnect: unsupported,
-  mqttUpdate: unsupported,
-  mqttAuthorize: unsupported,
-  mqttDisconnect: unsupported,
-  mqttPoll: unsupported,
-  mqttRead: unsupported,
-  mqttFetch: unsupported,
-  mqttListRetained: unsupported,
-}
+const unsupported = (): Promise<never> =>
+  Promise.reject(brokerError('BROKER_UNSUPPORTED', 'not supported in a single-node group without log files'))

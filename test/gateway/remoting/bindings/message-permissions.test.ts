@@ -9,8 +9,7 @@ const asApp = { AccessKey: 'app' }
 /** A broker with a user who may access topic `mine` and group G. */
 function createFixture() {
   const harness = createHarness({ options: { authorizationEnabled: true } })
-  const { sendRequest, access } = harness
-  const { users, acls } = access
+  const { sendRequest, users, acls } = harness
   users.apply('create', [{ username: 'app', password: 'p', userType: 'Normal', userStatus: 'enable' }, true])
   users.apply('create', [{ username: 'root', password: 'p', userType: 'Super', userStatus: 'enable' }, true])
   const allowed = { actions: ['Pub', 'Sub', 'Get'], sourceIps: [], decision: 'Allow' }

@@ -468,7 +468,7 @@ test('the checkpoint table survives a snapshot and is cleared when its group is 
   expect(copy.inFlight({ topic: 'T', group: 'CG', queueId: one?.queueId ?? 0 })).toBe(
     harness.checkpoints.inFlight({ topic: 'T', group: 'CG', queueId: one?.queueId ?? 0 }),
   )
-  copy.forget('group', 'CG')
+  copy.forgetGroup('CG', true)
   expect([...copy.rows()]).toEqual([])
 })
 

@@ -255,7 +255,7 @@ describe('a pull without available messages', () => {
     expect(replies).toHaveLength(0)
     harness.clock.advance(500)
     expect(replies[0]).toMatchObject({ code: 19, fields: { nextBeginOffset: 1, maxOffset: 1 } })
-    expect(harness.hold.parkedCount).toBe(0)
+    expect(harness.polls.readerCount).toBe(0)
   })
 
   test('completes before the forwarding timeout if it was forwarded', async () => {
@@ -274,7 +274,7 @@ describe('a pull without available messages', () => {
     origin.close()
     const { getMessages } = harness.stats.counters
     await harness.sendRequest(10, sendHeader('T'), 'late')
-    expect([replies, harness.hold.parkedCount, harness.stats.counters.getMessages]).toEqual([[], 0, getMessages])
+    expect([replies, harness.polls.readerCount, harness.stats.counters.getMessages]).toEqual([[], 0, getMessages])
   })
 
   test('is not held without the suspend flag', async () => {
@@ -312,7 +312,7 @@ test('a held pull returns TOPIC_NOT_EXIST when its topic is deleted', async () =
   const harness = await withMessages(1)
   const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
   await harness.sendRequest(215, { topic: 'T' })
-  harness.hold.wakeAll('T')
+  harness.polls.wakeAll('T')
   expect(replies[0]?.code).toBe(17)
 })
 
@@ -349,7 +349,7 @@ describe('a pull beyond the committed data of a follower', () => {
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 7 }))
     harness.leadership.isReady = true
-    harness.hold.wakeAll()
+    harness.polls.wakeAll()
     expect(replies[0]).toMatchObject({ code: 21, fields: { nextBeginOffset: 2 } })
   })
 })

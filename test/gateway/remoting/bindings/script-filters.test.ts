@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { SCRIPT_FILTERS_MAX, ScriptFilters } from '../../../../src/broker/metadata/script-filters.ts'
+import { SCRIPT_FILTERS_MAX, ScriptFilters } from '../../../../src/broker/script-filters/table.ts'
 import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'

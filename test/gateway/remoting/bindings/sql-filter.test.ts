@@ -55,10 +55,10 @@ describe('a pull with an SQL92 filter', () => {
   test('stays held until a matching message arrives', async () => {
     const harness = await withMessages(1)
     const replies = harness.send(11, sql("TAGS = 'Z'", { queueOffset: 1 }))
-    expect(harness.hold.parkedCount).toBe(1)
+    expect(harness.polls.readerCount).toBe(1)
     await harness.sendRequest(10, sendHeader('T'), 'no')
     expect(replies).toEqual([])
-    expect(harness.hold.parkedCount).toBe(1)
+    expect(harness.polls.readerCount).toBe(1)
     await harness.sendRequest(10, sendHeader('T', { properties: 'TAGS\u0001Z\u0002' }), 'yes')
     expect(bodies(replies[0])).toEqual(['yes'])
     expect(replies[0]?.fields['nextBeginOffset']).toBe(3)

@@ -1,0 +1,34 @@
+/** Recognizes retried sends, and repeated keys within the window of a topic (docs/concepts/deduplication.md). */
+import { defineFeature, type TableDeps } from '../api/feature.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { Deduplicator, type DeduplicatorDeps } from './deduplicator.ts'
+import { sendsCommands, SendsTable } from './sends-table.ts'
+
+export const deduplicationFeature = defineFeature({
+  tables: ({ topics, owners }: TableDeps & { readonly topics: Topics }) => ({
+    sends: new SendsTable((topic) => topics.has(topic), undefined, {
+      chargeTo: (owner) => owners.chargeTo(owner),
+      ownerOfTopic: (topic) => owners.ownerOf('topics', topic),
+      isAboveAverage: (producerId, unit) => owners.isAboveAverage('producerSessions', producerId, unit),
+    }),
+  }),
+  services: (deps: Omit<DeduplicatorDeps, 'table'> & { readonly sends: SendsTable }) => ({
+    deduplicator: new Deduplicator({ ...deps, table: deps.sends }),
+  }),
+  budgets: {
+    // Its actual limits are constants (`producer-sessions.ts`), which amount to this fraction of the default.
+    producerSessions: {
+      size: 1 / 3,
+      isCache: true,
+      remedy: 'reuse producers',
+      deleteRow: (producerId, { proposals }) => proposals.command(sendsCommands.forgetProducer(producerId)),
+    },
+    deduplicationKeys: {
+      size: 'deduplicationMaxKeys',
+      unitBytes: 250,
+      isCache: true,
+      remedy: 'shorten the windows',
+      deleteRow: (key, { proposals }) => proposals.command(sendsCommands.forgetKeys(key)),
+    },
+  },
+})

@@ -1,0 +1,11 @@
+/** What all ways of consuming share. */
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { CorruptMessages, type CorruptMessagesDeps } from '../maintenance/corrupt-messages.ts'
+import { LongPolls, type LongPollsDeps } from './long-polls.ts'
+
+export const deliveryFeature = defineFeature({
+  services: (deps: BasicDeps & LongPollsDeps & CorruptMessagesDeps) => ({
+    polls: deps.listen(new LongPolls(deps)),
+    corruptMessages: new CorruptMessages(deps),
+  }),
+})

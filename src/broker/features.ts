@@ -1,0 +1,168 @@
+/** The features of the broker, and what a node provides to them. A new feature is added to `features`, and nowhere else. */
+import type { Sandbox } from '../filter/script/sandbox.ts'
+import type { Clock } from '../lib/clock.ts'
+import type { Histogram } from '../lib/histogram.ts'
+import type { Random } from '../lib/prng.ts'
+import type { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
+import type { Host } from '../message/record.ts'
+import type { AuthThrottle } from '../net/auth-throttle.ts'
+import type { Replica } from '../raft/driver/replica.ts'
+import type { MessageStore, TimerIndex } from '../store/index.ts'
+import { adminFeature } from './admin/feature.ts'
+import type { AnyFeature, BasicDeps, Combined, Declared, TableDeps, Wired } from './api/feature.ts'
+import type { GatewayConnection } from './api/shapes.ts'
+import type { AuthorizerDeps } from './auth/authorizer.ts'
+import { authFeature } from './auth/feature.ts'
+import type { BrokerIdentity } from './common/identity.ts'
+import type { Proposals } from './common/ports.ts'
+import type { LiveConfiguration } from './config/live-configuration.ts'
+import type { BrokerOptions } from './config/options.ts'
+import { consumeFeature } from './consume/feature.ts'
+import type { OffsetInheritanceDeps } from './consume/offset-inheritance.ts'
+import type { TopicQueuesDeps } from './consume/topic-queues.ts'
+import { deduplicationFeature } from './deduplication/feature.ts'
+import { deliveryFeature } from './delivery/feature.ts'
+import { groupFeature } from './group/feature.ts'
+import type { GroupServicesDeps } from './group/group-services.ts'
+import type { LeaderLocator } from './group/leader-locator.ts'
+import type { Members } from './group/members.ts'
+import { jmsFeature } from './jms/feature.ts'
+import type { Ledger, LedgerDeps } from './limits/ledger.ts'
+import type { RegistryBudgets } from './limits/registries.ts'
+import type { RowOwners, RowOwnersDeps } from './limits/row-owners.ts'
+import { type MaintenanceDeps, maintenanceFeature } from './maintenance/feature.ts'
+import { metadataFeature } from './metadata/feature.ts'
+import type { NodeRuntime } from './metrics/runtime-table.ts'
+import { mqttFeature } from './mqtt/feature.ts'
+import { ReplicatedState, type ReplicatedStateHooks } from './node/replicated-state.ts'
+import type { Peers } from './peers/peers.ts'
+import { popFeature } from './pop/feature.ts'
+import { produceFeature } from './produce/feature.ts'
+import { quotaFeature } from './quotas/feature.ts'
+import type { Leadership } from './replication/leadership.ts'
+import type { Draft } from './replication/proposal-flight.ts'
+import type { SlaveAcks } from './replication/slave-acks.ts'
+import type { StateMachine } from './replication/state-machine.ts'
+import { scheduleFeature } from './schedule/feature.ts'
+import type { TimerRemovals } from './schedule/timer-removals.ts'
+import { scriptFilterFeature } from './script-filters/feature.ts'
+import type { ClientRelay } from './sessions/client-relay.ts'
+import type { Clients } from './sessions/clients.ts'
+import { sessionFeature } from './sessions/feature.ts'
+import { statsFeature } from './stats/feature.ts'
+import { transactionFeature } from './transaction/feature.ts'
+import { type UpgradeDeps, upgradeFeature } from './upgrade/feature.ts'
+
+/** Each feature may use the tables and services of those before it. */
+export const features = [
+  upgradeFeature,
+  metadataFeature,
+  statsFeature,
+  authFeature,
+  quotaFeature,
+  sessionFeature,
+  deliveryFeature,
+  scriptFilterFeature,
+  jmsFeature,
+  consumeFeature,
+  popFeature,
+  scheduleFeature,
+  transactionFeature,
+  deduplicationFeature,
+  maintenanceFeature,
+  produceFeature,
+  mqttFeature,
+  groupFeature,
+  adminFeature,
+] as const
+
+type Features = typeof features
+export type Tables = Combined<Features, 'tables'>
+export type Services = Combined<Features, 'services'>
+export type Operations = Combined<Features, 'operations'>
+export type TableBudgetName = keyof Combined<Features, 'budgets'>
+
+/** What tables are built from. They exist before the node has opened its log. */
+export interface TableContext {
+  readonly options: LedgerDeps['options'] & RowOwnersDeps['options']
+  /** Usable once the node is open. */
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  /** Undefined until the node is open. */
+  readonly timerIndex: ConstructorParameters<typeof TimerRemovals>[0]
+  readonly clock: Clock
+}
+
+/** What services and handlers are built from, besides the tables and each other. */
+export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'log'> {
+  /** Live options: some values change at run time. */
+  readonly options: BrokerOptions
+  readonly configuration: LiveConfiguration
+  readonly identity: BrokerIdentity
+  readonly random: Random
+  /** Returns a new `UNIQ_KEY`. */
+  readonly uniqueId: () => string
+  readonly warnings: RateLimitedLogger
+  readonly createSandbox: () => Sandbox
+  /** Stops the node after a disk failure or a violated invariant. */
+  readonly fatal: (error: Error) => void
+
+  readonly leadership: Leadership
+  readonly replica: Replica<Draft>
+  readonly machine: StateMachine
+  readonly members: Members
+  /** Present on a SYNC_MASTER. */
+  readonly slaveAcks: SlaveAcks | undefined
+  readonly latencies: { readonly commit: Histogram; readonly fsync: Histogram }
+  readonly isInstallingSnapshot: () => boolean
+  /** Resolves when the proposals in flight are complete, or after `withinMs`. */
+  readonly drain: (withinMs: number) => Promise<void>
+
+  readonly store: MessageStore
+  readonly timerIndex: TimerIndex
+  /** The log and the files next to it. */
+  readonly state: MaintenanceDeps['state'] & GroupServicesDeps['state'] & UpgradeDeps['state']
+  /** Whether no other replica could repair a corrupt entry. */
+  readonly isOnlyCopy: () => boolean
+
+  readonly ledger: Ledger
+  readonly owners: RowOwners
+  /** The budgets of what clients make this node hold in memory only. */
+  readonly budgets: RegistryBudgets
+  readonly authThrottle: AuthThrottle
+  /** Present with `aclEnable=true`. */
+  readonly plainAcl: AuthorizerDeps['plainAcl']
+
+  readonly peers: Peers
+  readonly locator: LeaderLocator
+  readonly clients: Clients
+  readonly relay: ClientRelay
+  /** Whether too many response bytes are waiting to be written to clients. */
+  readonly responses: { readonly isBackedUp: boolean }
+  readonly gateways: { connections(): Iterable<GatewayConnection> }
+
+  // Lookups in the name servers and in other broker groups.
+  readonly lookUpRoute: TopicQueuesDeps['lookUpRoute']
+  readonly brokersOf: OffsetInheritanceDeps['brokersOf']
+  readonly consumersIn: OffsetInheritanceDeps['consumersIn']
+  readonly groupHosts: GroupServicesDeps['groupHosts']
+  readonly masterHost: () => Promise<Host | undefined>
+
+  readonly nodeRuntime: () => Promise<NodeRuntime>
+  readonly metadataDigest: ReplicatedState['digest']
+}
+
+type ServiceContext = NodeContext & BasicDeps & Tables & { readonly declared: Declared }
+
+// A compile error here names a dependency that neither the contexts nor the features before it provide.
+features satisfies Wired<Features, TableContext & TableDeps, ServiceContext, ServiceContext & Services>
+
+/** The tables of a node. `all` must include `features`. */
+export function createTables(
+  context: TableContext & ReplicatedStateHooks & { readonly isAdminAccount?: (name: string) => boolean },
+  all: readonly AnyFeature[] = features,
+): ReplicatedState<Tables> {
+  const isAdministrator = (name: string): boolean =>
+    state.tables.users.get(name)?.userType === 'Super' || context.isAdminAccount?.(name) === true
+  const state: ReplicatedState<Tables> = new ReplicatedState(all, { ...context, isAdministrator })
+  return state
+}

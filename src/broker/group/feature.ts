@@ -1,0 +1,17 @@
+/** The Raft group: membership, leader placement, the durability mode and loss reports. */
+import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
+import { GroupMode } from '../metadata/group-mode.ts'
+import { Losses } from '../metadata/losses.ts'
+import { GroupServices, type GroupServicesDeps } from './group-services.ts'
+import { groupHandlers } from './handlers.ts'
+import { groupOperations } from './operations.ts'
+
+export const groupFeature = defineFeature({
+  operations: groupOperations,
+  tables({ applying }: TableDeps) {
+    const losses = new Losses()
+    return { losses, mode: new GroupMode(() => losses.account(applying().term)) }
+  },
+  services: (deps: BasicDeps & GroupServicesDeps) => ({ group: deps.listen(new GroupServices(deps)) }),
+  handlers: groupHandlers,
+})

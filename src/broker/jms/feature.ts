@@ -1,0 +1,54 @@
+/** JMS queues, subscriptions and transactions, for the AMQP gateway (docs/client/jms.md). */
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { type ConsumerOffsets, offsetCommands } from '../metadata/consumer-offsets.ts'
+import { keyParts } from '../metadata/table-rows.ts'
+import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
+import { DestinationsTable, type DestinationsTableDeps } from './destinations-table.ts'
+import { destinationHandlers } from './handlers.ts'
+import { jmsOperations } from './operations.ts'
+
+export interface JmsDeps extends Pick<BasicDeps, 'listen'>, Omit<DestinationServicesDeps, 'table'> {
+  readonly jmsTable: DestinationsTable
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
+}
+
+export const jmsFeature = defineFeature({
+  operations: jmsOperations,
+  tables: (deps: DestinationsTableDeps) => ({ jmsTable: new DestinationsTable(deps) }),
+  services: (deps: JmsDeps) => ({
+    destinations: deps.listen(new DestinationServices({ ...deps, table: deps.jmsTable })),
+  }),
+  handlers: destinationHandlers,
+  budgets: {
+    jmsLeases: {
+      size: 1 / 4,
+      remedy: 'close unused AMQP connections',
+      deleteRow: (id, { destinations }) => destinations.leases.closeLease(id),
+    },
+    jmsConsumers: {
+      size: 1 / 2,
+      remedy: 'close unused JMS consumers',
+      deleteRow: (id, { destinations }) => destinations.leases.closeConsumer(id),
+    },
+    jmsSubscriptions: {
+      size: 1 / 2,
+      remedy: 'unsubscribe from unused durable subscriptions',
+      deleteRow: 'group',
+    },
+    jmsTemporaries: {
+      size: 1 / 32,
+      remedy: 'delete unused temporary destinations',
+      deleteRow: (topic, { destinations }) => destinations.deleteTemporary(topic),
+    },
+    jmsBacklogs: {
+      size: 2 / 3,
+      remedy: 'acknowledge messages, and consume those that selectors pass over',
+      deleteRow(key, { offsets: committed, proposals }) {
+        // The committed offset is the first unacknowledged message, so a reset to it loses nothing.
+        const [topic, group, queueId] = keyParts(key)
+        const offsets = new Map([[queueId, committed.get(topic, group, queueId) ?? 0]])
+        return proposals.command(offsetCommands.reset([{ topic, group, offsets }]))
+      },
+    },
+  },
+})

@@ -1,0 +1,107 @@
+/** The operations of the MQTT gateway. */
+import * as field from '../api/fields.ts'
+import { arrayOf, isBoolean, isCount, isInteger, maybe, shape } from '../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../api/operation.ts'
+import { byHandler, forAnyUser, noPermissions, onMqttTopic, toConnectMqtt } from '../api/permissions.ts'
+import { bytes, none, pairs } from '../api/shapes.ts'
+import {
+  MqttAction,
+  mqttConnection,
+  MqttEvents,
+  MqttMessage,
+  MqttRejection,
+  MqttSessionState,
+  seconds,
+} from './shapes.ts'
+
+export const mqttOperations = defineOperations({
+  /** Creates, resumes or takes over the user's session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
+  mqttConnect: operation({
+    request: shape({
+      ...mqttConnection,
+      clientId: field.clientId,
+      isClean: isBoolean,
+      /** The client's Maximum Packet Size. */
+      packetBytesMax: maybe(isCount),
+      expirySeconds: seconds,
+      will: maybe(shape({ message: MqttMessage, delaySeconds: seconds })),
+    }),
+    result: MqttSessionState,
+    placement: 'leader',
+    permissions: ({ will }) => (will === undefined ? [toConnectMqtt] : onMqttTopic(will.message.topic, 'Pub')),
+  }),
+  /**
+   * Applies a connection's actions atomically, once for each `sequence`. Each is authorized on its own: `rejections` are by
+   * position in `actions`. `starts` has the `from` of each subscription. `BROKER_NOT_FOUND`: the session was taken over.
+   */
+  mqttUpdate: operation({
+    request: shape({ ...mqttConnection, sequence: isCount, actions: arrayOf(MqttAction, 4_096) }),
+    result: shape({
+      rejections: pairs(isCount, MqttRejection),
+      starts: arrayOf(isCount),
+      end: isCount,
+      /** Under a quota: how much the next request should publish at most. */
+      batchLimit: maybe(shape({ messages: isCount, bytes: isCount })),
+    }),
+    placement: 'leader',
+    ...byHandler('a session of the connection, and the permission for each action'),
+  }),
+  /** Whether the user may still subscribe to all `filters`. */
+  mqttAuthorize: operation({
+    request: shape({ filters: arrayOf(field.mqttString, field.LIST_LENGTH_MAX) }),
+    result: isBoolean,
+    placement: 'node',
+    ...forAnyUser("it only reports the user's own permissions"),
+  }),
+  mqttDisconnect: operation({
+    request: shape({
+      ...mqttConnection,
+      discardsWill: maybe(isBoolean),
+      expirySeconds: maybe(seconds),
+      cursor: maybe(isCount),
+    }),
+    result: none,
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** Renews a gateway's lease and waits for its events. The sessions in `idle` have nothing to receive before `cursor`. */
+  mqttPoll: operation({
+    request: shape({
+      gateway: field.name,
+      receipt: maybe(field.shortText),
+      waitMs: isInteger,
+      idle: maybe(shape({ tokens: arrayOf(isCount, 1_048_576), cursor: isCount })),
+    }),
+    result: MqttEvents,
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** Reads the MQTT queue. At its end, waits up to `waitMs`. */
+  mqttRead: operation({
+    request: shape({ queueOffset: isCount, waitMs: maybe(isInteger) }),
+    result: shape({ slices: arrayOf(bytes), nextQueueOffset: isCount, end: isCount }),
+    placement: 'replica',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** The records at the first few `queueOffsets`; undefined for one that no longer exists. */
+  mqttFetch: operation({
+    request: shape({ queueOffsets: arrayOf(isCount, 1_024) }),
+    result: shape({ records: arrayOf(maybe(bytes)) }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** A page of the queue offsets in `[from, to)` of the retained messages that match `filter`. `next` continues it. */
+  mqttListRetained: operation({
+    request: shape({ filter: field.mqttString, from: isCount, to: isCount }),
+    result: shape({ queueOffsets: arrayOf(isCount), next: maybe(isCount) }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+})
+
+export type MqttHandlers = Handlers<typeof mqttOperations>

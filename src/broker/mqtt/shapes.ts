@@ -1,0 +1,117 @@
+/** Requests and results of the MQTT operations (`broker/mqtt`). */
+import {
+  arrayOf,
+  between,
+  bytesOf,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isString,
+  literal,
+  either,
+  maybe,
+  shape,
+  tupleOf,
+} from '../../lib/guards.ts'
+import * as field from '../api/fields.ts'
+
+const qos = literal(0, 1, 2)
+export type Qos = Guarded<typeof qos>
+const packetId = between(0, 65_535)
+export const seconds = between(0, 2 ** 32 - 1)
+
+/** Identifies a connection: one run of a gateway, and a number that this run never uses again. */
+export const mqttConnection = { gateway: field.name, token: isCount }
+
+/** An Application Message (MQTT 5 §1.2). */
+export const MqttMessage = shape({
+  topic: field.mqttString,
+  payload: field.payload,
+  qos,
+  retain: isBoolean,
+  expirySeconds: maybe(seconds),
+  isUtf8: maybe(isBoolean),
+  contentType: maybe(field.mqttString),
+  responseTopic: maybe(field.mqttString),
+  correlationData: maybe(bytesOf(65_535)),
+  userProperties: maybe(arrayOf(tupleOf(field.mqttString, field.mqttString), 4_096)),
+})
+export type MqttMessage = Guarded<typeof MqttMessage>
+
+/** `id` is the Subscription Identifier, or 0. */
+const subscriptionOptions = {
+  filter: field.mqttString,
+  qos,
+  noLocal: isBoolean,
+  retainAsPublished: isBoolean,
+  id: isCount,
+}
+
+/** It matches the messages from the queue offset `from` on. */
+export const MqttSubscription = shape({ ...subscriptionOptions, from: isCount })
+export type MqttSubscription = Guarded<typeof MqttSubscription>
+
+/** A message on its way to a subscriber. `share` is the filter of a shared subscription. Without `packetId` it is final. */
+export const MqttDelivery = shape({
+  packetId,
+  queueOffset: isCount,
+  qos,
+  retain: isBoolean,
+  ids: arrayOf(isCount, field.LIST_LENGTH_MAX),
+  share: maybe(field.mqttString),
+  /** The client has sent PUBREC. */
+  isReceived: maybe(isBoolean),
+})
+export type MqttDelivery = Guarded<typeof MqttDelivery>
+
+/** A message of a shared subscription that the leader gave to a session. `serial` increases within the session. */
+export const MqttAssignment = shape({ serial: isCount, queueOffset: isCount, subscription: MqttSubscription })
+export type MqttAssignment = Guarded<typeof MqttAssignment>
+
+const Publish = shape({ kind: literal('publish'), packetId, message: MqttMessage })
+const Subscribe = shape({ kind: literal('subscribe'), subscription: shape(subscriptionOptions) })
+const Unsubscribe = shape({ kind: literal('unsubscribe'), filter: field.mqttString })
+/** Recorded before the message is sent. It advances the session's cursor, or uses up an assignment. */
+const Deliver = shape({
+  kind: literal('deliver'),
+  delivery: MqttDelivery,
+  cursor: maybe(isCount),
+  serial: maybe(isCount),
+  /** The assigned message was not sent, because a packet of this size exceeds the client's limit. */
+  oversizeBytes: maybe(isCount),
+})
+/** From the client: `release` is PUBREL, `received` is PUBREC, and `complete` is PUBACK or PUBCOMP. */
+const Acknowledge = shape({ kind: literal('release', 'received', 'complete'), packetId })
+
+export const MqttAction = either(Publish, either(Acknowledge, either(Deliver, either(Subscribe, Unsubscribe))))
+export type MqttAction = Guarded<typeof MqttAction>
+
+export const MqttRejection = literal('notAuthorized', 'quotaExceeded')
+export type MqttRejection = Guarded<typeof MqttRejection>
+
+export const MqttSessionState = shape({
+  /** The user in whose namespace the client id is. Empty without access control. */
+  username: isString,
+  isResumed: isBoolean,
+  expirySeconds: seconds,
+  subscriptions: arrayOf(MqttSubscription),
+  /** Matching messages before this queue offset are acknowledged or in `inflight`. */
+  cursor: isCount,
+  inflight: arrayOf(MqttDelivery),
+  /** The end of the queue. */
+  end: isCount,
+})
+export type MqttSessionState = Guarded<typeof MqttSessionState>
+
+export const MqttEvents = shape({
+  /** To be sent with the next poll. If the leader did not issue it last, events may be lost, and it returns `owned`. */
+  receipt: isString,
+  /** Connections whose session another connection has taken over, or wants to. */
+  evicted: arrayOf(isCount),
+  /** By token, all assignments that are not delivered yet. */
+  assignments: arrayOf(tupleOf(isCount, arrayOf(MqttAssignment))),
+  /** All connections of the gateway that hold a session. */
+  owned: maybe(arrayOf(isCount)),
+  end: isCount,
+})
+export type MqttEvents = Guarded<typeof MqttEvents>

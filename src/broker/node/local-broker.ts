@@ -1,0 +1,99 @@
+/** The `BrokerApi` that checks bounds, authorizes, executes and audits an operation on this node. */
+import { assert, present } from '../../lib/assert.ts'
+import type { Log } from '../../lib/log.ts'
+import { type BrokerApi, fail } from '../api/broker-api.ts'
+import type { RequestContext } from '../api/context.ts'
+import { wired } from '../api/feature.ts'
+import { type Callback, DEFERRED, type Handler, type LevelGate, type Operation } from '../api/operation.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
+import { brokerError } from '../common/errors.ts'
+import { AdminTurns } from '../limits/admin-turns.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+
+export interface LocalBrokerDeps {
+  /** Both by the name of the operation. */
+  readonly operations: ReadonlyMap<string, Operation>
+  readonly handlers: Readonly<Record<string, Handler<unknown, unknown>>>
+  readonly featureLevel: LevelGate
+  readonly authorizer: Authorizer
+  readonly stats: Pick<BrokerStats, 'rejected'>
+  readonly log: Log
+}
+
+/** `deleteRows` calls other operations, which would wait for the turn that it holds. */
+const takesTurns = ({ audit, name }: Operation): boolean => audit !== undefined && name !== 'deleteRows'
+
+/** Does not forward: the caller checks `dispositionOf` first, as `Forwarder` does. */
+export class LocalBroker implements BrokerApi {
+  readonly #deps: LocalBrokerDeps
+  readonly #implementations = new Map<string, { readonly handler: unknown; readonly level: number }>()
+  readonly #adminTurns = new AdminTurns()
+
+  constructor(deps: LocalBrokerDeps) {
+    this.#deps = deps
+    for (const [name, { featureLevel: level = 1 }] of deps.operations)
+      this.#implementations.set(name, { handler: present(deps.handlers[name], `the handler of ${name}`), level })
+  }
+
+  call<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    callback: Callback<Result>,
+  ): void {
+    const { authorizer, featureLevel, stats } = this.#deps
+    const counted: typeof callback = (...outcome) => {
+      if (outcome[0] !== undefined) stats.rejected(outcome[0])
+      callback(...outcome)
+    }
+    const done = operation.audit === undefined ? counted : this.#audited(operation, context, request, counted)
+    const found = this.#implementations.get(operation.name)
+    if (found === undefined)
+      return done(brokerError('BROKER_UNSUPPORTED', `this node has no operation ${operation.name}`))
+    const refusal = operation.boundsError(request) ?? featureLevel.refusal(found.level, operation.name)
+    if (refusal !== undefined) return done(refusal)
+    const handler: Handler<Request, Result> = wired(found.handler)
+    let result: ReturnType<typeof handler>
+    try {
+      authorizer.check(operation, context, request)
+      const identified = authorizer.identify(context)
+      result = takesTurns(operation) ? this.#inTurn(handler, identified, request) : handler(request, identified, done)
+    } catch (error) {
+      return fail(done, error)
+    }
+    if (result === DEFERRED) return
+    if (result instanceof Promise)
+      result.then(
+        (value) => done(undefined, value),
+        (error: unknown) => fail(done, error),
+      )
+    else done(undefined, result)
+  }
+
+  #inTurn<Request, Result>(
+    handler: Handler<Request, Result>,
+    context: RequestContext,
+    request: Request,
+  ): Promise<Result> {
+    return this.#adminTurns.run(ownerOf(context), () => {
+      const result = handler(request, context, () => {})
+      assert(result !== DEFERRED, 'the handler of an audited operation must return its result')
+      return result
+    })
+  }
+
+  #audited<Request, Result>(
+    operation: Operation<Request, Result>,
+    { session, principal }: RequestContext,
+    request: Request,
+    done: Callback<Result>,
+  ): Callback<Result> {
+    return (...outcome) => {
+      const entry = outcome[0] === undefined ? operation.audit?.(request) : undefined
+      const user = principal.username === '' ? undefined : principal.username
+      if (entry !== undefined) this.#deps.log.info({ client: session.remoteAddress, user, ...entry[1] }, entry[0])
+      done(...outcome)
+    }
+  }
+}

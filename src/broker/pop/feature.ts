@@ -1,0 +1,58 @@
+/** POP consumers: checkpoints, acknowledgements and redelivery. */
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import { Claims } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { type AckDeps, ackHandlers } from './ack.ts'
+import { AcksInFlight } from './acks-in-flight.ts'
+import { BlockedQueues, type BlockedQueuesDeps } from './blocked-queues.ts'
+import { PopProposer } from './checkpoint-proposer.ts'
+import { popChanges, PopCheckpoints } from './checkpoints.ts'
+import { popHandlers, type PopHandlersDeps } from './handlers.ts'
+import { popOperations } from './operations.ts'
+import { orderChanges } from './ordered-pops.ts'
+import { PopRetention, type PopRetentionDeps } from './pop-retention.ts'
+import { Pops, type PopsDeps } from './pops.ts'
+import { PopRevival, type PopRevivalDeps } from './revival.ts'
+
+type PopDeps = BasicDeps &
+  PopRetentionDeps &
+  Omit<PopsDeps & PopRevivalDeps & BlockedQueuesDeps, 'proposer' | 'claims' | 'acks' | 'ordered'> & {
+    readonly leadership: Pick<Leadership, 'term'>
+  }
+
+const PENDING_CHANGES_MAX = 100_000
+
+export const popFeature = defineFeature({
+  operations: popOperations,
+  tables: ({ offsets }: { readonly offsets: ConsumerOffsets }) => ({
+    checkpoints: new PopCheckpoints({
+      offsetOf: ({ topic, group, queueId }) => offsets.get(topic, group, queueId),
+      commit: (queue, queueOffset) => offsets.move(queue, queueOffset),
+      offsetGrowth: ({ topic, group, queueId }) => offsets.growth(topic, group, [queueId]),
+    }),
+  }),
+  services(deps: PopDeps) {
+    const { checkpoints, leadership, listen } = deps
+    const acks = new AcksInFlight()
+    const proposer = new PopProposer({ ...deps, maxPending: PENDING_CHANGES_MAX })
+    const pops = new Pops({ ...deps, proposer, claims: new Claims(leadership) })
+    listen(new PopRevival({ ...deps, acks, claims: new Claims(leadership) }))
+    listen(new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer }))
+    return { acks, proposer, pops, popRetention: new PopRetention(deps) }
+  },
+  handlers: (deps: PopHandlersDeps & AckDeps) => ({ ...popHandlers(deps), ...ackHandlers(deps) }),
+  budgets: {
+    popCheckpoints: {
+      size: 3 / 4,
+      remedy: 'acknowledge popped messages',
+      deleteRow: (key, { proposer, checkpoints }) =>
+        proposer.propose(popChanges.ack(key, [...(checkpoints.get(key)?.pending ?? [])])),
+    },
+    orderedPops: {
+      size: 3 / 4,
+      remedy: 'acknowledge popped messages',
+      deleteRow: (key, { proposer }) => proposer.propose(orderChanges.drop(key)),
+    },
+  },
+})

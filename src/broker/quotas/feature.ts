@@ -1,0 +1,70 @@
+/** Quotas on the rates and connections of users, topics and consumer groups (docs/operations/quotas.md). */
+import { QUOTA_TYPES } from '../../lib/quota.ts'
+import { callAsync } from '../api/broker-api.ts'
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { DeliveryThrottle, type DeliveryThrottleDeps } from './delivery-throttle.ts'
+import { quotaHandlers } from './handlers.ts'
+import { Meters } from './meters.ts'
+import { quotaOperations } from './operations.ts'
+import { QuotaTable } from './quota-table.ts'
+import { WriteThrottle } from './write-throttle.ts'
+
+export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrottleDeps, 'meters'> {
+  readonly quotas: QuotaTable
+  readonly leadership: { readonly isReady: boolean }
+}
+
+export const quotaFeature = defineFeature({
+  operations: quotaOperations,
+  tables: () => ({ quotas: new QuotaTable() }),
+  services({ quotas, peers, leadership, clock, listen }: QuotaDeps) {
+    const meters = listen(new Meters(quotas))
+    const throttle = new WriteThrottle({ quotas, meters, clock })
+    listen({
+      roleChanged() {
+        if (!leadership.isReady) throttle.releaseAll()
+      },
+      close: () => throttle.releaseAll(),
+    })
+    return { meters, throttle, deliveryThrottle: listen(new DeliveryThrottle({ meters, peers, clock })) }
+  },
+  handlers: quotaHandlers,
+  budgets: {
+    quotas: {
+      size: 1 / 3,
+      remedy: 'delete unused quotas, and use defaults',
+      async deleteRow(key, { broker }, context) {
+        const type = QUOTA_TYPES.find((one) => key.startsWith(`${one}:`))
+        if (type !== undefined)
+          await callAsync(broker, quotaOperations.deleteQuota, context, { type, name: key.slice(type.length + 1) })
+      },
+    },
+  },
+  metrics: [
+    {
+      name: 'raftmq_quota_delays_total',
+      type: 'counter',
+      help: 'Times that the quota of a user, topic or group (`type`, `name`) made a request wait on this node',
+      samples: ({ meters }) =>
+        meters.throttled().map(({ type, name, delays }) => ({ labels: { type, name }, value: delays })),
+    },
+    {
+      name: 'raftmq_quota_delay_seconds_total',
+      type: 'counter',
+      help: 'Time for which a quota delayed sends',
+      samples: ({ meters }) =>
+        meters
+          .throttled()
+          .flatMap(({ type, name, delayMs }) =>
+            type === 'group' ? [] : { labels: { type, name }, value: delayMs / 1_000 },
+          ),
+    },
+    {
+      name: 'raftmq_quota_rejections_total',
+      type: 'counter',
+      help: 'Requests rejected because they could not wait for a quota',
+      samples: ({ meters }) =>
+        meters.throttled().map(({ type, name, rejections }) => ({ labels: { type, name }, value: rejections })),
+    },
+  ],
+})

@@ -1,0 +1,11 @@
+/** The heartbeats of clients, and the notifications that follow from them. */
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { ClientSessions, type ClientSessionsDeps } from './client-sessions.ts'
+import { sessionHandlers } from './handlers.ts'
+import { sessionOperations } from './operations.ts'
+
+export const sessionFeature = defineFeature({
+  operations: sessionOperations,
+  services: (deps: BasicDeps & ClientSessionsDeps) => ({ sessions: deps.listen(new ClientSessions(deps)) }),
+  handlers: sessionHandlers,
+})

@@ -1,0 +1,23 @@
+/** The statistics behind `mqadmin` and the metrics. */
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import type { RegistryBudgets } from '../limits/registries.ts'
+import { BrokerStats, type BrokerStatsDeps } from './broker-stats.ts'
+
+export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<BrokerStatsDeps, 'latencies'> {
+  readonly options: { readonly brokerClusterName: string }
+  readonly budgets: Pick<RegistryBudgets, 'statistics'>
+  readonly leadership: { readonly view: Parameters<BrokerStats['roleChanged']>[0] }
+}
+
+export const statsFeature = defineFeature({
+  services(deps: StatsDeps) {
+    const { options, budgets, leadership, listen } = deps
+    const stats = new BrokerStats({ ...deps, clusterName: options.brokerClusterName, budget: budgets.statistics })
+    listen({
+      applied: (command) => stats.applied(command),
+      roleChanged: () => stats.roleChanged(leadership.view),
+      close: () => stats.close(),
+    })
+    return { stats }
+  },
+})

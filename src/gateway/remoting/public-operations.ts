@@ -1,0 +1,57 @@
+/** Serves the operations that features declare as `isPublic`, so that they need no request code or binding of their own. */
+import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
+import { invalidRequest, type Operation } from '../../broker/api/operation.ts'
+import { brokerError } from '../../broker/common/errors.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import { RaftmqCode } from '../../remoting/codes.ts'
+import { name, required } from '../../net/shape.ts'
+import { defineHeader } from '../../remoting/header.ts'
+import { type Route, route } from '../../remoting/route.ts'
+import { protocolRequestOf, usernameOf, withBody } from './bindings/binding.ts'
+import { sessionOf } from './bindings/session.ts'
+
+export interface PublicOperationsDeps {
+  /** Forwards to the leader. */
+  readonly api: BrokerApi
+  readonly operations: ReadonlyMap<string, Operation>
+}
+
+/** Parsing this much JSON takes a few milliseconds. */
+const REQUEST_BYTES_MAX = 262_144
+
+export function publicOperationsRoute({ api, operations }: PublicOperationsDeps): Route<unknown> {
+  const protocolRequest = protocolRequestOf(RaftmqCode.CALL_OPERATION)
+  return route({
+    code: RaftmqCode.CALL_OPERATION,
+    request: defineHeader({ operation: required(name) }),
+    async handle(header, call) {
+      const operation = operations.get(header.operation)
+      if (operation?.isPublic !== true) {
+        const known = [...operations.values()].filter(({ isPublic }) => isPublic).map((one) => one.name)
+        const message = `${JSON.stringify(header.operation.slice(0, 100))} is not a public operation; this node has ${known.join(', ')}`
+        throw brokerError('BROKER_UNSUPPORTED', message)
+      }
+      const request = parseRequest(call.body)
+      if (!operation.request(request)) throw invalidRequest(operation, request)
+      const context = {
+        principal: { username: usernameOf(call) },
+        session: sessionOf(call.connection),
+        protocolRequest,
+      }
+      return withBody(Buffer.from(JSON.stringify((await callAsync(api, operation, context, request)) ?? null)))
+    },
+  })
+}
+
+function parseRequest(body: Buffer): unknown {
+  if (body.length > REQUEST_BYTES_MAX)
+    throw brokerError(
+      'BROKER_INVALID_PARAMETER',
+      `the request has ${body.length} bytes; the maximum is ${REQUEST_BYTES_MAX}`,
+    )
+  try {
+    return JSON.parse(body.toString())
+  } catch (error) {
+    throw brokerError('BROKER_INVALID_PARAMETER', `the request is not JSON: ${errorMessage(error)}`)
+  }
+}

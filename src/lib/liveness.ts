@@ -1,0 +1,69 @@
+/**
+ * Finds the clients or gateways that have been silent for too long. Silence is measured in the time for which this process was
+ * running: after a pause, their heartbeats may still be in the socket buffers.
+ */
+import type { Clock, Timer } from './clock.ts'
+
+export interface LivenessDeps<Peer> {
+  readonly clock: Clock
+  /** The interval between checks, and the most that a pause of this process counts for. */
+  readonly periodMs: number
+  /** The silence of one that was never heard from starts when a check first finds it here. */
+  readonly peers: () => Iterable<Peer>
+  readonly timeoutMs: (peer: Peer) => number
+  /** Called after every check, with the peers that have timed out. They are reported again unless they are removed. */
+  readonly checked: (expired: readonly Peer[]) => void
+}
+
+export class Liveness<Peer extends object> {
+  readonly #deps: LivenessDeps<Peer>
+  /** In running time. */
+  #heardMs = new WeakMap<Peer, number>()
+  #runningMs = 0
+  #checkedMs: number
+  #timer: Timer | undefined
+
+  constructor(deps: LivenessDeps<Peer>) {
+    this.#deps = deps
+    this.#checkedMs = deps.clock.monotonicMs()
+  }
+
+  /** Starts the checks, unless they are running. */
+  start(): void {
+    this.#timer ??= this.#deps.clock.every(this.#deps.periodMs, () => this.#check())
+  }
+
+  /** Stops the checks and forgets every silence, as a leader must when it steps down. */
+  stop(): void {
+    this.#timer?.cancel()
+    this.#timer = undefined
+    this.#heardMs = new WeakMap()
+  }
+
+  heardFrom(peer: Peer): void {
+    this.#heardMs.set(peer, this.#nowMs())
+  }
+
+  silentMs(peer: Peer): number {
+    const nowMs = this.#nowMs()
+    return nowMs - (this.#heardMs.get(peer) ?? nowMs)
+  }
+
+  #nowMs(): number {
+    const { clock, periodMs } = this.#deps
+    return this.#runningMs + Math.min(periodMs, clock.monotonicMs() - this.#checkedMs)
+  }
+
+  #check(): void {
+    const { clock, peers, timeoutMs, checked } = this.#deps
+    const nowMs = (this.#runningMs = this.#nowMs())
+    this.#checkedMs = clock.monotonicMs()
+    const expired: Peer[] = []
+    for (const peer of peers()) {
+      const heardMs = this.#heardMs.get(peer)
+      if (heardMs === undefined) this.#heardMs.set(peer, nowMs)
+      else if (nowMs - heardMs > timeoutMs(peer)) expired.push(peer)
+    }
+    checked(expired)
+  }
+}

@@ -1,0 +1,66 @@
+/**
+ * A feature of the next feature level, which makes this build act as the next version in tests of upgrades. It is as careless as a
+ * feature can be: a leader keeps proposing its commands, and relies on the feature level to refuse them.
+ */
+import { defineFeature } from '../src/broker/api/feature.ts'
+import { defineOperations, operation } from '../src/broker/api/operation.ts'
+import { onCluster } from '../src/broker/api/permissions.ts'
+import { noFields } from '../src/broker/api/shapes.ts'
+import type { Command, ReplicatedTable } from '../src/broker/common/ports.ts'
+import { FEATURE_LEVEL } from '../src/broker/metadata/feature-level.ts'
+import { TableRows } from '../src/broker/metadata/table-rows.ts'
+import { isCount } from '../src/lib/guards.ts'
+
+export const NEXT_LEVEL = FEATURE_LEVEL + 1
+
+const TABLE = 'stamps'
+const STAMP: Command = { table: TABLE, op: 'add', args: [] }
+const STAMP_PERIOD_MS = 500
+
+class Stamps implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = { exempt: 'it has one row' }
+  readonly #rows = new TableRows<number>(this.budget)
+
+  get count(): number {
+    return this.#rows.get('count') ?? 0
+  }
+
+  apply(): number {
+    this.#rows.set('count', this.count + 1)
+    return this.count
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return this.#rows.takeChanges((count) => count)
+  }
+
+  rows(): Iterable<readonly [key: string, value: unknown]> {
+    return this.#rows.sorted((count) => count)
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    this.#rows.load(rows, Number)
+  }
+}
+
+export const nextLevelFeature = defineFeature({
+  featureLevel: NEXT_LEVEL,
+  operations: defineOperations({
+    /** Adds a stamp, and returns their number. */
+    stamp: operation({
+      request: noFields,
+      result: isCount,
+      placement: 'leader',
+      isPublic: true,
+      permissions: onCluster('Update'),
+    }),
+  }),
+  tables: () => ({ stamps: new Stamps() }),
+  services({ clock, proposals, listen }) {
+    const timer = clock.every(STAMP_PERIOD_MS, () => void proposals.command(STAMP).catch(() => undefined))
+    listen({ close: () => timer.cancel() })
+    return {}
+  },
+  handlers: ({ proposals }) => ({ stamp: async () => Number(await proposals.command(STAMP)) }),
+})
