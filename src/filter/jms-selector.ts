@@ -155,7 +155,7 @@ function logical(decisive: boolean, parts: readonly Evaluate[]): Evaluate {
 const ANY_SEQUENCE = -1
 const ANY_CHARACTER = -2
 
-/** Returns only to the latest `%`. A regular expression could backtrack exponentially. */
+/** Matches a LIKE pattern, backtracking only to the latest `%`. A regular expression could backtrack exponentially. */
 function isLike(text: string, pattern: readonly number[]): boolean {
   const widthAt = (at: number): number => ((text.codePointAt(at) ?? 0) > 0xffff ? 2 : 1)
   let [at, next, retryAt, retryNext] = [0, 0, 0, -1]

@@ -135,7 +135,7 @@ function sourceOf(address: string): string {
   return [...head, ...zeros, ...tail].slice(0, 4).join(':')
 }
 
-/** A copy: a slice would keep the whole of a huge string alive. */
+/** Returns a copy, because a slice would keep the whole of a huge string alive. */
 function truncated(text: string): string {
   return Buffer.from(text.slice(0, TEXT_LENGTH_MAX)).toString()
 }

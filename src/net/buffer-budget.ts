@@ -11,7 +11,7 @@ import type { Clock } from '../lib/clock.ts'
 export interface BufferHolder {
   /** The user or address that is charged. It must not change while the holder is tracked. */
   readonly owner: string
-  /** It holds memory for as long as it is connected, so its age says nothing about its progress. */
+  /** A stream holds memory for as long as it is connected, so it is never considered stale because of its age. */
   readonly isStream?: boolean
   /** Bytes held at this moment. */
   readonly bufferedBytes: number
@@ -61,8 +61,8 @@ export class BufferBudget {
   }
 
   /**
-   * Whether memory is nearly exhausted, and both `holder` and its owner use at least an equal share. A protocol that can
-   * refuse single requests does so then, which leaves the rest to others without closing a connection.
+   * Whether memory is nearly exhausted, and both `holder` and its owner use at least an equal share. A protocol that can refuse
+   * single requests should then do so, which leaves the remaining memory to others without closing a connection.
    */
   isOverShare(holder: BufferHolder): boolean {
     if (this.#bytes <= this.#bytesMax * NEARLY_EXHAUSTED) return this.#whole?.isOverShare(holder) === true
@@ -153,7 +153,7 @@ export class BufferBudget {
         holder,
         ownerBytes: this.#ownerBytes.get(holder.owner) ?? 0,
         staleMs: holder.isStream === true ? 0 : Math.max(0, nowMs - sinceMs - STALE_MS, nowMs - activeMs - STALLED_MS),
-        // Frames admitted in their turn take at most half of the budget, so they can go last.
+        // Frames admitted in their turn take at most half of the budget, so they are evicted last.
         wantedBytes: this.#reserved.get(holder)?.isOverdue === false ? 0 : Math.max(bytes, holder.pendingFrameBytes),
       }))
       .sort((a, b) => b.ownerBytes - a.ownerBytes || b.staleMs - a.staleMs || b.wantedBytes - a.wantedBytes)

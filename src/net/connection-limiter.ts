@@ -4,7 +4,8 @@
  */
 
 /**
- * One address may hold this multiple of the free slots: 90% of the total for the first, 90% of the rest for the next.
+ * One address may hold this multiple of the free slots. The first address can thus take 90% of all slots, and the next 90% of the
+ * rest.
  */
 const SHARE = 9
 

@@ -22,7 +22,7 @@ export interface IntakeDeps {
   readonly owner: string
   /** Creates the consumer of the input, which calls `onFrame` before it handles each frame. */
   readonly parser: (onFrame: () => void) => Parser
-  /** The parser knows no frames, and pauses often: see `MeteredSocket`. */
+  /** Set for a `MeteredSocket`, whose parser passes bytes on without framing them and which is paused often. */
   readonly isStream?: boolean
   /** Undefined for outbound connections, which are few and bounded by per-connection limits. */
   readonly pool: Pool | undefined
@@ -46,7 +46,7 @@ export class Intake implements BufferHolder, Reader {
   readonly isStream: boolean
   readonly #deps: IntakeDeps
   readonly #splitter: Parser
-  /** They run before further input, and even after a close. */
+  /** The tasks queued by `run`. They run before further input is parsed, and even after a close. */
   readonly #tasks: (() => void)[] = []
   #pool: Pool | undefined
   /** Reading pauses for any of three reasons: backpressure, the scheduler, or a large frame awaiting admission. */

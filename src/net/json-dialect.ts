@@ -72,7 +72,7 @@ export function parseJson(text: string, valuesMax: number = JsonValuesMax.respon
 const numberText = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y
 const wordText = /[A-Za-z_$][A-Za-z0-9_$]*/y
 const spaceText = /\s*/y
-/** Escapes are decoded one by one, at about the cost of a value. */
+/** Escapes are limited like values, because decoding one takes about as long as parsing a value. */
 const ESCAPES_MAX = 262_144
 
 class DialectParser {
@@ -167,7 +167,9 @@ class DialectParser {
     return this.#detached(text)
   }
 
-  /** A V8 substring keeps its whole parent in memory, so a short name that is stored could hold on to a large body. */
+  /**
+   * Copies `part`. A V8 substring keeps its whole parent in memory, so a short name that is stored could hold on to a large body.
+   */
   #detached(part: string): string {
     return this.#text.length > 1_024 && part.length > 12 ? ` ${part}`.slice(1) : part
   }

@@ -40,13 +40,13 @@ export interface PortDeps {
   /** A single owner gets fewer: see `ConnectionLimiter`. */
   readonly connectionsMax: number
   /**
-   * The time until `Inbound.authenticated` must be called. Undefined if clients stay anonymous for as long as they are
-   * connected. Those are evicted only for an address that has fewer connections.
+   * The time until `Inbound.authenticated` must be called. Undefined if clients stay anonymous for as long as they are connected.
+   * Such clients are evicted only to admit an address that has fewer connections than theirs.
    */
   readonly authenticateWithinMs: number | undefined
   /** Applies with `authenticateWithinMs`. Includes connections in a TLS handshake. */
   readonly unauthenticatedMax?: number
-  /** Memory for input and output: see `BufferBudget`. All ports together get as much as the largest. */
+  /** Memory for input and output: see `BufferBudget`. The total over all ports is limited to the largest of their values. */
   readonly bufferBytesMax: number
   /** The protocols to offer in a TLS handshake. */
   readonly alpnProtocols?: string[]
@@ -110,7 +110,7 @@ export class Listeners {
 
 type Pending = ConnectionLimiter<StreamSocket> | undefined
 
-/** An address never contains a space. */
+/** Cannot collide with an owner that is an address, because addresses contain no spaces. */
 const ownerOfUser = (username: string): string => `user ${username}`
 
 export class Port {
@@ -211,7 +211,10 @@ export class Port {
     return stopped
   }
 
-  /** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
+  /**
+   * TLS handshakes are scheduled like input, because each blocks the event loop for a millisecond or more and thousands may
+   * arrive at once.
+   */
   #scheduleHandshake(socket: StreamSocket, start: () => void): void {
     const { clock } = this.#shared
     const { scheduler } = this.#inboundDeps.pools.unauthenticated
@@ -307,7 +310,7 @@ export class Port {
     const limit = connectionLimitOf?.(username) ?? Infinity
     if (users.countFrom(username) >= limit)
       return `user ${username} has reached its limit of ${limit} connections to this server; close one or raise its quota`
-    // The connection in question already has a slot.
+    // Allow one more, because the connection that is authenticating is already counted under its address.
     if (this.#connections.hasCapacity(ownerOfUser(username), this.#deps.connectionsMax + 1)) return undefined
     return `user ${username} has too many of the ${this.#deps.connectionsMax} connections of this port; close one`
   }

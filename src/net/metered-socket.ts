@@ -15,7 +15,7 @@ export interface MemoryUser {
   readonly evict: () => void
 }
 
-/** A chunk is the unit of scheduling, and this one can open 300 HTTP/2 streams. */
+/** Small, because a chunk is parsed without yielding, and even 4 KiB can open 300 HTTP/2 streams. */
 const CHUNK_BYTES = 4_096
 
 type Done = (error?: Error | null) => void
@@ -60,7 +60,7 @@ export class MeteredSocket extends Duplex {
     socket.on('end', () => this.push(null))
     socket.once('close', () => {
       intake.close()
-      // Thousands of connections may close at once, and each has state to release.
+      // Release the connection's state within a time slice, because thousands of connections may close at once.
       intake.run(() => this.destroy())
     })
     socket.resume()
@@ -108,7 +108,7 @@ export class MeteredSocket extends Duplex {
 
   override _writev(chunks: { readonly chunk: Buffer }[], done: Done): void {
     const { socket } = this.inbound
-    // After a failure the socket closes, and this stream with it.
+    // Write errors are ignored: after a failure the socket closes, and this stream with it.
     const written = (): void => {
       done()
       this.account()
@@ -131,7 +131,7 @@ export class MeteredSocket extends Duplex {
     let at = 0
     while (at < chunk.length && !this.destroyed && (at === 0 || mayContinue())) {
       const part = chunk.subarray(at, (at += CHUNK_BYTES))
-      // `push` could defer the listeners, and their time would not be charged.
+      // Emit directly if possible: `push` could defer the listeners, and their time would then not be charged.
       if (this.readableFlowing === true && this.readableLength === 0) this.emit('data', part)
       else this.push(part)
     }

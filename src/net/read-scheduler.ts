@@ -9,11 +9,11 @@ import type { Clock } from '../lib/clock.ts'
 export interface Reader {
   /** The user or address that is charged. It must not change while the reader is queued. */
   readonly owner: string
-  /** It has only its state left to release. */
+  /** The connection has closed, and waking the reader only releases its state. */
   readonly isClosed?: boolean
   /** Continues reading, synchronously. */
   wake(): void
-  /** Called once per turn while it stays queued. */
+  /** Called once per turn while the reader stays queued. */
   stillQueued(): void
 }
 
@@ -22,7 +22,7 @@ const SLICE_MS = 20
 const QUANTUM_MS = 2
 const COST_HALF_LIFE_MS = 1_000
 const NEGLIGIBLE_MS = 0.01
-/** More than an honest client needs to authenticate. */
+/** A background queue ranks costs in steps of this size, which is more than an honest client needs to authenticate. */
 const HANDSHAKE_COST_MS = 10
 
 interface Cost {
@@ -123,8 +123,8 @@ export class ReadScheduler {
 
   readonly #turnEnded = (): void => {
     if (this.#spentMs < this.#sliceMs) {
-      // A burst of connections arrives one per turn. Unless their time adds up, the listen backlog drains no faster than
-      // they are served.
+      // A burst of connections arrives one per turn. Carry the time spent over to the next turn. Otherwise the slice is never
+      // used up, and the listen backlog drains no faster than connections are served.
       const isBusy = this.#isBackground && this.#clock.monotonicMs() - this.#sliceStartMs < 2 * this.#spentMs
       return this.#nextSlice(isBusy ? this.#spentMs : 0)
     }

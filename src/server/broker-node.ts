@@ -57,7 +57,10 @@ export class BrokerNode implements RunningBroker {
   readonly #options: BrokerOptions
   readonly #parts: BrokerParts
   readonly #leadership: Leadership
-  /** Empty until recovery. They exist from the start because their ledger also covers the listeners' registries. */
+  /**
+   * The tables are empty until recovery. They are created with the node because their ledger also covers the listeners'
+   * registries.
+   */
   readonly #replicated: ReplicatedState<Tables>
   readonly #operations: ReadonlyMap<string, Operation>
   readonly #budgets: RegistryBudgets
@@ -184,7 +187,7 @@ export class BrokerNode implements RunningBroker {
   async start(): Promise<void> {
     this.#directory = await openDataDirectory(this.#options, this.#parts)
     try {
-      // Loading them blocks the event loop, so that happens before peers expect responses.
+      // Loading the gateways' modules blocks the event loop, so do it before the peer port opens.
       await this.#gateways.load(this.#options, this.#parts, () => this.cluster, this.#budgets, this.#network.listeners)
       await this.#network.start()
       await this.#gateways.listen()
@@ -218,8 +221,9 @@ export class BrokerNode implements RunningBroker {
   }
 
   /**
-   * A leader elected without this node has every committed entry. Without such a leader, this log may be the only copy.
-   * Resyncing forgets this node's vote and acknowledgements, which is safe because it cannot vote until it has caught up.
+   * Waits briefly for a leader from which a damaged node can resync. One elected without this node has every committed entry.
+   * Without such a leader, this log may be the only copy. Resyncing forgets this node's vote and acknowledgements, which is safe
+   * because it cannot vote until it has caught up.
    */
   async #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
     const { peers, locator } = this.#network
@@ -435,7 +439,7 @@ export class BrokerNode implements RunningBroker {
     await this.#gateways.close(DRAIN_MS)
     await this.#core?.stop()
     await this.#registration?.close()
-    // Behind a stable address, a consumer whose poll ends now repeats it on another node without a pause.
+    // With a stable address, close the port and then end the held polls, so that consumers repeat them on another node at once.
     const closingEarly = this.#options.stableAddress && this.#network.close(DRAIN_MS)
     if (closingEarly !== undefined) this.#services?.provided.polls.wakeAll(undefined, false)
     await this.#services?.close()

@@ -32,7 +32,7 @@ export interface ClusterAccessDeps {
   readonly accessCheck: () => Pick<AccessCheck, 'verify'> | undefined
 }
 
-/** A proxy must present what a peer must. */
+/** The proof that a proxy must present to relay operations: the same as this node requires of a peer. */
 export function nodeIdentityOf(
   options: BrokerOptions,
   { clusterSecret }: BrokerParts,
@@ -101,7 +101,7 @@ export class ClusterAccess {
     })
   }
 
-  /** `local` executes on this node. */
+  /** The routes that serve other nodes' proxies. `local` executes operations on this node, without forwarding them. */
   relayRoutes(local: BrokerApi, authThrottle: AuthThrottle): readonly Route<unknown>[] {
     const { options, parts, leadership } = this.#deps
     return new RelayServer({

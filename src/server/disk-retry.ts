@@ -47,7 +47,7 @@ export class DiskRetry {
     await retry.run(write)
   }
 
-  /** Until then a write fails at once, because nothing could abort a start that waits. */
+  /** Called when startup is complete. Until then a write fails at once, because nothing could abort a startup that waits. */
   enable(): void {
     this.#isEnabled = true
   }
@@ -67,7 +67,7 @@ export class DiskRetry {
     if (wasFull !== this.#waiting.size > 0) this.#deps.onDiskFull(!wasFull)
   }
 
-  /** A group whose nodes cannot save a vote elects no leader, and without a leader retention frees nothing. */
+  /** Releases reserved space: nodes that cannot save a vote elect no leader, and without a leader retention frees nothing. */
   #releaseSpace(): void {
     this.#deps.reserve.releaseHalf().catch((error: unknown) => {
       if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#deps.fatal(toError(error))

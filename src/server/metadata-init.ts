@@ -68,7 +68,7 @@ export class MetadataInit {
     if (this.#isDone) return
     const { tables, proposals, leadership, clock, log, options } = this.#deps
     const missing = pendingCommands(tables, options)
-    // A new group has no earlier build to return to, so it starts at the highest level that it can.
+    // A new group has no earlier build to return to, so it starts at the highest level that all members support.
     if (!tables.featureLevel.isInitialized) missing.unshift(featureLevelCommand('initialize', this.#deps.commonLevel()))
     if (missing.length === 0) return this.#finish()
     const { term } = leadership

@@ -224,7 +224,7 @@ export class NamesrvRegistration {
     }
   }
 
-  /** Does not mark the target busy: a registration need not wait for it. */
+  /** Verifies the registration. Does not mark the target busy, because a new registration need not wait for the check. */
   async #check(address: string, target: Target): Promise<void> {
     const { client, options, clock, log } = this.#deps
     const { version } = target
@@ -317,7 +317,7 @@ export class NamesrvRegistration {
     const { client, options } = this.#deps
     const role = this.#roleKey()
     for (const page of pages) {
-      // Name servers update known topics only if the version differs from that of the previous request.
+      // Each page needs its own version: name servers update known topics only if it differs from that of the previous request.
       const own = page.hasMore ? { ...version, counter: -++this.#unfinishedPages } : version
       const response = await client.invoke(address, this.#request(page, own), options.timeoutMs)
       if (!page.hasMore || response.code !== ResponseCode.SUCCESS) return response
@@ -338,7 +338,10 @@ export class NamesrvRegistration {
     }
   }
 
-  /** Restores the routes that a name server has lost. It keeps the version, so that a wiped write permission stays. */
+  /**
+   * The next page of the periodic refresh, which restores routes that a name server has lost. It is sent with an unchanged
+   * version, so that it does not undo WIPE_WRITE_PERM_OF_BROKER.
+   */
   *#refreshPage(target: Target): Generator<Page, void> {
     const page = (target.refresh ??= this.#allPages()).next().value
     if (page?.hasMore !== true) target.refresh = undefined

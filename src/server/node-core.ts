@@ -189,7 +189,7 @@ export class NodeCore {
         isSpaceReserved: () => state.reserve.isReclaiming,
         setDurable: (durable) => state.setDurable(durable),
         checkTruncation: (index) => {
-          // The queues may be ahead of the tables.
+          // Check the queues too: after a restart they may contain entries beyond the state machine's commit index.
           if (index >= Math.max(this.machine.committedIndex, store.appliedIndex)) return
           this.#deps.diverged(index)
           throw diverged(options.nodeId, index)

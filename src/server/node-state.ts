@@ -327,9 +327,9 @@ export interface StateFiles {
   readonly trust: TrustFile
 }
 
-/** Verifying all rows of the timer index at startup would take time in proportion to the pending timers. */
+/** A timer index with more rows is verified lazily, so that startup time does not grow with the number of pending timers. */
 const TIMER_ROWS_VERIFIED_AT_STARTUP = 30_000
-/** Checking this much of its table files takes a fraction of a second. */
+/** Timer index files up to this total size are checked at startup, which takes a fraction of a second. */
 const TIMER_BYTES_CHECKED_AT_STARTUP = 32 * 2 ** 20
 
 async function openFiles(
@@ -343,7 +343,8 @@ async function openFiles(
     onOpened(file)
     return file
   }
-  // Without `trust`, a log is untrusted after a crash. Without `early`, a loss stays declared by its upper bound.
+  // Both files can be discarded safely. Without `trust`, the log is untrusted after a crash. Without `early`, a loss is reported
+  // by its upper bound instead of being counted.
   for (const file of [`${path}/trust`, `${path}/early`]) {
     if (await discardCorruptSlots(fileSystem, file)) parts.log.warn({ path: file }, 'discarded a corrupt file')
   }

@@ -13,7 +13,7 @@ import type { BrokerParts } from './running-broker.ts'
 
 interface Protocol {
   readonly isEnabled: (options: BrokerOptions) => boolean
-  /** Its own share of the file descriptors. Other protocols divide what the remoting port leaves. */
+  /** The descriptors reserved for this protocol, if any. Other protocols divide what the remoting port leaves. */
   readonly connectionsMax?: (options: BrokerOptions, openFilesMax: number) => number
   readonly load: (deps: ProtocolGatewayDeps) => Promise<ProtocolGateway>
 }
@@ -36,7 +36,7 @@ const protocols: readonly Protocol[] = [
         listen: () => ports.listen(),
         close: (graceMs) => ports.close(graceMs),
         metrics: () => grpcMetrics(ports.grpc.stats),
-        // Its clients are listed as producers and consumers.
+        // Empty, because the proxy's clients are already listed as producers and consumers.
         connections: () => [],
       }
     },

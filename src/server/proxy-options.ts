@@ -87,7 +87,7 @@ export const proxyOptionTable = {
 
 export type ProxyOptions = OptionValues<typeof proxyOptionTable>
 
-/** RocketMQ's proxy has its own names for these. */
+/** Maps the keys of RocketMQ's proxy to the names that the same options have here. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
   ['enableTopicMessageTypeCheck', 'grpcMessageTypeCheck'],
   ['namesrvDomain', 'rmqAddressServerDomain'],

@@ -11,7 +11,7 @@ import { RemotingServer } from '../remoting/server.ts'
 export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host' | 'listeners' | 'clock' | 'log'> {
   readonly budgets: GrpcGatewayDeps['budgets']
   readonly sockets: Sockets
-  /** The limit of each port. */
+  /** The connection limit of each port. */
   readonly connectionsMax: number
   readonly options: GrpcGatewayDeps['options'] &
     Pick<
@@ -52,7 +52,7 @@ export class ProxyPorts {
       connectionsMax,
       bufferBytesMax: options.maxConnectionBufferBytes,
       listeners: deps.listeners,
-      // Clients that only query routes.
+      // Clients that only query routes never authenticate.
       servesAnonymous: true,
       sockets: options.enableRemotingLocalProxyGrpc ? withGrpc : sockets,
       clock,

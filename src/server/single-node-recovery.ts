@@ -159,7 +159,7 @@ export class SingleNodeRecovery {
     const next = { index: index + 1, term: Math.max(term, hardState.term) + TERMS_AHEAD }
     log.appendMembership(next, encodeMembership(forceSingleVoter(this.membership, this.#id)))
     await log.flush()
-    // Last, because a replica with replaced state must never rejoin its old group.
+    // Replace lost state last, because a replica with replaced state must never rejoin its old group.
     await this.#replaceLostState()
   }
 

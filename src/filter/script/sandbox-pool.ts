@@ -36,14 +36,14 @@ const JOB_BYTES_MIN = 4_096
 const WAIT_MAX_MS = 5_000
 const QUARANTINE_MS = 60_000
 const QUARANTINED_MAX = 1_000
-/** Far above the time slice of a job. */
+/** A job whose script runs longer quarantines its owner. Far above the time slice of a job. */
 const SLOW_JOB_MS = 500
 
 export class SandboxPool {
   readonly #deps: SandboxPoolDeps
   /**
-   * The most recently used last, because it has the scripts loaded. Quarantined owners use the other end, because their
-   * scripts may end the sandbox.
+   * Idle sandboxes. Owners take the last, which was used most recently and has their scripts loaded. Quarantined owners take the
+   * first, because their scripts may end the sandbox.
    */
   readonly #free: Sandbox[]
   /** By owner, in the order of their turns. */

@@ -48,7 +48,10 @@ export function workerMain(): void {
   const INSTANCES_MAX = 32
   /** A job yields the thread after this time. */
   const SLICE_MS = 25
-  /** QuickJS polls far more often. A longer gap means that the thread was descheduled, which is not the script's fault. */
+  /**
+   * QuickJS calls `shouldInterrupt` far more often than this. A longer gap means that the thread was descheduled, which is not
+   * the script's fault.
+   */
   const POLL_GAP_MAX_MS = 5
   const ERROR_LENGTH_MAX = 300
 
@@ -106,7 +109,8 @@ export function workerMain(): void {
   async function instantiate({ source, memoryBytes }: SandboxJob): Promise<Instance> {
     const pages = Math.ceil(memoryBytes / PAGE_BYTES)
     const wasmMemory = new WebAssembly.Memory({ initial: pages, maximum: pages })
-    // QuickJS's own limit does not count the size of allocations in this build, and a script could catch its error.
+    // Detect exhaustion when the memory tries to grow. QuickJS's own limit does not count the size of allocations in this build,
+    // and a script could catch its error.
     wasmMemory.grow = () => {
       exceeded ??= Verdict.memory
       throw new RangeError('out of memory')
@@ -124,7 +128,7 @@ export function workerMain(): void {
     if (!asText) return vm.newArrayBuffer(new Uint8Array(body).buffer)
     const text = Buffer.from(body.buffer, body.byteOffset, body.length).toString()
     if (!text.includes('\0')) return vm.newString(text)
-    // Strings are passed as C strings, which end at the first NUL.
+    // Pass the text as JSON, because QuickJS receives C strings, which end at the first NUL.
     const escaped = vm.newObject()
     vm.newString(JSON.stringify(text)).consume((json) => vm.setProp(escaped, 'json', json))
     return escaped
@@ -182,7 +186,7 @@ export function workerMain(): void {
     }
     if (exceeded === undefined) return outcome
     if (exceeded === Verdict.timeout) return [exceeded, `the filter ran longer than ${job.timeoutMs} ms`]
-    // The memory may have been filled by earlier messages.
+    // Earlier messages may have filled the memory, so try again in a new instance.
     if (instance === cached) return judge(request, message)
     return [exceeded, `the filter needs more than ${job.memoryBytes} bytes of memory`]
   }

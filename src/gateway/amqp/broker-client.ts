@@ -57,7 +57,7 @@ export class BrokerClient {
   readonly #placements = new LRUCache<string, Placement>({ maxSize: 256, sizeCalculation: () => 1 })
   readonly #batches = new Map<string, SettlementBatch>()
   #isRenewing = true
-  /** Its calls wait for a leader or for capacity, for long enough to outlast a lease. */
+  /** Calls with this context wait for a leader or for capacity, for longer than a lease lasts. */
   readonly #context: RequestContext
 
   constructor(deps: BrokerClientDeps) {
@@ -67,7 +67,7 @@ export class BrokerClient {
     this.#context = { principal, session, patience, protocolRequest: AMQP_REQUEST }
   }
 
-  /** Calls an operation until it has an answer, as far as repeating it is harmless. */
+  /** Calls an operation, and repeats it through outages and overload if that is safe. */
   request<Request, Result>(
     broker: string,
     operation: Operation<Request, Result>,
@@ -76,7 +76,7 @@ export class BrokerClient {
     return callAsync(this.#deps.cluster.broker(broker), operation, this.#context, request)
   }
 
-  /** Calls an operation through an election, but not through an overload or a longer outage. */
+  /** Like `request`, but waits only through an election, not through an overload or a longer outage. */
   call<Request, Result>(
     broker: string,
     operation: Operation<Request, Result>,
@@ -209,7 +209,7 @@ export class BrokerClient {
         await this.call(broker, jmsOperations.renewLease, { lease: this.lease })
         renewedMs = clock.monotonicMs()
       } catch (error) {
-        // By now a majority that this node cannot reach has ended the lease.
+        // After two lease durations without a renewal, assume that a leader that this node cannot reach has ended the lease.
         const isLost = !isTransient(error) || clock.monotonicMs() - renewedMs > 2 * leaseMs
         if (isLost && this.#isRenewing) abort(error)
       }

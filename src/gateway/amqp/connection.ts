@@ -103,7 +103,7 @@ export class Connection implements Peer {
   #principal: Principal | undefined
   #client: BrokerClient | undefined
   #input: Buffer = EMPTY
-  /** The frame that holds back the others. Never rejects. */
+  /** The handling of a frame that waits for a broker and holds back later frames. Never rejects. */
   #blocker: Promise<void> | undefined
   #isProcessing = false
   #isScheduled = false
@@ -261,7 +261,7 @@ export class Connection implements Peer {
     if (this.#phase === 'closing') return this.#socket.disconnect()
     const reason = 'the node is out of buffer memory (amqpMaxBufferBytes)'
     this.#deps.warnings.warn({ client: this.session.remoteAddress }, `closed an AMQP connection: ${reason}`)
-    // Any connection may be in the middle of a frame, including this one.
+    // Abort in a microtask, because an eviction can happen while this connection is processing a frame.
     this.#isEvicted = true
     queueMicrotask(() => this.abort(new AmqpError('resource-limit-exceeded', reason)))
   }
@@ -464,7 +464,7 @@ export class Connection implements Peer {
       this.#socket.once('close', () => linger.cancel())
     }
     if (ending === 'lost') {
-      // The client may reconnect at once, and a renewal would show its client id to be in use.
+      // The client may reconnect at once. Another renewal of the old lease would make its client id appear to be in use.
       this.#client?.stopRenewing()
       hangUp()
     }

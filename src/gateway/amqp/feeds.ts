@@ -17,7 +17,7 @@ export interface Fetched extends History {
 export interface Feed {
   /** A new subscription starts with the messages stored since `sinceMs`, or else at the end. */
   open(sinceMs?: number): Promise<void>
-  /** Does not wait for messages. `hasMore`: it should be called again without `wait`. */
+  /** Does not wait for messages. If `hasMore` is set, call it again without calling `wait` first. */
   fetch(maxCount: number): Promise<{ readonly messages: Fetched[]; readonly hasMore: boolean }>
   /** Resolves with true when a fetch is worthwhile, or with false after some time. */
   wait(): Promise<boolean>
@@ -35,7 +35,10 @@ export class ConsumerFeed implements Feed {
   readonly #id = randomId()
   #attempt = 0
   #received = 0
-  /** The last message that was returned. A fetch waits for it, so that it is not overtaken. */
+  /**
+   * The last settlement that returned a message to the broker. A fetch waits for it, so that later messages do not overtake that
+   * one.
+   */
   #returning: Promise<void> | undefined
   #enlisted = 0
   #unenlisted: Deferred<void> | undefined
@@ -78,7 +81,7 @@ export class ConsumerFeed implements Feed {
       await client
         .request(this.#broker, jmsOperations.closeConsumer, { consumer: this.#id })
         .catch((error: unknown) => {
-          // Closing the lease frees the messages.
+          // If the consumer cannot be closed, abort the connection: closing its lease frees the consumer's messages.
           if (isTransient(error)) this.#peer.abort(error)
         })
     }
@@ -92,7 +95,7 @@ export class ConsumerFeed implements Feed {
     const broker = this.#broker
     const { kind, isShared } = this.#definition
     const settlement = (requested: Outcome) => {
-      // Such a subscription will never have another consumer, so the message would only fill its backlog.
+      // An unshared volatile subscription never has another consumer, so a refused message would only fill its backlog.
       const isUnwanted = kind === 'volatile' && !isShared && (requested === 'refuse' || requested === 'failAndRefuse')
       return {
         consumer: this.#id,

@@ -20,10 +20,10 @@ export interface Peer {
   readonly isolation: Isolation
   readonly username: string
   readonly containerId: string
-  /** The `JMS_ORIGIN` of its messages. */
+  /** The `JMS_ORIGIN` of the connection's messages, by which `noLocal` subscriptions recognize them. */
   readonly origin: string
   readonly maxFrameBytes: number
-  /** The client reports every message that its application saw, so the others were only prefetched. */
+  /** Whether the client settles every message that its application saw, so that unsettled ones were only prefetched. */
   readonly reportsFailures: boolean
   readonly isCongested: boolean
   linkCount: number

@@ -124,7 +124,7 @@ export class OutgoingLink implements Link {
     supply.isReady = true
   }
 
-  /** An earlier subscription of this name may be to a topic in other groups. */
+  /** Deletes an earlier durable subscription with the same name, if it is to another topic in other broker groups. */
   async #deleteReplaced(brokers: readonly string[]): Promise<void> {
     const { client, cluster } = this.#port.peer
     const { name, topic } = this.#reader.definition
@@ -189,17 +189,17 @@ export class OutgoingLink implements Link {
     supply.misses = this.#fetched.length > 0 ? 0 : supply.misses + 1
     if (hasMore) supply.isReady = true
     else if (!supply.isWaiting) void this.#wait(supply)
-    // An empty fetch may not have waited for anything.
+    // An empty fetch may have completed without I/O, so yield to the event loop before the next one.
     if (hasMore && supply.misses > 0) await nextTurn(this.#port.peer.clock)
   }
 
   async #wait(supply: Supply): Promise<void> {
     const { clock } = this.#port.peer
     supply.isWaiting = true
-    // Other consumers keep winning, or the queue cannot be read now.
+    // Back off after many empty fetches: other consumers keep taking the messages, or the queue cannot be read now.
     if (supply.misses > 8) await sleep(clock, RETRY_MS)
     while (!this.#isClosed && !supply.isReady) {
-      // A fetch reports any error that lasts.
+      // After a permanent error, proceed to a fetch, which reports it.
       const isWorthwhile = await supply.feed.wait().catch((error: unknown) => !isTransient(error))
       if (isWorthwhile) supply.isReady = true
       else await sleep(clock, RETRY_MS)
@@ -224,7 +224,7 @@ export class OutgoingLink implements Link {
     else if (isSuspect && delivery !== undefined) peer.isolation.begin(delivery)
   }
 
-  /** Browsed messages are kept for the next credit, because their position has moved on. */
+  /** Browsed messages are kept until there is credit again, because the browser's position is already past them. */
   #releaseFetched(): void {
     if (this.#reader.isBrowser && !this.#isClosed) return
     for (const { stored, delivery } of this.#fetched.splice(0)) {

@@ -179,7 +179,7 @@ export class Session {
       if (owner !== handle) continue
       this.#unsettled.delete(id)
       const isOldest = returned.push(delivery) === 1
-      // Closing the consumer releases these.
+      // The application has not seen this message, so leave it for the closing of the consumer to release.
       if (isReported || id === this.#transfer?.id) continue
       void delivery.settle(isOldest && !isTransacted ? 'abandon' : 'interrupt')
     }
@@ -197,7 +197,7 @@ export class Session {
   }
 
   #onDisposition(disposition: Composite): void {
-    // This side settles first what the client sends.
+    // Ignore dispositions for messages that the client sent, because this side settles those first.
     if (!disposition.flag(0)) return
     const first = disposition.requiredUint(1)
     const span = ((disposition.uint(2) ?? first) - first) >>> 0

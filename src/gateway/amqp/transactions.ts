@@ -13,7 +13,7 @@ import type { Enlistment, Peer } from './link.ts'
 
 interface Send {
   readonly request: SendRequest
-  /** The groups that accept it. Its queue id is valid in the first. */
+  /** The broker groups that accept the topic. The request's queue id is valid only in the first. */
   readonly brokers: readonly string[]
 }
 
@@ -22,7 +22,7 @@ interface Transaction {
   readonly enlistments: Enlistment[]
   readonly coordinator: Sink
   bytes: number
-  /** Why it can only roll back. */
+  /** Set if a send has failed, after which the transaction can only roll back. */
   failure?: AmqpError
 }
 

@@ -54,7 +54,7 @@ export class Client extends Session {
   /** The announcement in flight, and the one that follows it. */
   announcing: Promise<void> = Promise.resolve()
   isAnnouncementQueued = false
-  /** How long it is kept without a telemetry stream, since its last request or the end of the stream. */
+  /** How long the client is kept without a telemetry stream, since its last request or the end of the stream. */
   timeoutMs = IDLE_MS
   bytes = 0
   readonly owner: string

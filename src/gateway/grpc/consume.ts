@@ -73,7 +73,8 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const settings = await metadata.group({ group, topic }, context, 'cached')
       if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `subscription group no permission, ${group}`)
       const ordered = settings.consumeMessageOrderly
-      // If this gateway fails, nobody knows whether the messages reached the client, and their queue stays blocked.
+      // Pop FIFO messages with a short invisibility first: if this gateway fails before it responds, their queue stays blocked
+      // until that expires.
       const isProvisional = ordered && client !== undefined && PROVISIONAL_INVISIBLE_MS < invisibleMs
       const pop: PopRequest = {
         group,
@@ -102,11 +103,12 @@ export function consumeHandlers(deps: ConsumeDeps) {
         for (const message of popped) {
           const { stored, handle, deliveries } = message
           const properties = decodeProperties(stored.properties)
-          // If either fails, the message reappears and gets here again.
+          // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
           if (!matches(properties)) ack(background(context), message).catch(statusOf)
           else if (deliveries > settings.retryMaxTimes) deadLetter(background(context), message).catch(statusOf)
           else {
-            // An ordered receipt stays valid when it is extended, so other gateways must not take it for expired.
+            // The handle carries the full duration, not the provisional one: an ordered receipt stays valid when it is extended,
+            // so other gateways must not take it for expired.
             const inFlight = { topic, group, handle: { ...handle, invisibleMs } }
             const receiptHandle = encodeReceipt(inFlight.handle)
             if (client !== undefined) renewals.add(context, client, inFlight, receiptHandle, isProvisional)

@@ -86,7 +86,7 @@ export function topicOf(resource: Resource | null | undefined): string {
   const name = resource?.name ?? ''
   const problem = topicProblem(name) ?? (isSystemTopic(name) ? 'cannot access system topic' : undefined)
   if (problem !== undefined) throw new StatusError('ILLEGAL_TOPIC', problem)
-  // A route repeats it for every queue.
+  // The namespace is limited because a route response repeats it for every queue.
   if ((resource?.resourceNamespace?.length ?? 0) > NAMESPACE_LENGTH_MAX) {
     throw new StatusError('ILLEGAL_TOPIC', `the namespace is longer than ${NAMESPACE_LENGTH_MAX} characters`)
   }

@@ -119,9 +119,9 @@ export class GrpcGateway {
       if (!(error instanceof StatusError) && !isOperationalError(error)) {
         this.#warnings.warn({ method: name, error: formatErrorForLog(error) }, 'a gRPC request failed unexpectedly')
       }
-      // SDKs ignore the status of a telemetry command.
+      // SDKs ignore the status of a telemetry command, so report the failure by ending the stream.
       if (call.method.requestStream) call.end(streamStatusOf(status), streamTextOf(status))
-      // SDKs adopt the returned receipt before they check the status.
+      // Echo the request's receipt handle, because SDKs adopt the returned one before they check the status.
       this.#respond(call, { status, receiptHandle: call.method.request.peek(bytes, 'receiptHandle') })
     }
   }
@@ -140,9 +140,9 @@ export class GrpcGateway {
     const deadlineMs = clock.monotonicMs() + Math.min(call.remainingMs - RESPONSE_MARGIN_MS, maxMs)
     const protocolRequest = { name: method.name, code: -1 }
     const credentials = credentialsOf(call)
-    // A stream is signed once, when it begins.
+    // Compare with the start of the call, because a stream is signed only once, when it begins.
     const stale = credentials && stalenessOf(header(call, 'x-mq-date-time'), call.startedAtMs, options)
-    // A cluster without authentication accepts the call all the same.
+    // Stale credentials are dropped instead of rejected, so that a cluster without authentication still accepts the call.
     const principal = await cluster
       .authenticate(stale === undefined ? credentials : undefined, session, protocolRequest)
       .catch((error: unknown) => {

@@ -190,7 +190,7 @@ export function toMessage(stored: StoredMessage, properties: Properties, deliver
       tag: properties.get(PropertyName.TAGS),
       keys: properties.get(PropertyName.KEYS)?.split(KEY_SEPARATOR) ?? [],
       messageId: properties.get(PropertyName.UNIQ_KEY) ?? encodeOffsetMessageId(stored.storeHost, stored.offset),
-      // The SDKs disagree on the format of a CRC-32.
+      // MD5, because the SDKs disagree on the format of a CRC-32.
       bodyDigest: { type: DigestType.MD5, checksum: hash('md5', body, 'hex').toUpperCase() },
       bodyEncoding,
       messageType: MessageType[messageTypeOf(properties)],
@@ -222,7 +222,7 @@ function transcoded({ body, sysFlag }: StoredMessage): [body: Buffer, encoding: 
     const plain = decompressBody(body, sysFlag, INFLATED_BYTES_MAX)
     return plain.length > PLAIN_BYTES_MAX ? [gzipSync(plain, { level: 1 }), Encoding.GZIP] : [plain, Encoding.IDENTITY]
   } catch {
-    // RocketMQ's proxy stores gzip under this flag. Anything else is delivered as it is stored.
+    // RocketMQ's proxy stores gzip bodies with the compressed flag. Anything else is delivered as it is stored.
     return [body, body[0] === 0x1f && body[1] === 0x8b ? Encoding.GZIP : Encoding.IDENTITY]
   }
 }

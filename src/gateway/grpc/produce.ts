@@ -147,7 +147,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       queueId,
       isBatch,
       body: isBatch ? encodeBatch(messages.map(({ body, properties }) => ({ flag: 0, body, properties }))) : first.body,
-      // On a batch they identify it, and let the broker check its type.
+      // For a batch, the first message's properties identify it and let the broker check its message type.
       properties: first.properties,
       bornMs: first.bornMs,
       producerGroup: topic,
@@ -162,7 +162,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       first.type === 'TRANSACTION'
         ? encodeTransactionId({ brokerName, queueOffset, offset: decodeOffsetMessageId(result.messageId).offset })
         : undefined
-    // A duplicate by idempotency key has a new id, which no consumer or query will ever see.
+    // For a duplicate by idempotency key, return the original's id: no consumer or query will ever see the new one.
     const originalId = !isBatch && result.isDuplicate === true ? result.uniqueKey : undefined
     return messages.map((message, at) => {
       const own = result.messages?.[at]

@@ -23,7 +23,7 @@ interface Renewal {
 const SCAN_MS = 1_000
 /** Long enough to send the response, and for a fast consumer to acknowledge without a renewal. */
 const FIRST_RENEWAL_MS = 100
-/** Beyond its budget, an owner's oldest messages are no longer renewed. */
+/** The memory charged per renewed message. Beyond its budget, an owner's oldest messages are no longer renewed. */
 const MESSAGE_BYTES = 512
 /** How soon a message is redelivered when its consumer has gone. */
 const RELEASE_MS = 1_000
@@ -66,7 +66,10 @@ export class Renewals {
     return this.#renewals.size
   }
 
-  /** Renews the message until it is taken, or `client` closes. A provisional one has a shorter duration than its handle. */
+  /**
+   * Renews the message until it is taken, or `client` closes. A provisional message was popped with a shorter invisibility than
+   * its handle states, and is renewed almost at once.
+   */
   add(
     { principal }: RequestContext,
     client: ClientSession,
@@ -91,7 +94,7 @@ export class Renewals {
     const key = keyOf(context, subscription, receiptHandle)
     const renewal = this.#renewals.get(key)
     if (renewal === undefined) return undefined
-    // If the request fails, the consumer retries it with the original receipt.
+    // Keep the entry until `forget`: if the request fails, the consumer retries it with the original receipt.
     renewal.dueMs = Infinity
     await renewal.pending
     return { handle: renewal.message.handle, forget: () => this.#renewals.delete(key) }
@@ -156,7 +159,10 @@ export class Renewals {
   }
 }
 
-/** Whether a message is the first in `seen` of those that its consumer processes in turn: of a FIFO queue, or else of a topic. */
+/**
+ * Whether this is the consumer's first message in `seen` from its FIFO queue or, if it is unordered, from its topic. Adds it to
+ * `seen`.
+ */
 function isFirst(seen: Map<ClientSession, Set<string>>, { context, message: { topic, handle } }: Renewal): boolean {
   const queue = handle.receipt.ordered ? `${handle.brokerName} ${handle.queueId} ${handle.retry}` : ''
   const sequences = seen.get(context.session) ?? new Set()

@@ -47,11 +47,11 @@ export function statusOf(error: unknown): Status {
   if (errorCode(error) === 'RMQ_ASSERTION') throw error
   const code =
     error instanceof StatusError ? error.status.code : (CODES.get(errorCode(error)) ?? Code.INTERNAL_SERVER_ERROR)
-  // The round trip replaces a surrogate that the cut has split.
+  // Converting to UTF-8 and back replaces half of a surrogate pair that the truncation may have left.
   return { code, message: Buffer.from(errorMessage(error).slice(0, MESSAGE_LENGTH_MAX)).toString() }
 }
 
-/** RocketMQ's proxy explains these only in the entries. */
+/** For these codes, RocketMQ's proxy gives the details only in the entries; the overall message is the code's name. */
 const SUMMARIES = ['INVALID_RECEIPT_HANDLE', 'HA_NOT_AVAILABLE', 'SLAVE_PERSISTENCE_TIMEOUT'] as const
 
 /** A response with one entry per message. Its status is that of the entries if they agree. */

@@ -64,7 +64,7 @@ const COMMANDS_QUEUED_MAX = 256
 const KEEPALIVE_MS = 15_000
 const IDLE_MS = 120_000
 const DRAIN_POLL_MS = 10
-/** SDKs connect for their first call. */
+/** SDKs connect only when they make their first call, which authenticates the connection. */
 const AUTHENTICATE_WITHIN_MS = 30_000
 
 const TIMEOUT_UNITS_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 }
@@ -94,7 +94,10 @@ class Connection extends Session {
     inbound.isBusy = () => [...this.calls].some(({ isHandling }) => isHandling)
   }
 
-  /** Ends the stalled calls. If they hold little, the connection closes: idle long polls must not lock out others. */
+  /**
+   * Ends the stalled calls. If that frees at most half of the connection's memory, closes the connection, because idle long polls
+   * must not lock out others.
+   */
   #evict(): void {
     const before = this.bytes
     for (const call of this.calls) if (call.isStalled) call.evict()
@@ -334,7 +337,10 @@ export class Call extends Session {
     this.#release()
   }
 
-  /** A connection with more than its share of a nearly exhausted budget loses its stalled calls, or else this one. */
+  /**
+   * Charges `bytes` to the connection. If it exceeds its share of a nearly exhausted budget, its stalled calls are evicted.
+   * Returns false if that is not enough, and this call must be refused.
+   */
   #charge(bytes: number): boolean {
     if (!this.connection.calls.has(this)) return true
     this.#bytes += bytes
@@ -478,7 +484,8 @@ export class Transport {
       const timer = this.#deps.clock.after(SWEEP_MS, () => socket.destroy())
       connection.onClose(() => timer.cancel())
     })
-    // A session costs far more than a connection, and many connections of a flood are evicted before their turn.
+    // Create the HTTP/2 session in the owner's time slice: it costs far more than a connection, and in a flood many connections
+    // are evicted before their turn.
     socket.run(() => {
       if (this.#isClosing || inbound.socket.destroyed) return socket.disconnect()
       const onSession = (session: Http2Session): void => void this.#sessions.set(session, connection)
@@ -489,7 +496,7 @@ export class Transport {
   }
 
   /**
-   * Runs just before grpc-js sees the stream, and leaves it only the headers that it needs. It would log every invalid
+   * Runs just before grpc-js sees the stream, and leaves it only the headers that it needs. grpc-js would log every invalid
    * value, and it truncates timeouts to 32 bits, which fails the 60-year telemetry stream of the Java SDK at once.
    */
   #onStream(stream: ServerHttp2Stream, received: IncomingHttpHeaders): void {

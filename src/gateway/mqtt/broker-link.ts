@@ -28,7 +28,7 @@ export function brokerLink(broker: () => BrokerApi, own: RequestContext, patienc
   }
 }
 
-/** `from` is that of a subscription, and `end` the end of the queue after the action. */
+/** `from` is the queueOffset at which a new subscription starts, and `end` the end of the queue after the action. */
 export type OnStored = (rejection: MqttRejection | undefined, from: number, end: number) => void
 
 interface Step {
@@ -48,7 +48,7 @@ export interface UpdatesListener {
 const REQUEST_ACTIONS_MAX = 1_024
 const REQUEST_BYTES = 262_144
 const STEP_BYTES = 256
-/** Until the broker has reported the quotas of the connection. */
+/** The batch limit until the broker has reported the connection's quotas. */
 const FIRST_BATCH = { messages: 16, bytes: REQUEST_BYTES }
 
 /** The changes of one connection to its session, in order. One request is in flight, and later steps form the next. */
@@ -60,7 +60,10 @@ export class Updates {
   readonly #listener: UpdatesListener
   #steps: Step[] = []
   #sequence = 0
-  /** Under a quota, a large request would pass as a whole and then block the connection for longer than it waits. */
+  /**
+   * Keeps requests small under a quota. A large one would be admitted as a whole, and the next would then be throttled for longer
+   * than it can wait.
+   */
   #batchLimit: ResultOf<typeof mqttOperations.mqttUpdate>['batchLimit'] = FIRST_BATCH
   #isRunning = false
   #hasFailed = false
@@ -89,7 +92,7 @@ export class Updates {
   async #run(): Promise<void> {
     this.#isRunning = true
     try {
-      // The other packets of the same read join the first request.
+      // Yield first, so that the other packets of the same read join this request.
       await Promise.resolve()
       while (this.#steps.length > 0) {
         await this.#send()

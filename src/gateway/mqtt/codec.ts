@@ -61,7 +61,7 @@ function frameSize(data: Buffer, at: number): number | undefined {
 
 export interface Decoded {
   readonly packet: Packet
-  /** Those of a PUBLISH, or of the will in a CONNECT. */
+  /** The user properties of a PUBLISH, or of the will in a CONNECT. */
   readonly userProperties: UserProperties | undefined
   readonly bytes: number
 }
@@ -85,7 +85,7 @@ const parsers = new Map<number, ReturnType<typeof frameParser>>()
 /** Throws `ProtocolError`. */
 export function decode(frame: Buffer, version: number): Decoded {
   const userProperties = validate(frame, version)
-  // A parser keeps the CONNECT that it has seen, and its state after an error is not to be trusted.
+  // A parser is not reused after a CONNECT, which it would retain, or after an error, which may corrupt its state.
   const isConnect = (frame[0] ?? 0) >> 4 === PacketType.connect
   const parse = (isConnect ? undefined : parsers.get(version)) ?? frameParser(version)
   try {
@@ -129,7 +129,7 @@ export class OutgoingMessage {
   readonly message: MqttMessage
   readonly expiresAtMs: number
   readonly #topic: Buffer
-  /** Those that are the same for every subscriber. */
+  /** The encoded properties that are the same for every subscriber. */
   readonly #properties: Buffer
 
   constructor(message: MqttMessage, expiresAtMs: number) {

@@ -48,7 +48,10 @@ const CONNECT_BYTES_MAX = 524_288
 const LINGER_MS = 2_000
 /** Reading pauses while this much is waiting to be stored. */
 const PENDING_BYTES_MAX = 524_288
-/** Responses to a client that does not read. More than the number of packet ids. */
+/**
+ * The limit on responses to a client that does not read. It exceeds the number of packet ids, so that a client that waits for its
+ * acknowledgements stays below it.
+ */
 const UNREAD_RESPONSES_MAX = 200_000
 const TOPIC_ALIAS_MAX = 32
 /** A CONNACK without properties. A client that accepts it accepts every PUBACK, PUBREL and bare DISCONNECT too. */
@@ -80,9 +83,9 @@ const RETURN_CODES: Partial<Record<ReasonName, number>> = {
 
 export class Connection extends Session implements ChannelListener, UpdatesListener {
   readonly token: number
-  /** Set while it holds a session and is open. */
+  /** Set while the connection is open and holds a session. */
   outbox: OutgoingMessages | undefined
-  /** Monotonic time at which it got its session. */
+  /** Monotonic time at which the connection got its session. */
   establishedAtMs = Infinity
   readonly #deps: ConnectionDeps
   readonly #socket: MeteredSocket
@@ -263,7 +266,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     if (isPaused !== this.#isPaused) this.#channel.setPaused((this.#isPaused = isPaused))
     this.#socket.account()
     if (this.#hasInput) this.#processSoon()
-    // A client may send packets, and even disconnect, without waiting for CONNACK.
+    // Do not end while connecting: a client may send packets, and even disconnect, without waiting for CONNACK.
     else if (this.#isSocketClosed && this.#state !== 'connecting') this.#end('connectionLost')
   }
 
@@ -274,7 +277,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   #processSoon(): void {
     if (this.#isScheduled || this.#isHeldBack) return
     this.#isScheduled = true
-    // The caller may be in the middle of an update.
+    // Deferred to a microtask, because the caller may be in the middle of an update.
     queueMicrotask(() =>
       this.#socket.run(() => {
         this.#isScheduled = false
@@ -328,7 +331,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   #evict(): void {
     if (this.#isEnding) return this.#socket.disconnect()
-    // Any connection may be in the middle of a packet, including this one.
+    // Fail in a microtask, because an eviction can happen while this connection is processing a packet.
     this.#isEvicted = true
     queueMicrotask(() =>
       this.fail(new ProtocolError('quotaExceeded', 'the buffers of this node exceed mqttMaxBufferBytes')),
@@ -417,7 +420,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#clientId = request.clientId
     this.#keepAliveMs = 1_000 * (packet.keepalive ?? 0)
     this.#context = { principal: principalOf(packet), session: this, protocolRequest: PROTOCOL_REQUEST }
-    // Asked before the broker, because a connect takes over the session.
+    // Check the connection quota before calling the broker, because `mqttConnect` takes over any existing session.
     const refusal = this.#socket.inbound.refusalOf(this.#context.principal.username)
     if (refusal !== undefined) {
       // A device that has lost its network must be able to replace its own connection.
@@ -443,7 +446,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
     const { clock } = this.#deps
-    // Unless it is refused, the connect may have taken effect.
+    // Unless the broker refuses it, the connect may take effect, so the session must be released after a failure.
     this.#release = { discardsWill: true }
     try {
       const state = await connecting
@@ -657,7 +660,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { link, gateway, onEnded } = this.#deps
     const release = this.#release
     this.#state = 'released'
-    // The cursor may be past deliveries that were not stored. If this call fails, a later poll finds the session.
+    // After a failed update, omit the cursor, which may be past deliveries that were not stored. If `mqttDisconnect` fails, a
+    // later poll finds the session and releases it.
     const cursor = this.#updates.hasFailed ? undefined : release?.cursor
     const released =
       release && link.call(mqttOperations.mqttDisconnect, { ...release, cursor, gateway, token: this.token })

@@ -103,7 +103,9 @@ export class Feed {
     return message && new OutgoingMessage(message, record.expiresAtMs)
   }
 
-  /** Runs a subscriber's read of retained, shared or resent messages. Only a few run at once, and in one turn. */
+  /**
+   * Runs a subscriber's read of retained, shared or resent messages. Only a few run at once, or complete in one event loop turn.
+   */
   throttle(load: () => Promise<void>): Promise<void> {
     return this.#loads.run(async () => {
       await load()
@@ -177,9 +179,9 @@ export class Feed {
     const { link, clock } = this.#deps
     const queueOffset = subscriber.position
     try {
-      // A follower may not have applied the message yet.
+      // Wait although the subscriber is behind, because a follower may not have applied the message yet.
       const { slices, nextQueueOffset } = await link.call(mqttOperations.mqttRead, { queueOffset, waitMs: POLL_MS })
-      // A replay may use up a turn, so it reserves one.
+      // A replay may take a whole event loop turn, so reserve that much work in advance.
       await pace(clock, UNITS_PER_TURN)
       if (subscriber.position === queueOffset) subscriber.position = this.#replay(subscriber, slices) ?? nextQueueOffset
       subscriber.pump()

@@ -100,7 +100,7 @@ export class MqttGateway implements ProtocolGateway {
     let sweptAtMs = clock.monotonicMs()
     this.#sweeper = clock.every(SWEEP_MS, () => {
       const nowMs = clock.monotonicMs()
-      // After a pause of this process, the packets that arrived meanwhile are read first.
+      // Skip one sweep after a pause of this process, so that packets that arrived meanwhile are read before timeouts apply.
       if (nowMs - sweptAtMs < 3 * SWEEP_MS) for (const connection of this.#connections.values()) connection.sweep(nowMs)
       sweptAtMs = nowMs
     })
@@ -174,7 +174,8 @@ export class MqttGateway implements ProtocolGateway {
         this.#dispatch(events)
         if (events.owned === undefined) continue
         this.#reconcile(new Set(events.owned), startedAtMs)
-        // Only an async durability mode loses committed messages. Later ones reuse their queue offsets.
+        // The queue has shrunk, which only an async durability mode can cause. New messages will reuse the lost queueOffsets, so
+        // all clients must reconnect.
         if (position > events.end) this.#failAll(new ProtocolError('serverUnavailable', 'the log was truncated'))
       } catch (error) {
         if (this.#session.closed) return

@@ -235,7 +235,7 @@ export class OutgoingMessages implements Subscriber {
     this.#deps.fail(error)
   }
 
-  /** Returns the cursor that holds once the pending updates are stored. */
+  /** Returns the session's cursor, which is valid once the pending updates are stored. */
   close(): number {
     this.#isClosed = true
     this.#deps.feed.leave(this)
@@ -264,7 +264,7 @@ export class OutgoingMessages implements Subscriber {
     const { source, serial, delivery: limits } = item
     const isResend = source === 'resend'
     const pending = isResend ? this.#inflight.get(limits.packetId) : undefined
-    // The client has answered the original.
+    // Skip a resend if the client has acknowledged the original delivery meanwhile.
     if (isResend && pending !== limits) return true
     const nowMs = clock.nowMs()
     if (outgoing === null || (!isResend && outgoing.expiresAtMs <= nowMs)) return this.#discard(item)
@@ -359,7 +359,7 @@ export class OutgoingMessages implements Subscriber {
     })
     let bytes = 0
     for (const [at, item] of items.slice(0, records.length).entries()) {
-      // Compressed records may be much larger now.
+      // Check the limit again, because decompression may have made the records much larger.
       if (bytes >= QUEUE_BYTES_MAX) return
       const record = records[at] ? new MqttRecord(records[at]) : undefined
       item.message =

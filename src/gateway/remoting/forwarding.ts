@@ -72,7 +72,10 @@ class Rejection extends Error {
   }
 }
 
-/** One attempt at a request that is forwarded, or was. It must not be forwarded again. */
+/**
+ * One attempt at a request that another node forwarded, or that this node's `Retrier` runs locally. It must not be forwarded
+ * again.
+ */
 export class AttemptedCall implements Call {
   readonly code: number
   readonly version: number
@@ -116,12 +119,13 @@ export class CallForwarder {
       const connection = new ForwardedOrigin(session.remoteHost, session.remotePort, request.isChecked)
       const call = { ...request, fields: Fields.ofRecord(request.fields), connection }
       deps.dispatch(new AttemptedCall(call, request.sendId, done))
-      // The first outcome counts, so this does not hide that the node is not the leader.
+      // A one-way request gets no response, so report success. Only the first outcome counts, so a rejection by `dispatch`
+      // because this node is not the leader takes precedence.
       if (request.oneway) done(undefined, SUCCESS)
     })
   }
 
-  /** `failure`: it has just failed on this node, because leadership moved. */
+  /** `failure` is set if the call has just failed on this node because leadership moved. */
   forward(call: Call, isChecked: boolean, failure?: Error): void {
     const { forwarder, retrier, servesHere, dispatch } = this.#deps
     const { code, language, version, fields, body, connection } = call

@@ -74,7 +74,7 @@ export class ProxyGateway {
       recover: () => false,
       clock: deps.clock,
       log,
-      // Each group applies its own.
+      // Empty, because each broker group applies its own whitelist.
       options: { authorizationWhitelist: [] },
     }
     const routes: Router = new Router({
@@ -120,7 +120,7 @@ export class ProxyGateway {
     const { code, body, connection } = call
     if (connection.isRestricted !== true || body.length === 0 || !DECODED_CODES.has(code)) return false
     call.hold()
-    // The verification is cached for as long as its session lives, and includes the body.
+    // Use a temporary session: a verification retains the signed body, and stays cached for as long as its session lives.
     const session = new Session(connection)
     this.#deps.cluster
       .authenticate(this.#principalOf(call).credentials, session, protocolRequestOf(code))

@@ -51,7 +51,10 @@ interface Verification {
 /** Below the 3 s timeout of stock clients, so that they learn whether a send was stored. */
 export const HOLD_MS = 2_800
 const HELD_MAX = { count: 65_536, bytes: 256 * 1024 * 1024 }
-/** Matters only for requests that reach no broker, such as route queries: groups verify every call. */
+/**
+ * How long a verification is cached. This matters only for requests that reach no broker, such as route queries: groups verify
+ * every call.
+ */
 const VERIFICATION_MS = 5_000
 const VERIFICATIONS_PER_SESSION = 16
 const CONNECTION_LIMITS_MAX = 100_000
@@ -61,7 +64,7 @@ export class ClusterClient implements ClusterApi {
   readonly #namesrvClient: RemotingClient
   readonly #directory: RouteDirectory
   readonly #brokers = new Map<string, BrokerApi>()
-  /** By group. That of the empty name is for the name servers. */
+  /** By broker group. The retrier with the empty name is for name server lookups. */
   readonly #retriers = new Map<string, Retrier>()
   readonly #remotes = new Map<string, RemoteBroker>()
   /** Every group that a name server has listed. */

@@ -32,7 +32,7 @@ export interface RemoteBrokerDeps extends LinkDeps {
 interface SessionState {
   readonly id: number
   readonly session: ClientSession
-  /** Repeat the client's heartbeats and unregistrations at a new leader, oldest first. */
+  /** Functions that repeat the client's heartbeats and unregistrations at a new leader, oldest first. */
   readonly registrations: BudgetedMap<() => void>
 }
 
@@ -53,7 +53,10 @@ export class RemoteBroker implements BrokerApi {
   readonly #open = new Map<number, SessionState>()
   /** Shared, because thousands of calls may fail with it repeatedly during an election. */
   readonly #noLeader: Error
-  /** Holds the sessions. It outlives the node's leadership until there is a successor, so that writes can complete. */
+  /**
+   * The connection to the last known leader, which holds the sessions. It is kept until there is a new leader, so that writes in
+   * flight can complete.
+   */
   #connection: Connection | undefined
   #hasLeader = false
   #nextSessionId = 0
@@ -159,7 +162,7 @@ export class RemoteBroker implements BrokerApi {
       }
       done(...outcome)
     })
-    // The call has opened the session on the node again.
+    // A call of a closed session reopens that session on the node, so close it again.
     if (session.closed) this.#closeSession(state)
   }
 
@@ -189,7 +192,7 @@ export class RemoteBroker implements BrokerApi {
     const connection = this.#connection
     const send = (): void => {
       if (connection === undefined || connection.closed) return
-      // An overloaded connection rejects it, and the node would keep the session forever.
+      // Retry if an overloaded connection rejects the CLOSE. Otherwise the node would keep the session forever.
       if (!connection.invokeOneway(relayRequest(RelayCode.CLOSE, { sessionId })))
         this.#deps.clock.after(TIMEOUT_MS, send)
     }

@@ -33,11 +33,14 @@ export interface MetricsSources {
 
 /** Prometheus needs one connection. The limit protects the server's file descriptors. */
 const CONNECTIONS_MAX = 64
-/** Concurrent responses share one scrape, so they are not charged. This is for unread input. */
+/** The budget for unread input. Responses are not charged, because concurrent ones share one scrape. */
 const BUFFER_BYTES_MAX = 4_194_304
 /** Idle timeout for sending a request and reading a response. */
 const TIMEOUT_MS = 10_000
-/** The advertised address may belong to a proxy, or be a name that resolves only once the node is up. */
+/**
+ * Bind errors after which `fallbackHost` is used: the advertised address may belong to a proxy, or be a name that resolves only
+ * once the node is up.
+ */
 const NOT_LOCAL: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'])
 const PATHS: ReadonlySet<string | undefined> = new Set(['/', '/metrics', '/health', '/ready'])
 
@@ -129,7 +132,7 @@ export class MetricsServer {
     const isReadiness = path === '/ready'
     if (!PATHS.has(path)) return { status: 404, text: 'see /metrics, /health and /ready\n' }
     if (method !== 'GET' && method !== 'HEAD') return { status: 405, text: 'use GET or HEAD\n' }
-    // Also during recovery, which can take a long time.
+    // The liveness check also succeeds during recovery, which can take a long time.
     if (path === '/health') return { status: 200, text: 'ok\n' }
     const sources = this.#sources
     if (sources === undefined) return { status: 503, text: 'the node is starting\n' }

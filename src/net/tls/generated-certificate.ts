@@ -19,7 +19,10 @@ const request: Parameters<typeof generate> = [
   },
 ]
 
-/** Loading the library would block the event loop for about an election timeout, and its memory would never be freed. */
+/**
+ * The certificate is generated in a worker. On the main thread, loading the library would block the event loop for about an
+ * election timeout, and its memory would never be freed.
+ */
 const WORKER_SOURCE = `
   const { parentPort, workerData } = process.getBuiltinModule('node:worker_threads')
   const { path, request } = workerData

@@ -72,7 +72,8 @@ export function tlsListener(options: TlsListenerOptions): Sockets['listen'] {
   return async (deps) => {
     const acceptor = new TlsAcceptor(options, deps, pending)
     const listener = await options.sockets.listen({ ...deps, accept: (socket) => acceptor.onSocket(socket) })
-    // Most gRPC SDKs use TLS and give up on a slow first connection. A failure is reported by the first handshake.
+    // Load the certificate in advance, because most gRPC SDKs use TLS and give up on a slow first connection. A failure is
+    // reported by the first handshake.
     if (deps.alpnProtocols !== undefined) options.certificates?.load?.().catch(() => undefined)
     return {
       port: listener.port,
@@ -135,7 +136,7 @@ class TlsAcceptor {
       socket.off('readable', detectProtocol)
       socket.unshift(head)
       this.#begin(socket, arrival, head[0])
-      // The `close` listener keeps this scope alive for as long as the connection.
+      // Release the buffer, because the `close` listener keeps this scope alive for as long as the connection.
       head = Buffer.alloc(0)
     }
     socket.on('readable', detectProtocol)

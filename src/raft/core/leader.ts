@@ -351,7 +351,7 @@ export class Leader {
   }
 
   /**
-   * An uncleanly elected leader stays until the others can elect a leader; otherwise they would need an operator again.
+   * An uncleanly elected leader stays until the other voters can elect a leader without another forced recovery.
    */
   get #canStepDown(): boolean {
     return !this.isUnclean || this.#followers.canElect

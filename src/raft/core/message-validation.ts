@@ -54,7 +54,7 @@ export function validateMessage(core: RaftCore, message: Message, wallMs: () => 
 function validateReply(message: FollowerReply, lastIndex: number, round: number): string | undefined {
   if (message.type === 'snapshotReply') return undefined
   if (message.type === 'heartbeatReply' && message.round > round) return `read round ${message.round} has not started`
-  // It would ask for a snapshot of a log that was never compacted.
+  // Index 0 would make the leader send a repair snapshot even if its log was never compacted.
   if (message.type === 'heartbeatReply' && message.unrepairableIndex === 0) return 'there is no entry 0 to be stuck at'
   const echoed =
     message.type === 'appendReply' ? message.end : message.type === 'appendReject' ? message.prevIndex : message.sent

@@ -44,8 +44,8 @@ export interface CheckpointWriterDeps {
   readonly logger: Log
   readonly options?: Partial<DerivedOptions>
   /**
-   * Called when a checkpoint is captured; the function it returns is called once the checkpoint is durable. The
-   * companion snapshot is therefore never ahead of the queues (`table-store.ts`).
+   * Called when a checkpoint is captured; the function it returns is called once the checkpoint is durable. The companion, which
+   * is the snapshot of the replicated tables, is therefore never ahead of the queues (`table-store.ts`).
    */
   readonly captureCompanion?: () => () => Promise<void>
   /** The number of rows that `captureCompanion` would encode. */
@@ -75,7 +75,7 @@ interface Parts {
   readonly position: Position
 }
 
-/** The companion is captured in one turn, so a checkpoint starts before that would take long. */
+/** A checkpoint starts once this many table rows have changed, because encoding them blocks the event loop. */
 export const COMPANION_ROWS_MAX = 5_000
 
 export class CheckpointWriter {
@@ -133,7 +133,7 @@ export class CheckpointWriter {
     const hasTimers = deps.timers === undefined || (loaded !== undefined && deps.timers.persistedIndex >= loaded.index)
     const isUsable = keyState !== undefined && loaded !== undefined && hasTimers && matchesLog(loaded, log)
     const image = isUsable ? loaded : undefined
-    // Checked at every start, because the file can be restored only while the checkpoint is intact.
+    // The queue-starts file is checked at every start, because it can be restored only while the checkpoint is intact.
     const stored = await restoreQueueStarts(deps, loaded && matchesLog(loaded, log) ? startsIn(loaded) : undefined)
     const starts = image === undefined ? stored : undefined
     if (image === undefined) {

@@ -12,7 +12,7 @@ export interface DerivedOptions {
   /** Checkpoint at this interval if anything was applied. */
   readonly checkpointPeriodMs: number
   /**
-   * Memory for units and keys that await a checkpoint. One starts at a quarter of this, because sends wait behind its
+   * Memory for units and keys that await a checkpoint. A checkpoint starts at a quarter of this, because sends wait behind its
    * writes; applying entries pauses at four times this.
    */
   readonly dirtyBytes: number

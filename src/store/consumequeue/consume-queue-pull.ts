@@ -105,9 +105,9 @@ export class QueuePull {
   #repairs = 0
   #reads = 0
   #isDone = false
-  /** The request's until the first disk read. From then on, one that this pull can end early. */
+  /** The request's lease until the first disk read; then this pull's own, which `#copyIfSparse` can end early. */
   #lease: Lease | undefined
-  /** About the size of the chunks that were read since the last copy, and the slices and bytes before them. */
+  /** The approximate size of the log chunks read since `#copyIfSparse` last copied, and the result's size at that time. */
   #pinned: { bytes: number; readonly slices: number; readonly resultBytes: number } | undefined
   /** The current frame, shared by all records of an entry. */
   #frame: Buffer = EMPTY
@@ -278,7 +278,7 @@ export class QueuePull {
     const at = offset - this.#frameOffset
     if (at >= 0 && at < this.#frame.length) return true
     const frame = this.#log.frameInMemory(offset, this.#lease)
-    // The disk read path reports the reason.
+    // A lost entry is treated as a cache miss, so that `#readFrames` reports the error.
     if (frame === undefined || isLost(frame)) return false
     this.#useFrame(frame)
     return true
@@ -300,7 +300,10 @@ export class QueuePull {
     return offsets
   }
 
-  /** Makes the frame containing `offset` current, and loads later ones into the log's cache. Its unit is at `unitAt`. */
+  /**
+   * Makes the frame containing `offset` current, and loads later ones into the log's cache. `unitAt` is the position of the
+   * record's unit in the current run.
+   */
   async #readFrames(offset: number, unitAt: number): Promise<void> {
     if (this.#count > 0 && ++this.#reads > READS_MAX) {
       this.#isDone = true
@@ -326,7 +329,10 @@ export class QueuePull {
     this.#next++
   }
 
-  /** A queue's records may lie far apart, between those of a busy topic. Many such pulls would otherwise exhaust the memory. */
+  /**
+   * Copies the records out of much larger log chunks and releases the chunks. A queue's records may lie far apart, between those
+   * of a busy topic, and many pulls that each retain such chunks would exhaust the memory.
+   */
   #copyIfSparse(): void {
     const pinned = this.#pinned
     if (pinned === undefined || pinned.bytes <= SPARSE_FACTOR * (this.#bytes - pinned.resultBytes)) return

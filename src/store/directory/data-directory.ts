@@ -67,8 +67,8 @@ export class DataDirectory {
   }
 
   /**
-   * Locks and opens the directory, creating it if necessary. Throws `STORE_ROCKETMQ`, `STORE_LOCKED`,
-   * `STORE_WRONG_OWNER`, `STORE_IDENTITY_MISSING`, `STORE_OLDER_FORMAT`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
+   * Locks and opens the directory, creating it if necessary. Throws `STORE_ROCKETMQ`, `STORE_LOCKED`, `STORE_WRONG_OWNER`,
+   * `STORE_IDENTITY_MISSING`, `STORE_OLDER_FORMAT`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
    */
   static async open(deps: DataDirectoryDeps): Promise<DataDirectory> {
     // Locking writes to the directory, so one that is not this node's must be rejected first.
@@ -288,7 +288,7 @@ function decodeIdentity(value: Buffer, { path, owner, supportedLevel = 1 }: Data
 /** Rejects a directory that this node must not use. Only reads. */
 async function inspect(deps: DataDirectoryDeps): Promise<void> {
   for (const directory of directoriesOf(deps)) await rejectRocketMqStore(deps.fileSystem, directory)
-  // Creating the directory gives the better error for a path that is a file.
+  // If the path is a file, let `mkdir` fail on it, which gives a clearer error.
   if ((await deps.fileSystem.stat(deps.path))?.isDirectory === false) return
   if (!(await isMarkedForArchiving(deps.fileSystem, deps.path))) await checkIdentity(deps)
 }
@@ -310,8 +310,8 @@ function peekIdentity(fileSystem: FileSystem, path: string): Promise<Buffer | un
 }
 
 /**
- * Rejects a term or a log without an identity, which initialization would erase. Our own initialization writes neither
- * before the identity.
+ * Rejects a directory that has a term or log data but no identity, because initializing it would erase that data. An interrupted
+ * initialization leaves neither.
  */
 async function rejectOwnerlessData(deps: DataDirectoryDeps, hasTerm: boolean): Promise<void> {
   const { fileSystem, path, segmentDirectory = `${path}/commitlog` } = deps

@@ -47,7 +47,7 @@ export async function rejectRocketMqStore(fileSystem: FileSystem, directory: str
 
 async function rocketMqFileIn(fileSystem: FileSystem, directory: string): Promise<string | undefined> {
   const names = await namesIn(fileSystem, directory)
-  // A RocketMQ broker that is started in a node's directory by mistake leaves files there before it fails.
+  // A directory with an identity is RaftMQ's, even if a RocketMQ broker that was started in it by mistake left files there.
   if (names.includes('identity')) return undefined
   for (const name of names) {
     const path = `${directory}/${name}`
@@ -63,7 +63,7 @@ async function rocketMqFileIn(fileSystem: FileSystem, directory: string): Promis
   return names.includes('commitlog') ? rocketMqFileIn(fileSystem, `${directory}/commitlog`) : undefined
 }
 
-/** Empty if the path is not a readable directory. Whoever uses it reports that. */
+/** Empty if the path is not a readable directory. The code that later opens the directory reports that error. */
 function namesIn(fileSystem: FileSystem, directory: string): Promise<readonly string[]> {
   return fileSystem.readdir(directory).catch((error: unknown) => {
     if (['ENOENT', 'ENOTDIR', 'EACCES'].includes(errorCode(error) ?? '')) return []

@@ -155,7 +155,7 @@ export async function findInBlock(
   return found
 }
 
-/** zlib restarts the checksum for an empty buffer that has no memory. */
+/** An empty `entries` is skipped, because zlib resets the running checksum when it is given a buffer with no memory. */
 const groupChecksum = (bounds: Buffer, entries: Buffer): number =>
   entries.length === 0 ? crc32(bounds) : crc32(entries, crc32(bounds))
 

@@ -245,7 +245,7 @@ class LevelDatabase implements Database {
     const iterator = this.#level.iterator({ ...range, highWaterMarkBytes: 1 << 18 })
     try {
       for (let rows; (rows = await inBackground(() => iterator.nextv(KEYS_PER_VERIFICATION_BATCH))).length > 0; ) {
-        // A scan does not use the indexes and filters of LevelDB's files; lookups and seeks do.
+        // Also look up each row, because a scan alone would miss corruption in the indexes and filters of LevelDB's files.
         const keys = rows.map(([key]) => key)
         const found = await inBackground(() => this.#level.getMany(keys, { snapshot: range.snapshot }))
         for (const [at, [key, value]] of rows.entries()) {
@@ -264,7 +264,8 @@ class LevelDatabase implements Database {
     const written = this.#writing
       .then(() => this.#write(changes))
       .catch(async (error: unknown) => {
-        // Corruption that no read reaches could otherwise stop the node after every start.
+        // The write may have failed on corruption that no read reaches. Make the next open verify every row, or the same failure
+        // could stop the node after every start.
         if (this.#unverified.length > 0 && exhaustionCodeOf(error) === undefined) await this.#markSuspect()
         throw withExhaustionCode(error)
       })
@@ -294,7 +295,7 @@ class LevelDatabase implements Database {
     await restrictFilesIn(this.#level.location)
   }
 
-  /** If the file cannot be written, the next lazy verification fails in the same way. */
+  /** A failure to write the marker is ignored: after a restart, lazy verification finds the same corruption again. */
   #markSuspect(): Promise<void> {
     return writeFile(join(this.#level.location, SUSPECT), '', { mode: PRIVATE_FILE }).catch(() => undefined)
   }
@@ -366,7 +367,10 @@ async function* rowsOf(iterator: { nextv(size: number): Promise<Row[]>; close():
   }
 }
 
-/** A corrupt block address makes LevelDB read past the end of the file; a bad sector is lost just the same. */
+/**
+ * Reports two system errors as corruption: EINVAL, from a corrupt block address that makes LevelDB read past the end of the file,
+ * and EIO, from a bad sector.
+ */
 function readError(error: unknown): unknown {
   const message = errorMessage(error)
   return /: (?:Invalid argument|Input\/output error)$/.test(message) ? corruption(message) : error
@@ -413,11 +417,16 @@ async function isInvalid({ path }: TableFile): Promise<boolean> {
   return bytes === undefined || !isValidTableFile(bytes)
 }
 
-/** A compaction deletes its input, and opening deletes or replaces the unfinished files of an interrupted one. */
+/**
+ * An invalid file counts as corruption only if it is unchanged: a compaction deletes its input files, and opening deletes or
+ * replaces the unfinished output of an interrupted compaction.
+ */
 const isUnchanged = ({ path, mtimeMs }: TableFile): boolean =>
   statSync(path, { throwIfNoEntry: false })?.mtimeMs === mtimeMs
 
-/** Returns false if the files must be checked before opening, because corruption is suspected or could not be noted. */
+/**
+ * Returns false if the files must be checked before opening, because corruption is suspected or `UNCHECKED` cannot be created.
+ */
 async function deferFileCheck(directory: string): Promise<boolean> {
   if (existsSync(join(directory, SUSPECT))) return false
   return writeFile(join(directory, UNCHECKED), '', { mode: PRIVATE_FILE, flag: 'wx' }).then(
@@ -461,9 +470,9 @@ export async function repairLevelDatabase(directory: string): Promise<void> {
 export async function openLevelDatabase(directory: string, lazy?: LazyVerification): Promise<Database> {
   await nodeFileSystem.mkdir(directory)
   const names = await readdir(directory)
-  // LevelDB would start an empty database and delete the table files.
+  // Without `CURRENT`, LevelDB would start an empty database and delete the table files.
   if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb'))) throw corruption('CURRENT is missing')
-  // Reading a corrupt block can fail an assertion in LevelDB, which aborts the process.
+  // Check the table files first: reading a corrupt block can fail an assertion in LevelDB, which aborts the process.
   const files = await tableFilesIn(directory)
   const isLarge = files.reduce((sum, { size }) => sum + size, 0) > (lazy?.aboveBytes ?? Infinity)
   const isDeferred = isLarge && (await deferFileCheck(directory))

@@ -80,7 +80,7 @@ export class TableStore {
     for (const table of tables) {
       const rows: (readonly [string, unknown])[] = []
       const prefix = `${table.name}/`
-      // '0' follows '/'.
+      // '0' follows '/' in ASCII, so this range holds exactly the keys with the prefix.
       for await (const [key, value] of this.#database.rows(prefix, `${table.name}0`)) {
         rows.push([key.slice(prefix.length), decode(value)])
       }
@@ -94,7 +94,7 @@ export class TableStore {
    * copying half a million offsets from memory would block the leader for seconds.
    */
   async read<T>(use: (snapshot: TablesSnapshot) => Promise<T>): Promise<T> {
-    // The receiver cannot tell corrupt rows from valid ones.
+    // Verify first, because the node that receives the snapshot cannot tell corrupt rows from valid ones.
     await this.#database.verify?.().catch((cause: unknown) => Promise.reject(unreadable(this.#directory, cause)))
     const { index, first, rows } = await this.#enqueue(async () => {
       const all = this.#database.rows(FIRST_KEY, LAST_KEY)[Symbol.asyncIterator]()

@@ -84,7 +84,7 @@ export type FrameAction = 'keep' | 'corrupt' | 'end'
 
 export const FRAME_CASES: readonly Case<FrameAction>[] = [
   { when: { frame: ['valid'] }, do: 'keep' },
-  // It was acknowledged, so truncating it could elect a leader without it. A peer repairs it.
+  // The entry may have been acknowledged, so truncating it could let a leader be elected without it. A peer repairs it.
   { when: { zone: ['durable'], frame: ['invalid'] }, do: 'corrupt' },
   // A torn tail that was never reported as stable.
   { when: { zone: ['open'], frame: ['invalid'] }, do: 'end' },

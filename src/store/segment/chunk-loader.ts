@@ -50,7 +50,7 @@ interface PendingLoad {
   readonly leases: (Lease | undefined)[]
 }
 
-/** A read allocates its buffer before it waits for a disk thread. */
+/** Limits concurrent reads to bound memory, because each allocates its buffer before it waits for a disk thread. */
 const READS_MAX = 16
 
 export class ChunkLoader {

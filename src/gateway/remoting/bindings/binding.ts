@@ -26,7 +26,7 @@ import { sessionOf } from './session.ts'
 export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
   Partial<Pick<Call, 'language' | 'oneway'>> & {
     readonly connection: Pick<Origin, 'remoteHost'> & Partial<Pick<Origin, 'remoteAddress' | 'authenticated'>>
-    /** Set by a node that forwards a send which has none. The header cannot carry it, because it may be signed. */
+    /** The id that a forwarding node gave to a send without one. The header cannot carry it, because it may be signed. */
     readonly sendId?: string | undefined
   }
 

@@ -1,7 +1,7 @@
 /**
- * Maps broker errors to RocketMQ response codes and remarks. Clients use the code to decide whether to retry elsewhere,
- * so each code is a guarantee: SYSTEM_BUSY and SERVICE_NOT_AVAILABLE mean "not stored", and SYSTEM_ERROR with an
- * `UNKNOWN` remark means "possibly stored". A remark speaks only of its attempt, because stock clients report the last one.
+ * Maps broker errors to RocketMQ response codes and remarks. Clients use the code to decide whether to retry elsewhere, so each
+ * code is a guarantee: SYSTEM_BUSY and SERVICE_NOT_AVAILABLE mean "not stored", and SYSTEM_ERROR with an `UNKNOWN` remark means
+ * "possibly stored". A remark describes only this attempt, because stock clients report only the last attempt's error.
  */
 import type { BrokerErrorCode } from '../../../broker/common/errors.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
