@@ -47,12 +47,12 @@ export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
   readonly clock: Pick<Clock, 'endOfTurn'>
 }
 
-/** What remains of a group that is deleted without its offsets. */
+/** The budgets whose rows remain when a group is deleted without its offsets. */
 const PROGRESS = ['offsets', 'popCheckpoints', 'orderedPops'] as const
 
 /** Groups examined per turn of the event loop. There may be thousands. */
 const GROUPS_PER_TURN = 50
-/** More would not fit in a frame. */
+/** The number of queues in one progress report. A larger report would not fit in a frame. */
 const REPORTED_QUEUES_MAX = 150_000
 
 export function groupAdminHandlers(deps: GroupAdminDeps) {
@@ -84,10 +84,10 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       await dropExcessDependents(deps, ['group', name], ownerOf(context), withOffsets ? [] : PROGRESS)
       const isOfGroup = (_topic: string, group: string): boolean => group === name
       if (withOffsets) deps.commits.forget(isOfGroup)
-      // Without their offsets, a new group of this name would consume the retry topics from the start.
+      // Retry topics are deleted with the offsets, because a new group of this name would consume them from the start.
       const retries = withOffsets ? retriesOfGroup(deps, name) : []
       await proposals.command(chargedTo(ownerOf(context), groups.commands.delete(name, withOffsets)))
-      // Commits that arrived while the deletion was replicated.
+      // Drops the commits that arrived while the deletion was replicated.
       if (withOffsets) deps.commits.forget(isOfGroup)
       deps.pullOffsets.forget({ group: name })
       deps.resets.forgetResets({ group: name })

@@ -57,7 +57,7 @@ type Reset = RequestOf<typeof adminOperations.resetOffsets>
 /** Represents Java's Long.MAX_VALUE. */
 const NOTHING_TO_CORRECT = Number.MAX_SAFE_INTEGER
 
-/** Applying takes time in proportion to the offsets, so a large clone is divided between entries. */
+/** Applying an entry takes time in proportion to its offsets, so a large clone is divided between entries. */
 const OFFSETS_PER_ENTRY = 8_192
 
 function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number): Set<string>[] {

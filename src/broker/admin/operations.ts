@@ -392,7 +392,10 @@ export const adminOperations = defineOperations({
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Get'),
   }),
-  /** A page of the rows that are charged to a budget, in key order. Needs `Update`, because the id of a lease is a secret. */
+  /**
+   * A page of the rows that are charged to a budget, in key order. Needs `Update`, because the keys include the secret ids of JMS
+   * leases.
+   */
   listRows: operation({
     request: shape({ budget: field.keyword, owner: maybe(field.name), after: maybe(field.rowKey) }),
     result: shape({ rows: arrayOf(shape({ key: isString, owner: isString, bytes: isCount })), hasMore: isBoolean }),

@@ -35,7 +35,7 @@ const LIST_MAX = 1_000
 /** A filter by topic has no index, so each source is read only this far. */
 const SCAN_MESSAGES_MAX = 4_096
 const SCAN_BYTES_MAX = 32 * 1024 * 1024
-/** One record may exceed it. */
+/** The size limit of a result. The first record is returned even if it is larger. */
 const RESULT_BYTES_MAX = 4 * 1024 * 1024
 /** Later than any timer, and within the range of the index's keys. */
 const END_OF_TIME_MS = 2 ** 47

@@ -56,7 +56,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
 
   return {
     async updateTopics({ topics: updates }, context) {
-      // The entry starts the groups that have offsets at the beginning of the added queues, so it must follow their commits.
+      // Only groups that already have offsets start at the beginning of added queues, so pending commits must be applied first.
       if (updates.some(addsQueues)) await deps.commits.flushed()
       for (const update of updates) validate(update)
       for (const { topicName, readQueueNums, writeQueueNums } of updates)

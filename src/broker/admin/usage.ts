@@ -21,7 +21,7 @@ export interface UsageAdminDeps {
 }
 
 const PAGE_ROWS = 1_000
-/** In characters. A key of a retained message can have 65,535. */
+/** The total length of the keys on a page, in characters. The key of one retained message can have 65,535. */
 const PAGE_LENGTH = 1 << 20
 /** A deletion may cascade, so few of them start in one turn. */
 const DELETIONS_PER_TURN = 25
@@ -45,7 +45,7 @@ export function usageAdminHandlers({ ledger, owners, declared, broker, leadershi
       deletionOf(budget)
       await leadership.readBarrier()
       const found: OwnedRow[] = []
-      /** No later key can be on the page. */
+      /** Once the page is full, its last key. Rows with later keys are skipped. */
       let last: string | undefined
       const trim = (): void => {
         found.sort((a, b) => (a.key < b.key ? -1 : 1))
@@ -80,7 +80,7 @@ export function usageAdminHandlers({ ledger, owners, declared, broker, leadershi
       const attempts: Promise<unknown>[] = []
       for (const key of new Set(keys)) {
         await pace(clock, UNITS_PER_TURN / DELETIONS_PER_TURN)
-        // The deletions rely on the form of an existing key.
+        // Unknown keys are skipped, because the deletion functions assume that a key is well-formed.
         if (owners.has(budget, key)) attempts.push(attempt(key))
       }
       await Promise.all(attempts)

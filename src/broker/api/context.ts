@@ -32,7 +32,7 @@ export const Principal = shape({
   username: isString,
   /** The request is on `authorizationWhitelist`: ACL 2.0 policies do not apply to it. */
   isWhitelisted: maybe(isBoolean),
-  /** Nobody checked the name, because authentication does not apply to the request. Set by `Authorizer.identify`. */
+  /** The user name was not verified, because authentication does not apply to the request. Set by `Authorizer.identify`. */
   isUnverified: maybe(isBoolean),
   /** Set by `ClusterApi.authenticate`, for other groups to verify. */
   credentials: maybe(SignedCredentials),
@@ -136,7 +136,7 @@ export type ClientReply = Guarded<typeof ClientReply>
 
 /** Longer than any stock client's poll, and shorter than the idle timeout of a connection. */
 const POLL_MAX_MS = 60_000
-/** The forwarding node times out after 2.5 s by default. */
+/** Keeps a forwarded poll below the timeout of the forwarding node, which is 2.5 s by default. */
 const FORWARDED_POLL_MAX_MS = 1_500
 
 /** The monotonic deadline of a long poll that requested `waitMs`. */

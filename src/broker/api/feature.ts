@@ -97,7 +97,9 @@ export interface Feature<
   Budget extends string,
   Own = NoInfer<BasicDeps & Tables & ServiceDeps & Services>,
 > {
-  /** Its tables accept no commands, and its operations are refused, until the group has reached this level. Default 1. */
+  /**
+   * The feature's tables accept no commands, and its operations are refused, until the group has reached this level. Default 1.
+   */
   readonly featureLevel?: number
   readonly operations?: Operations
   /** May use the tables of earlier features. Every other function may use all tables, by these names. */

@@ -10,7 +10,7 @@ export const LIST_LENGTH_MAX = 65_536
 /** The queues, subscriptions, topics or groups of one request. Each is decoded, authorized and checked in the same turn. */
 export const ROWS_MAX = 16_384
 
-/** Of a topic, group, broker, user or node. Valid topic names have up to 255 characters. */
+/** The name of a topic, group, broker, user or node. Valid topic names have up to 255 characters. */
 export const name = stringOf(512)
 /** One of a few words that the protocol defines, such as a message model. */
 export const keyword = stringOf(64)
@@ -21,7 +21,7 @@ export const shortText = stringOf(1_024)
 export const propertyValue = stringOf(32_767)
 /** Encoded properties, a filter, a script or a configuration. */
 export const longText = stringOf(262_144)
-/** `maxMessageSize` is checked later. */
+/** A message body or a batch. The write path applies the configured `maxMessageSize` later. */
 export const payload = bytesOf(16 * 1024 * 1024)
 export const attributes = recordOf(shortText, 64, name)
 /** The header of a request that is relayed to a client. */

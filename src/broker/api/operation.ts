@@ -19,9 +19,11 @@ export interface OperationPolicy {
   readonly placement: 'leader' | 'replica' | 'node' | 'session'
   /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
   readonly isUnsafeToRetry?: true | undefined
-  /** It decides the fate of a message, so a failure after an attempt that may have taken effect is an unknown outcome. */
+  /**
+   * It commits, rolls back or recalls a message, so a failure after an attempt that may have taken effect is an unknown outcome.
+   */
   readonly settlesMessage?: true | undefined
-  /** The rejection of a repeated attempt does not show that an earlier one, whose outcome is unknown, stored nothing. */
+  /** It stores messages. If one attempt has an unknown outcome, the rejection of a retry is therefore reported as unknown too. */
   readonly storesMessages?: true | undefined
   /** The calls of one session keep their order when they are retried. */
   readonly isOrdered?: true | undefined
@@ -101,7 +103,10 @@ export function operationOf<Request, Result>(
 export const invalidRequest = ({ name, boundsError }: Operation, request: unknown): Error =>
   boundsError(request) ?? brokerError('BROKER_INVALID_PARAMETER', `the request does not have the fields of ${name}`)
 
-/** A leader that steps down while it handles such a request may have proposed it already. */
+/**
+ * Turns `BROKER_NOT_LEADER` into an unknown outcome for a `settlesMessage` operation that has reached a leader, because that
+ * leader may have proposed it before it stepped down.
+ */
 export function afterDelivery({ settlesMessage }: OperationPolicy, error: Error): Error {
   if (settlesMessage !== true || errorCode(error) !== 'BROKER_NOT_LEADER') return error
   return brokerError('BROKER_OUTCOME_UNKNOWN', error.message)

@@ -22,7 +22,7 @@ export function onGroup(name: string, ...anyOf: readonly Action[]): Permission[]
   return [{ type: 'Group', name: isRetryTopic(name) ? name.slice(RETRY_TOPIC_PREFIX.length) : name, actions: anyOf }]
 }
 
-/** For a request that names no topic, but is of use only to someone who may use one. */
+/** Requires one of the actions on any topic, for a request that names no topic but only serves clients that may use one. */
 export function onSomeTopic(...anyOf: readonly Action[]): Permission[] {
   return [{ type: 'Topic', name: '', actions: anyOf, isPrefix: true }]
 }

@@ -48,7 +48,10 @@ export class AclPolicy {
     return decision
   }
 
-  /** Tries a name that only broader entries cover, and one for each entry under the prefix. */
+  /**
+   * Decides whether any resource under a name prefix is allowed. It evaluates one sample name for the entries that cover the
+   * whole prefix, and one for each `Allow` entry under it.
+   */
   #evaluateAny(permission: Permission, address: string): Decision {
     const names = [...this.#custom, ...this.#default]
       .filter(({ resource, decision }) => decision === 'Allow' && resource.name.startsWith(permission.name))

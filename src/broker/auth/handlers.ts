@@ -86,7 +86,7 @@ export function accessAdminHandlers({ users, acls, proposals, leadership, option
     async deleteAcl({ subject, policyType, resource = '' }) {
       const username = parseSubject(subject)
       const parsed = parseResource(resource)
-      // RocketMQ treats an invalid resource as absent, and deletes all of the user's policies.
+      // An invalid resource is rejected. RocketMQ treats it as absent, and deletes all of the user's policies.
       if (parsed === undefined && resource.trim() !== '') throw denied(`The resource ${resource} is invalid.`)
       const outcome = await proposals.command(
         aclCommands.delete(username, parsePolicyType(policyType), parsed && resourceText(parsed)),
@@ -189,7 +189,7 @@ function parseEntry(entry: AclDetails['policies'][number]['entries'][number]): P
   }
   const decision = findIgnoringCase(['Allow', 'Deny'], entry.decision)
   if (decision === undefined) throw denied('The decision is null or illegal.')
-  // Such a rule would look like a filter but protect no topic.
+  // ACLs do not interpret MQTT wildcards, so a `Deny` rule that contains one would protect no topic.
   if (decision === 'Deny' && resource.name.startsWith(`${MQTT_TOPIC}/`) && /[#+]/.test(resource.name))
     throw denied(`The resource ${entry.resource} contains an MQTT wildcard; use a trailing * instead.`)
   return { resource: resourceText(resource), actions: known, sourceIps: entry.sourceIps, decision }

@@ -1,6 +1,6 @@
 /** The budgets of the replicated tables, and how a table declares its use of them (docs/operations/limits.md). */
 
-/** Each kind of row that users store in bulk should have room for 100,000 of one owner. */
+/** If users store a kind of row in bulk, choose a size that lets one owner have 100,000 of them. */
 export interface TableBudgetSpec {
   /** A fraction of `maxStateBytes`, or the name of an option. All budgets together are limited to `maxStateBytes`. */
   readonly size: number | string
@@ -26,7 +26,7 @@ export interface Exemption {
   readonly exempt: string
 }
 
-/** What a row cannot outlive. */
+/** The kinds of object whose deletion also deletes the rows that depend on them. */
 export type Parent = 'topic' | 'group'
 
 /** The rows of a table that are deleted with their parent. */

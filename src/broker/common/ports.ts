@@ -72,7 +72,9 @@ export interface Command {
   readonly args: readonly unknown[]
   /** Who is charged for what the command adds (`ownerOf`). Without one, rows keep their owner and new ones are the broker's. */
   readonly owner?: string | undefined
-  /** In the log only: the arguments of the `stored` operation of the `sends` table, which is applied next. */
+  /**
+   * Set only on commands in the log: the arguments of the `stored` operation of the `sends` table, applied after this command.
+   */
   readonly receipts?: readonly unknown[] | undefined
 }
 

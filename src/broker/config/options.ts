@@ -172,7 +172,7 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
   const nodeId = role === undefined ? (values.dLegerSelfId ?? '') : role === 'master' ? MASTER_NODE_ID : ''
   const peers = role === undefined ? (values.dLegerPeers ?? []) : [{ id: nodeId, host: brokerIP2, port: haListenPort }]
   const self = peers.find(({ id }) => id === nodeId)
-  // 0.0.0.0 accepts IPv6 only if it can; `::` insists on it.
+  // A listener on 0.0.0.0 accepts IPv6 only where it is available, so a node that advertises IPv6 binds to `::`.
   const bindAddress = values.bindAddress ?? (`${brokerIP1}${self?.host}`.includes(':') ? '::' : '0.0.0.0')
   const overrides = new Map(values.raftPeerAddresses.map((parsed) => [parsed.id, parsed]))
   return {

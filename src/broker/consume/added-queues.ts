@@ -92,7 +92,7 @@ export class AddedQueues implements ReplicatedTable {
     if (readQueueNums <= first) return
     if (previous !== undefined)
       for (const group of offsets.groupsOfTopic(topic)) offsets.startAtBeginning(topic, group, first, readQueueNums)
-    // Clients read retry topics from their start anyway.
+    // Retry and system topics inherit no offsets. Clients read retry topics from their start anyway.
     if (isRetryTopic(topic) || isSystemTopic(topic)) return
     this.#rows.set(topic, Math.min(first, this.#rows.get(topic) ?? first))
   }

@@ -1,4 +1,4 @@
-/** State by topic, group and queue that may be lost, and that a deletion or a reset can find without a scan. */
+/** A map by topic, group and queue for state that may be lost. Indexes let a deletion or a reset find its rows without a scan. */
 import { SetMap } from '../../lib/set-map.ts'
 import { BudgetedMap } from '../limits/budgeted-map.ts'
 import type { Budget } from '../limits/ledger.ts'
@@ -9,7 +9,7 @@ export type QueueScope =
   | { readonly topic: string; readonly group?: string }
   | { readonly topic?: string; readonly group: string }
 
-/** Including its index entries. */
+/** The memory of one row, including its index entries. */
 const ROW_BYTES = 288
 
 const keyOf = (topic: string, group: string, queueId: number): string => `${topic}@${group}@${queueId}`

@@ -36,7 +36,10 @@ interface Waiter {
   readonly queue: GroupQueue | undefined
 }
 
-/** The offsets of one command. Those that add to the table are kept apart by owner, so that a refusal affects no others. */
+/**
+ * The offsets of one command. Offsets that add to the table are batched by owner, so that an owner whose budget is exhausted does
+ * not fail the commits of others.
+ */
 interface Batch {
   readonly owner: string | undefined
   readonly rows: Pending[]

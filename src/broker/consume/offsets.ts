@@ -65,7 +65,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       const page = remaining.sort().slice(0, CONSUMERS_PER_PAGE)
       const consumers = page.flatMap((group) => {
         const subscription = deps.jmsTable.subscriptions.get(group)
-        // It would outlive its consumers in the other broker group. Their gateways extend it instead.
+        // A copy of a volatile subscription would outlive its consumers, so their gateways create it in the other broker group.
         if (subscription?.kind === 'volatile') return []
         const retries = topics.get(retryTopic(group))
         const retryFlags = retries && { sysFlag: retries.topicSysFlag, order: retries.order }

@@ -99,11 +99,11 @@ interface Pull {
   readonly accept: ((record: Buffer) => boolean) | undefined
   /** Where the next read starts. Messages that did not match are not read again. */
   readonly queueOffset: number
-  /** It was parked before, so messages that do not match do not end its wait. */
+  /** The pull was parked before, so messages that do not match its filter do not end its wait. */
   readonly isResumed: boolean
-  /** Undefined: it may not wait. */
+  /** When the pull stops waiting for messages. Undefined if it may not wait. */
   readonly deadlineMs: number | undefined
-  /** Until when a pull that may not wait for messages waits for its group's quota. Set when it first has to. */
+  /** For a pull without `deadlineMs`: when it stops waiting for its group's quota. Set when it is first throttled. */
   readonly throttledUntilMs?: number | undefined
   readonly lease: Lease
 }
@@ -135,17 +135,20 @@ const LAGGING: Status = { outcome: 'empty', reason: 'OFFSET_OVERFLOW_ONE' }
 const OFFSET_RESET: Status = { outcome: 'offsetMoved', reason: 'OFFSET_RESET' }
 
 const MASTER_ID = 0
-/** Beyond this many pulls that wait for the disk, further ones are small, because `responses` does not count them yet. */
+/**
+ * While this many pulls wait for the disk, further ones read at most `SMALL_READ_BYTES`, because `responses.isBackedUp` does not
+ * count reads that are still in progress.
+ */
 const LARGE_READS_MAX = 16
 const SMALL_READ_BYTES = 256 * 1024
-/** Well below the timeouts of pulls without long polling. */
+/** How long a pull without long polling waits for its group's quota. Well below the client timeout of such a pull. */
 const THROTTLED_MS = 1_000
 /**
  * After a failover, a stock client pulls from the new leader before it sends a heartbeat. Rejecting that pull would delay the consumer
  * by a second (ClientConfig.pullTimeDelayMillsWhenException), so it waits this long for the heartbeat.
  */
 const HEARTBEAT_WAIT_MS = 500
-/** Polls on it are woken when the members or topics of their group change. */
+/** The pseudo-topic on which pulls wait for a heartbeat. They are woken when the members or topics of their group change. */
 export const SUBSCRIPTIONS = '@subscriptions'
 
 export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
@@ -185,7 +188,8 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
   function start(request: PullRequest, context: RequestContext, done: Callback<PullResult>): void {
     const pull = validate(request, context, done)
     const { topic, group, queueId, commitOffset = -1 } = request
-    // Consumers also commit every few seconds, so this offset may be dropped. Relayed by a follower it could arrive out of order.
+    // Only the leader takes this offset, because one relayed by a follower could arrive out of order. Dropping it is harmless:
+    // consumers also commit every few seconds.
     if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
       const offset = { topic, group, queueId, queueOffset: commitOffset, owner: ownerOf(context) }
       if (!deps.resets.isStaleCommit(offset)) deps.commits.offer(offset)
@@ -229,7 +233,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     // Reads that wait for a script filter stay small, and do not use up the large reads of other groups.
     const isFiltered = deps.reader.hasFilter(request.group)
     const mayBeLarge = !isFiltered && diskReads < LARGE_READS_MAX
-    // The store always returns at least one message.
+    // A limit of 1 byte still makes progress, because the store always returns at least one message.
     const spareBytes = deps.responses.isBackedUp ? 1 : mayBeLarge ? Infinity : SMALL_READ_BYTES
     const maxBytes = Math.min(spareBytes, options.maxTransferBytesOnMessageInMemory, grant?.bytes ?? Infinity)
     const read: StorePull = {
@@ -274,7 +278,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     const untilMs = deadlineMs ?? pull.throttledUntilMs ?? nowMs + THROTTLED_MS
     const dueMs = Math.min(untilMs, nowMs + deps.deliveryThrottle.delay(group))
     const giveUp = (): void => {
-      // To a client that does not poll, an empty result means that the queue has ended.
+      // A client without long polling gets an error, because it would take an empty result for the end of the queue.
       if (deadlineMs === undefined) return pull.done(deps.deliveryThrottle.rejection(group))
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       complete(pull, emptyResult('overflowOne', queueOffset, min, max), STATUSES.overflowOne)
@@ -285,13 +289,13 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       else giveUp()
     }
     if (nowMs >= untilMs) return giveUp()
-    // New messages must not wake it.
+    // The pull waits for the quota, so its queue offset is Infinity, which no new message reaches.
     if (!hold(pull, Infinity, dueMs, resume)) pull.done(deps.deliveryThrottle.rejection(group))
   }
 
   /**
-   * An ordered Java 4 consumer pulls at -1 if its offset query has failed, and commits the offset that it is redirected
-   * to. The start of the queue would rewind its group.
+   * Redirects a pull at -1 to the group's offset. An ordered Java 4 consumer pulls at -1 if its offset query has failed, and
+   * commits the offset that it is redirected to, so the start of the queue would rewind its group.
    */
   function resumeTarget({ topic, group, queueId, queueOffset }: PullRequest): number | undefined {
     if (queueOffset !== -1) return undefined

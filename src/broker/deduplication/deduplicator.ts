@@ -101,7 +101,7 @@ interface RecalledMessage {
 }
 
 interface ProducerClaims {
-  /** Above every claimed sequence. */
+  /** One more than the highest claimed sequence. */
   end: number
   readonly claims: Set<Claim>
 }
@@ -115,7 +115,7 @@ export class Deduplicator {
   readonly #deps: DeduplicatorDeps
   readonly #byProducer = new Map<string, ProducerClaims>()
   readonly #byKey = new Map<string, Claim>()
-  /** The queue offsets of half messages. */
+  /** The queue offsets of the half messages whose transactions are being ended (`whileEnding`). */
   readonly #ending: Claims<number>
 
   constructor(deps: DeduplicatorDeps) {
@@ -296,7 +296,8 @@ class PlanBuilder {
       return undefined
     })
     if (record - this.records === messages.length) return this.addNew(send)
-    // A retry of this send is recognized by the window alone: a session lists only records of one entry.
+    // A batch with duplicates is not added to its producer's session, which can only list the records of one entry. Only the
+    // window recognizes its retries.
     this.sources.push({ queueId, timerMs, messages })
     this.records = record
     if (!('batch' in draft)) return

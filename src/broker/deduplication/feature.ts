@@ -16,7 +16,8 @@ export const deduplicationFeature = defineFeature({
     deduplicator: new Deduplicator({ ...deps, table: deps.sends }),
   }),
   budgets: {
-    // Its actual limits are constants (`producer-sessions.ts`), which amount to this fraction of the default.
+    // The size is only reported. The real limits are constants in `producer-sessions.ts`, about a third of the default
+    // `maxStateBytes`.
     producerSessions: {
       size: 1 / 3,
       isCache: true,

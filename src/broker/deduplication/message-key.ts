@@ -51,7 +51,7 @@ export function messageKey(
   if (!hasKey && ownId === '') return undefined
   if (isRepeatedOnPurpose(properties)) return undefined
   const isKept = uniqueKey.length <= UNIQUE_KEY_LENGTH_MAX
-  // The window could not tell that it has been recalled.
+  // Without its id, the window could not tell whether a timer message has been recalled, so it is not deduplicated.
   if (isTimer && !isKept) return undefined
   if (hasKey) properties.delete(AMQP_SECTIONS)
   // The same bytes mean something else to a consumer if they are marked as compressed.

@@ -47,7 +47,7 @@ export interface SessionLimits {
   readonly maxSize: number
 }
 
-/** Every replica must evict the same sessions, so changing these requires a new `COMMAND_VERSION`. */
+/** Every replica must evict the same sessions, so changing these limits requires a new feature level. */
 const LIMITS: SessionLimits = { maxProducers: 50_000, maxSize: 4_000_000 }
 const RUN_OVERHEAD = 16
 const SESSION_BYTES = 256
@@ -99,7 +99,7 @@ export class ProducerSessions {
     if (this.rows.size > this.#limits.maxProducers) this.#evictOldest()
     if (this.#size <= this.#limits.maxSize) return
     this.#shrink((id) => this.#isAboveAverage(id, 'bytes'))
-    // Owners of about the same size must all give way.
+    // Shrinking the owners above the average frees too little if all are about the same size. Then every owner is shrunk.
     if (this.#size > this.#limits.maxSize * 0.9) this.#shrink(() => true)
   }
 
@@ -109,7 +109,7 @@ export class ProducerSessions {
     this.#size -= session.size
     this.rows.delete(producerId)
     if (session.usedAt !== this.#usedAt) return
-    // A replica that loads a snapshot continues from the last remaining session.
+    // The counter returns to that of the last remaining session, which is what a replica that loads a snapshot computes.
     this.#usedAt = 0
     for (const { usedAt } of this.rows.values()) this.#usedAt = usedAt
   }
@@ -148,7 +148,9 @@ export class ProducerSessions {
     }
   }
 
-  /** Keeps the sessions, so that a retry of a forgotten send fails instead of being stored again. */
+  /**
+   * Drops the results of sessions but keeps their rows, so that a retry of a forgotten send fails instead of being stored again.
+   */
   #shrink(mustYield: (producerId: string) => boolean): void {
     for (const [producerId, session] of this.rows.entries()) {
       if (this.#size <= this.#limits.maxSize * 0.75) return

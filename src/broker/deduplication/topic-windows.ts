@@ -7,7 +7,7 @@ import { arrayOf, type Guarded, isNumber, isString, shape, tupleOf } from '../..
 import { TableRows } from '../metadata/table-rows.ts'
 import { sumOf } from '../common/budgets.ts'
 
-/** `uniqueKey` is empty if a duplicate has the same one and it has no timer. See `StoredSend` for the other fields. */
+/** One message in a window. `uniqueKey` is as in `MessageKey`. See `StoredSend` for the other fields. */
 export type WindowEntry = readonly [
   digest: string,
   storedMs: number,
@@ -84,7 +84,7 @@ export class TopicWindows {
   limitTo(maxEntries: number, nowMs: number, ownerOf: (topic: string) => string = () => ''): void {
     if (this.#size <= maxEntries) return
     for (const window of this.#windows.values()) while (hasExpired(window, nowMs)) this.#dropOldest(window)
-    // Ranking visits every topic, so it makes room for more than one message.
+    // Ranking visits every topic, so each eviction frees a fraction of the limit instead of a single entry.
     const targetEntries = maxEntries - Math.floor(maxEntries * EVICTED_FRACTION)
     while (this.#size > targetEntries) {
       const [largest, ...rest] = this.#ranked(ownerOf)

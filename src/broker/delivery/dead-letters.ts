@@ -45,19 +45,20 @@ export function markDiverted(properties: Map<string, string>): void {
 }
 
 /**
- * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). One that does not fit
- * is left out, because a message must be able to leave its queue.
+ * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). A property that
+ * does not fit is left out, because the message must be able to leave its queue.
  */
 export function failureProperties(message: StoredMessage, delayLevel: number, popTimeMs: number | undefined): Buffer {
   const { ORIGIN_GROUP, RETRY_TOPIC, ORIGIN_MESSAGE_ID, WAIT, DELAY, FIRST_POP_TIME } = PropertyName
   const setFirst = (properties: Buffer, name: string, value: string): Buffer =>
     findProperty(properties, name) === undefined ? setPropertyIfFits(properties, name, value) : properties
-  // It would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
+  // ORIGIN_GROUP would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
   let properties = removeProperty(message.properties, ORIGIN_GROUP)
   properties = setFirst(properties, RETRY_TOPIC, message.topic)
   properties = setFirst(properties, ORIGIN_MESSAGE_ID, encodeOffsetMessageId(message.storeHost, message.offset))
   properties = setPropertyIfFits(setPropertyIfFits(properties, WAIT, 'false'), DELAY, String(delayLevel))
-  // A resend goes to the POP retry topic if it has this property, and only POP consumers read that topic (`send-validator.ts`).
+  // Only popped messages get FIRST_POP_TIME. It routes a resent dead letter to the POP retry topic, which only POP consumers read
+  // (`send-validator.ts`).
   return popTimeMs === undefined
     ? removeProperty(properties, FIRST_POP_TIME)
     : setFirst(properties, FIRST_POP_TIME, String(popTimeMs))

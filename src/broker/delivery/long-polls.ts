@@ -10,7 +10,7 @@ import { POLL_BYTES, type RegistryBudgets } from '../limits/registries.ts'
 import { expressionBytes } from '../sessions/subscription.ts'
 
 interface Waiting {
-  /** It ends at most 250 ms later. */
+  /** When the poll stops waiting. It is resumed at most 250 ms later. */
   readonly deadlineMs: number
   /** When to resume even if nothing arrives. */
   readonly retryAtMs?: number | undefined
@@ -33,7 +33,7 @@ interface Competitor extends Waiting {
   readonly group: string
   /** Of the main topic. By default, or if it is negative, any queue matches. */
   readonly queueId?: number
-  /** It takes nothing, so the next poll is woken too. */
+  /** The poll takes no messages, so the next poll of its group is woken too. */
   readonly isNotification?: boolean
 }
 
@@ -48,7 +48,7 @@ interface Held {
   readonly poll: LongPoll
   readonly dueMs: number
   readonly owner: string
-  /** 0 for a poll of a gateway. */
+  /** What the poll is charged to its owner's budget. 0 for a gateway's own poll (`wait`). */
   readonly bytes: number
 }
 
@@ -143,7 +143,7 @@ export class LongPolls implements Lifecycle {
     this.wakeAll(topic)
   }
 
-  /** The polls of clients are dropped with their connections. */
+  /** Resumes only the gateways' own polls. Those of clients are dropped with their connections. */
   close(): void {
     this.#timer.cancel()
     for (const held of Array.from(this.#bySweep.values(), (set) => [...set]).flat())

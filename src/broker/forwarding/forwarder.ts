@@ -43,7 +43,7 @@ export interface ForwarderDeps {
   readonly clock: Clock
   /** The longest wait for a response. */
   readonly timeoutMs: number
-  /** For the requests that wait for a response. */
+  /** Limits the forwarded requests that wait for a response. */
   readonly limits: WorkLimits
 }
 
@@ -119,7 +119,7 @@ export class Forwarder implements BrokerApi {
     done: Callback<Result>,
   ): void {
     if (this.#isClosed) return done(notLeader('this node is stopping'))
-    // The earlier calls of its session may still fail and be repeated.
+    // Calls at the deposed leader may still fail and be repeated, and a new ordered call must not overtake them.
     if (this.#deposed.size > 0 && operation.isOrdered === true) return done(this.#noLeader.withSpace)
     if (this.#execute(operation, context, request, done)) return
     if (!isForwardedDuringRecovery(operation)) return done(busy('this node is starting'))
@@ -144,8 +144,8 @@ export class Forwarder implements BrokerApi {
     if (leader === undefined || leader.id === ownId)
       return done(this.#noLeader[isDiskFull() ? 'diskFull' : 'withSpace'])
     if (!needsClient(operation, context)) return this.#send(leader, operation, context, request, done)
-    // A disconnect is read after the client's data, so it is known only at the end of the turn. A client that has disconnected has
-    // probably repeated its request on another node since.
+    // The call is dropped if its client has disconnected, because that client has probably repeated it on another node. The check
+    // waits for the end of the turn, because a disconnect is read after the client's data.
     clock.endOfTurn(() => {
       if (context.session.closed) done(notLeader('the client has disconnected'))
       else this.#send(leader, operation, context, request, done)
@@ -239,7 +239,10 @@ export class Forwarder implements BrokerApi {
   }
 }
 
-/** The outcome of a request that got no response. It matters only if the request has an effect that its client must know of. */
+/**
+ * The error for a request that got no response: an unknown outcome if the request was sent and may have had an effect that its
+ * client must know of, and otherwise `BROKER_NOT_LEADER`.
+ */
 function unanswered(
   { isUnsafeToRetry, settlesMessage, storesMessages }: OperationPolicy,
   error: Error | undefined,

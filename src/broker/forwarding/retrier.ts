@@ -22,7 +22,7 @@ import { busy } from '../replication/proposal-outcomes.ts'
 export interface RetrierDeps {
   /** How long a call without a deadline is held, in addition to its poll time. */
   readonly holdMs: number
-  /** For the calls that are held. */
+  /** Limits the calls that are held. */
   readonly limits: WorkLimits
   /** Called for each call that is given up. */
   readonly onFailure?: (error: Error) => void
@@ -33,7 +33,7 @@ export interface RetrierDeps {
 /** The calls that must keep their order: the sends of one session, or a single call. */
 interface Line {
   held: PendingCall[]
-  /** Unlike the length of `held`, it is also right while those calls are being resumed. */
+  /** The number of held calls. Unlike the length of `held`, it stays correct while they are being resumed. */
   heldCount: number
   inFlight: number
   /** The `order` and the time of the latest success. */
@@ -112,7 +112,7 @@ export class Retrier {
     const fields = isObject(request) ? request : undefined
     const sequence =
       policy.takesSendId === true && fields?.['sendId'] === undefined ? this.#sequences().begin() : undefined
-    // The client would repeat a poll as well. Messages that a lost pop took are redelivered.
+    // A long poll is repeatable, because its client would repeat it anyway. The messages that a lost pop took are redelivered.
     const isRepeatable = policy.isUnsafeToRetry !== true || policy.takesSendId === true || isPoll(request)
     const line = policy.isOrdered === true ? this.#lineOf(session) : newLine()
     const startMs = clock.monotonicMs()
@@ -129,7 +129,7 @@ export class Retrier {
         if (patience !== undefined) line.storedMs = clock.monotonicMs()
         return done(...outcome)
       }
-      // No later failure shows that the earlier attempt had no effect.
+      // An unknown outcome is kept, because a later failure does not show that the earlier attempt had no effect.
       if (!isUnknown(pending.failure) || isPoll(request)) pending.failure = error
       pending.isRefused = isOverload(error)
       const isTransient = pending.isRefused ? patience?.isWanted() === true : isRepeatable && isUnknown(error)
@@ -212,7 +212,7 @@ export class Retrier {
     line.held = []
     this.#waiting.delete(line)
     const nowMs = this.#deps.clock.monotonicMs()
-    // The sends in flight may fail too, and may belong before or between the held ones.
+    // Held sends wait for those in flight, which may fail too and may belong before or between the held ones.
     let isBlocked = line.inFlight > 0
     for (const pending of held) {
       const isOver = this.#isOver(pending, nowMs)
@@ -237,7 +237,7 @@ export class Retrier {
     const { session, patience } = context
     const isOvertaken = order < line.storedOrder && !isRefused
     if (this.#isClosed || isOvertaken || (pending.needsClient && session.closed)) return true
-    // The wait behind earlier sends counts only while none of them is stored.
+    // The patience restarts whenever a send of the line is stored, so a send does not time out behind others that make progress.
     const isPatient =
       patience !== undefined && nowMs < Math.max(startMs, line.storedMs) + patience.ms && patience.isWanted()
     return nowMs >= deadlineMs && !isPatient

@@ -31,7 +31,9 @@ export interface LossReportDeps {
   readonly fatal: (error: Error) => void
 }
 
-/** A report is rejected while another node's is in flight. Short enough that a node can retry during its shutdown. */
+/**
+ * The retry interval of a report, which is rejected while another node's is in flight. Short enough to retry during a shutdown.
+ */
 const RETRY_MS = 250
 
 /**

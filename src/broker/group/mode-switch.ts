@@ -72,7 +72,7 @@ export class ModeSwitch {
       this.#isInitializing = false
       this.settle()
     }
-    // Rejected while any member runs a version without this table, so retry.
+    // The proposal can fail, for example while a loss report is in flight, so it is retried.
     proposals.command(modeCommands.initialize(initialMode)).then(retry, () => clock.after(INIT_RETRY_MS, retry))
   }
 

@@ -67,7 +67,10 @@ const PENDING_MAX = 2_000_000
 const BACKLOG_BYTES = 700
 const PENDING_BYTES = 144
 export const REFUSAL_BYTES = 200
-/** A single interruption, such as a node failure, should not cost consumers their prefetch. */
+/**
+ * The interruptions after which a message is a suspect (`History.isSuspect`). Suspects limit the prefetch of consumers, which a
+ * single interruption, such as a node failure, should not do.
+ */
 const SUSPECT_INTERRUPTIONS = 2
 const FAILURES: ReadonlySet<Outcome> = new Set(['fail', 'failAndRefuse', 'abandon'])
 
@@ -244,7 +247,9 @@ export class Backlogs {
     return this.#indexes[kind].get(name).flatMap((key) => this.rows.get(key) ?? [])
   }
 
-  /** A suspect must have been delivered alone by the time of its last permitted failure. */
+  /**
+   * A low redelivery limit lowers the threshold, so that a message is delivered as a suspect before its last permitted failure.
+   */
   #isSuspect(group: string, { interruptions }: Pending): boolean {
     return interruptions > 0 && interruptions >= Math.min(SUSPECT_INTERRUPTIONS, this.#deps.maxRedeliveries(group))
   }
@@ -256,7 +261,7 @@ export class Backlogs {
       isDead = outcome !== 'abandon' || this.#isSuspect(group, pending)
     if (outcome === 'interrupt' || outcome === 'abandon') pending.interruptions++
     if (outcome === 'refuse' || outcome === 'failAndRefuse') {
-      // A refusal that cannot be remembered would be followed by the same delivery for ever.
+      // At the limit of refusals the message is dead-lettered, because the same consumer would otherwise get it again forever.
       isDead ||= refusalCount >= QUEUE_PENDING_MAX || this.#refusalCount >= PENDING_MAX
       const refusers = (pending.refusers ??= new Set())
       if (!refusers.has(pending.holder)) this.#countRefusals(backlog, 1)

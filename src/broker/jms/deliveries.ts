@@ -202,7 +202,7 @@ export class Deliveries {
     const take: QueueTake = { topic, queueId, from, next: from, taken: [], passed: [], dropped: [] }
     const scanned = backlogs.get(queue)?.scanned
     let at = scanned?.get(consumer) ?? 0
-    // A release during the scan lowers this mark.
+    // A message that is released during the scan lowers this mark from Infinity, which is how `wasReleased` detects it.
     scanned?.set(consumer, Infinity)
     for (let run; !limits.isSpent && (run = this.#availableRun(queue, at, limits.readCount)) !== undefined; ) {
       const [first, count] = run
@@ -242,7 +242,7 @@ export class Deliveries {
     return take.next === from && take.taken.length + take.dropped.length === 0 ? undefined : take
   }
 
-  /** Offers up to `count` records to `takes` while the budget lasts. Returns the queueOffset at which to continue. */
+  /** Offers up to `count` records to `takes` until `limits` are spent. Returns the queueOffset at which to continue. */
   async #scan(
     { topic, group, queueId }: GroupQueue,
     [from, count]: readonly [number, number],
@@ -276,7 +276,7 @@ export class Deliveries {
     const { pending, next } = backlog
     const [lowest = next] = pending.keys()
     const start = Math.max(from, lowest)
-    // Whichever is shorter: the offsets that are left, or the whole map.
+    // Iterates over whichever is shorter: the remaining range of queueOffsets, or all pending messages.
     const candidates = next - start < pending.size ? range(start, next) : pending.keys()
     for (const first of candidates) {
       if (first < start || pending.get(first)?.holder !== AVAILABLE) continue

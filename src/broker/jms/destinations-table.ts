@@ -58,7 +58,9 @@ interface Attempt {
 interface Changes {
   /** Returns false if another lease has the client id. */
   openLease: ConnectionLease
-  /** The messages of its consumers are interrupted. Only their gateway could have told which one was being handled. */
+  /**
+   * The messages of the lease's consumers get the outcome `interrupt`, because only their gateway knew which was being handled.
+   */
   closeLease: { readonly id: string }
   /** With an empty `lease`, marks the topic for deletion. */
   setTemporary: { readonly topic: string; readonly lease: string }
@@ -107,7 +109,7 @@ const consumerBytes = ({ lease, group, selector }: Consumer): number =>
 const refusalBytes = (settlements: readonly Settlement[]): number =>
   sumOf(settlements, ({ outcome }) => (outcome === 'refuse' || outcome === 'failAndRefuse' ? REFUSAL_BYTES : 0))
 
-/** Rows are mutated in place, and a snapshot is written later. */
+/** Snapshots need copies, because rows are mutated in place and a snapshot is written later. */
 const copy = (row: unknown): unknown => structuredClone(row)
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote, under a checksum
 const trusted = (value: unknown): never => value as never
@@ -210,7 +212,7 @@ export class DestinationsTable implements ReplicatedTable {
     for (const group of this.#subscriptionsByTopic.get(topic)) this.#deleteGroup(group)
   }
 
-  /** Called while applying the entry that deletes the group. */
+  /** Called while applying an entry that resets an offset. */
   offsetReset(queue: GroupQueue): void {
     this.backlogs.forgetQueue(queue)
   }
@@ -337,7 +339,7 @@ export class DestinationsTable implements ReplicatedTable {
       const group = this.consumers.get(id)?.group
       if (group === undefined) return
       this.consumers.delete(id)
-      // Ends its long poll.
+      // Ends the consumer's long poll.
       this.onChange(group)
       const isVolatile = this.subscriptions.get(group)?.kind === 'volatile'
       if (isVolatile && this.consumerOfGroup(group) === undefined) this.#deleteGroup(group)
@@ -398,7 +400,10 @@ export class DestinationsTable implements ReplicatedTable {
     },
   }
 
-  /** Its cascade calls `forgetGroup`. The table's timestamp is kept, because a cascade does not know that of its entry. */
+  /**
+   * Deleting the group cascades to `forgetGroup`. The groups table keeps its timestamp, because that of the entry is not known
+   * here.
+   */
   #deleteGroup(group: string): void {
     this.#deps.groups.apply('delete', [group, true], this.#deps.groups.version)
   }

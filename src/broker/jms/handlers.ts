@@ -55,7 +55,7 @@ const asSingle = (send: SendRequest): SendRequest => ({ ...send, isBatch: false,
 const leaseEnded = (): Error => brokerError('BROKER_CONSUMER_OFFLINE', 'the lease of the connection has expired')
 const noTopic = (topic: string): Error => brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
 
-/** One entry closes a connection with all of its consumers. */
+/** Limits the consumers of a connection, because a single entry closes all of them. */
 const LEASE_CONSUMERS_MAX = 8_192
 
 export function destinationHandlers(deps: DestinationHandlersDeps) {
@@ -181,7 +181,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const resume = (mayWait: boolean): void => {
         if (!leadership.isReady) return done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
         const consumer = table.consumers.get(id)
-        // The take that follows reports what is wrong.
+        // If the consumer is missing or its state differs, the caller is told to take, and `takeDeliveries` repairs or reports
+        // that.
         if (consumer?.delivered !== received || table.subscriptions.get(consumer.group)?.topic !== topic)
           return done(undefined, true)
         const { group } = consumer
@@ -216,7 +217,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const bytes = slices.reduce((sum, { length }) => sum + length, 0)
       if (bytes > 0) deps.stats.got(topic, consumer.group, { count: slices.length, bytes, slices }, context)
       grant?.settle({ count: slices.length, bytes })
-      // The consumer then waits in `awaitDeliveries`.
+      // Without quota, `hasMore` is false, so that the consumer waits in `awaitDeliveries` instead of taking again.
       return grant?.messages === 0 ? { ...result, hasMore: false } : result
     },
 
@@ -243,7 +244,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
           sends.map(({ topic }) => topic),
         )
       if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
-      // Nothing is awaited from here to the proposal: its records are stored whatever the state is when it applies.
+      // Nothing is awaited between these checks and the proposal, because applying the entry stores its records unconditionally.
       if (isCommitted(request)) return repeatedCommit(request)
       if (claims.has(claimOf(request)))
         throw brokerError('BROKER_OUTCOME_UNKNOWN', 'an earlier attempt to commit is still in flight')
@@ -321,7 +322,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       throw brokerError('BROKER_NO_PERMISSION', `${topic} is a system topic and cannot be a destination`)
     if (!topics.has(topic)) await leadership.readBarrier()
     if (isTemporaryTopic(topic) && (table.temporaries.get(topic) ?? '') === '') throw noTopic(topic)
-    // One queue keeps the messages in order.
+    // The topic is created with one queue, which keeps its messages in order.
     const template = { defaultTopic: SystemTopic.autoCreate, queueNums: 1, sysFlag: 0 }
     const config = await deps.autoCreate.topicOfSend({ topic, ...template }, owner)
     if (config !== undefined) return config
@@ -336,7 +337,10 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       throw brokerError('BROKER_NO_PERMISSION', `reading topic ${topic} is disabled for the group ${group}`)
   }
 
-  /** The holder may be the same client, before it lost its node. Its next renewal or its expiry decides. */
+  /**
+   * The holder may be the same client, whose earlier connection was on a failed node. The error is therefore retriable until the
+   * holder renews its lease, which shows that it is alive.
+   */
   function inUse(what: string, holder: string, waitedMs: number): Error {
     const code = leases.wasRenewedWithin(holder, waitedMs) ? 'BROKER_ILLEGAL_OPERATION' : 'BROKER_BUSY'
     return brokerError(code, `${what} is in use`)

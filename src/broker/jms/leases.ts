@@ -24,7 +24,7 @@ const CHECK_PERIOD_MS = 250
 export class Leases {
   readonly #deps: LeasesDeps
   readonly #liveness: Liveness<ConnectionLease>
-  /** Monotonic times in this term. Unlike a silence, a renewal is only known if this leader saw it. */
+  /** The monotonic time of each lease's last renewal at this leader. Unlike `#liveness`, it does not count an election as one. */
   #renewedMs = new WeakMap<ConnectionLease, number>()
   /** Leases and consumers whose closing has been proposed. Nothing may commit for them afterwards. */
   readonly #closing: Claims<string>

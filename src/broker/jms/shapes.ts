@@ -59,7 +59,7 @@ export type Outcome = Guarded<typeof Outcome>
 export const Settlement = shape({
   ...QueuePosition.fields,
   consumer: secretId,
-  /** Of the take that returned the message. */
+  /** The `attempt` of the take that returned the message. */
   attempt: isCount,
   outcome: Outcome,
 })

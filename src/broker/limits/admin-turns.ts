@@ -9,7 +9,7 @@ export const RUNNING_MAX = 64
 export const WAITING_MAX = 4_096
 
 export class AdminTurns {
-  /** By owner. Only those with a running change have one. */
+  /** A semaphore for each owner that has a change running. */
   readonly #turns = new Map<string, Semaphore>()
 
   /** Calls `change` at once if `owner` has a free turn, and otherwise in order. Rejects with `BROKER_BUSY` if too many wait. */

@@ -8,7 +8,7 @@ export interface DependentsDeps {
   readonly proposals: Pick<Proposals, 'command'>
 }
 
-/** Enough for full tables. More are needed only while clients keep adding rows. */
+/** Enough `drop` entries to empty full tables. More are needed only while clients keep adding rows. */
 const ENTRIES_MAX = 1_000
 
 /**

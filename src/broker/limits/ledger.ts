@@ -63,7 +63,7 @@ const heldBy = (account: Account | undefined): number =>
  * has filled one table can therefore still consume, which needs a few rows in others, and yet leaves room for other owners.
  */
 const SMALL_FRACTION = 1 / 64
-/** There are many budgets, so these allowances add up. */
+/** Caps the `SMALL_FRACTION` allowance of one budget, because there are many budgets and their allowances add up. */
 const SMALL_BYTES_MAX = 512 * 1024
 
 /** An administrator may hold this much of a budget even if clients have used all of it. */

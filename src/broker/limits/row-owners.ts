@@ -49,7 +49,7 @@ export const STATE_BUDGET = 'replicatedState'
  */
 export const COMMAND_BYTES_MAX = 16 << 20
 
-/** Deleting a row takes about 5 µs. */
+/** The dependent rows that one entry may delete with their topic or group. Deleting a row takes about 5 µs. */
 const CASCADE_ROWS_MAX = 5_000
 const DROPPED_ROWS_MAX = 2_000
 
@@ -127,7 +127,7 @@ export class RowOwners implements ReplicatedTable {
     this.#payer = owner
   }
 
-  /** The broker owns a row that does not exist. */
+  /** Returns `BROKER_OWNER` if the row does not exist. */
   ownerOf(budget: string, key: string): string {
     return this.#meter(budget).charges.get(key)?.owner ?? BROKER_OWNER
   }

@@ -39,7 +39,7 @@ interface OpenBackup {
   isReading: boolean
 }
 
-/** Each holds a copy of the tables on disk. */
+/** Limits the open backups, because each holds a copy of the tables on disk. */
 const OPEN_MAX = 2
 const IDLE_TIMEOUT_MS = 60_000
 const READ_BYTES = 1024 * 1024
@@ -59,12 +59,12 @@ export class Backups {
       this.#checkSuper(principal)
       if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'a backup must start at the leader')
       if (this.#open.size >= OPEN_MAX) throw brokerError('BROKER_BUSY', `${OPEN_MAX} backups are already running`)
-      // The time distinguishes it from a backup that was opened before a restart.
+      // The time distinguishes this id from those of backups that were opened before a restart.
       const id = `${Math.floor(clock.nowMs())}-${++this.#count}`
       const backup: OpenBackup = { source: undefined, expiry: undefined, isReading: false }
       this.#open.set(id, backup)
       try {
-        // The backup then has everything that was committed before the request.
+        // The barrier makes the backup include everything that was committed before the request.
         await leadership.readBarrier()
         backup.source = await openBackup()
       } catch (error) {

@@ -47,7 +47,7 @@ export const maintenanceFeature = defineFeature({
       }),
     })
     listen({
-      // A crash may have interrupted a deletion.
+      // Completes a deletion of segments that a crash may have interrupted.
       start: () => retention.apply(),
       applied(command) {
         if (command.table === table.name) retention.apply()

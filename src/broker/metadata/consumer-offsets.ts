@@ -47,12 +47,12 @@ const NO_READERS: TopicReaders = { readers: [], queues: 0 }
 type Queues = Map<number, number>
 
 const TABLE = 'consumerOffsets'
-/** The queues in `#moved`, all of which a new leader visits. The oldest keys are evicted first. */
+/** Limits the queues in `#moved`, because a new leader visits all of them. The oldest keys are evicted first. */
 const MOVED_MAX = 20_000
 /** Finding the oldest key is slow after many deletions, so each search makes room for this many queues. */
 const MOVED_EVICTED = 1_024
 const SEPARATOR = '@'
-/** A map and its index entries, and each of its entries. */
+/** The memory of a row's map with its index entries, and of each queue in that map. */
 const ROW_BYTES = 360
 const QUEUE_BYTES = 48
 
@@ -173,7 +173,7 @@ export class ConsumerOffsets implements ReplicatedTable {
 
   /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
   forgetTopic(topic: string, { readers, queues }: TopicReaders = NO_READERS): void {
-    // Any more would only evict the first ones.
+    // Limits the queues that are noted as moved, because further ones would only evict the first ones.
     let room = MOVED_MAX - MOVED_EVICTED
     for (const group of readers) {
       for (let queueId = 0; queueId < queues && room-- > 0; queueId++) this.#noteMoved({ topic, group, queueId })

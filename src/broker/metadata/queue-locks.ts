@@ -31,7 +31,7 @@ export interface QueueLocksDeps {
 type LockOp = 'lock' | 'unlock'
 
 const TABLE = 'queueLocks'
-/** The time of its renewal, and its index entries. */
+/** The memory of a lock's renewal time and index entries. */
 const LOCK_BYTES = 200
 
 export class QueueLocks implements ReplicatedTable {
@@ -85,7 +85,8 @@ export class QueueLocks implements ReplicatedTable {
     try {
       await this.#deps.proposals.commandWithRecords({ owner, ...command('lock', group, clientId, wanted) }, [])
     } catch (error) {
-      // The renewals have succeeded, and a client that gets an error gives up all of its queues.
+      // If only the new locks exceed the budget, the renewed ones are returned, because an error makes a client give up all
+      // queues.
       if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED' || held.length === 0) throw error
       return held
     } finally {

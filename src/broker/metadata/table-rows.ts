@@ -24,7 +24,7 @@ const ROW_BYTES = 120
 export class TableRows<Row> implements BudgetedRows {
   onChange: BudgetedRows['onChange'] = () => {}
   readonly dependents: Partial<Record<Parent, Dependents>> = {}
-  /** A table that keeps more than the row replaces this. */
+  /** See `BudgetedRows.drop`. A table that keeps other state for each row replaces this function to delete that state too. */
   drop = (key: string): void => void this.delete(key)
   readonly #budget: RowBudget<Row> | undefined
   readonly #parts: BudgetedRows[] = [this]
@@ -44,7 +44,7 @@ export class TableRows<Row> implements BudgetedRows {
     return keys
   }
 
-  /** A table lists rows that have a budget in `TableBudget.parts`. */
+  /** Unless the rows are exempt, their table must list this object in `TableBudget.parts`. */
   constructor(budget: RowBudget<Row> | Exemption) {
     this.#budget = 'exempt' in budget ? undefined : budget
   }

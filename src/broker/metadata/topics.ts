@@ -57,7 +57,7 @@ export function createTopics(deps: {
     name: 'topics',
     budgetName: 'topics',
     nameOf: (row) => row.topicName,
-    // A group may ask for any number of retry queues, and the broker iterates over them.
+    // The counts are clamped, because a group may ask for any number of retry queues and the broker iterates over them.
     normalize: (row) => ({
       ...row,
       readQueueNums: clampQueueCount(row.readQueueNums),

@@ -24,10 +24,10 @@ export interface ConsumerLag {
   readonly sinceMs: number | undefined
 }
 
-/** Each is two series, which every scrape holds in memory. */
+/** Limits the lags that are reported, because each is two series, which every scrape holds in memory. */
 const LAGS_MAX = 10_000
 
-/** The owners take turns, each with its largest lags first. */
+/** Selects `LAGS_MAX` lags. The owners take turns, each with its largest lags first. */
 function largest(lags: readonly ConsumerLag[], ownerOf: (lag: ConsumerLag) => string): ConsumerLag[] {
   const counts = new Map<string, number>()
   const ranked = lags

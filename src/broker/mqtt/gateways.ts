@@ -27,7 +27,7 @@ interface Gateway {
   readonly assigned: Set<number>
 }
 
-/** The polls of gateways wait on it, each as a group of its own. */
+/** The pseudo-topic on which the polls of gateways wait, with the gateway id as their group. */
 const EVENTS = '@mqttGateways'
 const CHECK_PERIOD_MS = 250
 /** A gateway polls about once per second. */

@@ -29,7 +29,7 @@ export type MqttServicesDeps = MqttQueueDeps &
     readonly owners: Pick<RowOwners, 'ownerOf'>
   }
 
-/** Leaves the log to clients when a node with many connections fails. */
+/** Limits the jobs of one sweep, so that the failure of a node with many connections leaves room in the log for clients. */
 const JOBS_PER_SWEEP = 4_000
 /** A record without its body and its MQTT properties. */
 const ACTION_BYTES = 192
@@ -124,7 +124,7 @@ export class MqttServices implements Lifecycle {
           clientId,
           clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
           (entry) => {
-            // The client may have connected elsewhere since, and this request must not take its session.
+            // After the deadline the client may have connected elsewhere, and this request must not take over that session.
             if (clock.monotonicMs() > (context.deadlineMs ?? Infinity))
               throw brokerError('BROKER_BUSY', 'the connect timed out')
             rules.connect(entry, request, context)
@@ -178,7 +178,8 @@ export class MqttServices implements Lifecycle {
               if (publishes < actions.length) this.#dispatchShares()
               if (admitted === undefined) return done(undefined, result)
               writePath.confirm(admitted, (status) => {
-                // MQTT has no such acknowledgement, so the gateway repeats the request until a slave has the messages.
+                // MQTT cannot report that no slave has the messages, so the gateway gets an error and repeats the request until
+                // one does.
                 if (status === 'stored') done(undefined, result)
                 else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
               })

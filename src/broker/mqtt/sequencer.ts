@@ -107,7 +107,7 @@ export class Sequencer {
     }
     // Even an empty entry is proposed: it confirms that the jobs saw the state of the current leader.
     const failure = await this.#propose(entry.changes, entry.records)
-    // If the outcome is unknown, nothing is planned until it is known.
+    // Releasing is safe even if the outcome is unknown, because no further job is planned until it is known.
     for (const reservation of reservations) reservation.release()
     for (const job of jobs) job.done(failure ?? rejections.get(job))
   }

@@ -55,11 +55,11 @@ export interface SessionRulesDeps {
 }
 
 const SUBSCRIPTIONS_MAX = 10_000
-/** Per session, because ending or resuming one takes time in proportion to it. */
+/** Limits the subscriptions of one session, because ending or resuming it takes time in proportion to their size. */
 const SUBSCRIPTION_BYTES_MAX = 16 << 20
 /** Every assignment and delivery of a shared subscription repeats its filter. */
 const SHARED_FILTER_BYTES_MAX = 1_024
-/** The leader matches every message against each of them. */
+/** Limits the shared subscriptions, because the leader matches every message against each of them. */
 const SHARES_MAX = 10_000
 const SHARES_PER_USER_MAX = 1_000
 const ACL_PREFIX = `${MQTT_TOPIC}/`
@@ -96,7 +96,7 @@ export class SessionRules {
     const { authorizer } = this.#deps
     if (!authorizer.isEnforced) return true
     const plain = plainFilter(filter)
-    // A wildcard must not reach around a rule for a more specific topic.
+    // A wildcard must not bypass a rule for a more specific topic, so each restricted topic that it matches is checked too.
     const overlapping = authorizer
       .restrictedTopics(context.principal.username)
       .filter(({ name }) => name.startsWith(ACL_PREFIX))
@@ -129,7 +129,7 @@ export class SessionRules {
     if (refusal !== undefined) throw refusal
     const isResumed =
       previous !== undefined &&
-      // Before access control was enabled, any client id could be chosen.
+      // A session from before access control was enabled can have the same key, because any client id could be chosen then.
       previous.username === username &&
       !request.isClean &&
       previous.expirySeconds > 0 &&
@@ -164,7 +164,7 @@ export class SessionRules {
     if (refusal !== undefined) throw refusal
     const changes: SessionChange[] = []
     const rejections: [number, MqttRejection][] = []
-    /** Whether a packet id is unreleased, where this request has changed that. */
+    /** Overrides `session.unreleased` for the packet ids that earlier actions of this request have stored or released. */
     const unreleased = new Map<number, boolean>()
     const publisher = { username: session.username, clientId: unscopedName(session.username, session.clientId) }
     const added = { filters: new Set<string>(), bytes: 0 }
@@ -266,7 +266,7 @@ export class SessionRules {
   ): MqttRejection | undefined {
     const { authorizer, topics, uniqueId } = this.#deps
     const topic = topics.get(MQTT_TOPIC)
-    // MQTT clients have no routes, through which the permission takes effect for other producers.
+    // The write permission is checked here, because it reaches other producers through their routes and MQTT clients have none.
     if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
     if (isReserved(message.topic, publisher.clientId)) return 'notAuthorized'
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
@@ -311,7 +311,7 @@ export class SessionRules {
     // Nobody can be told of a refusal, so a will above the quota is still published.
     const isRetained = will.retain && this.#mayRetain(entry, will.topic, send, will.body === '')
     writePath.throttle.charge(will.owner, { topic: MQTT_TOPIC, messages: 1, bytes: draftLength(send.draft) })
-    // A client sets the same will on every connection, and each one reports another event.
+    // Wills are not deduplicated: a client sets the same will on every connection, and each one reports a different disconnect.
     this.#add(entry, { ...send, window: undefined }, isRetained)
   }
 

@@ -51,7 +51,10 @@ const subscriptionOptions = {
 export const MqttSubscription = shape({ ...subscriptionOptions, from: isCount })
 export type MqttSubscription = Guarded<typeof MqttSubscription>
 
-/** A message on its way to a subscriber. `share` is the filter of a shared subscription. Without `packetId` it is final. */
+/**
+ * A message on its way to a subscriber. `share` is the filter of a shared subscription. `packetId` is 0 if no acknowledgement
+ * follows.
+ */
 export const MqttDelivery = shape({
   packetId,
   queueOffset: isCount,
@@ -104,7 +107,10 @@ export const MqttSessionState = shape({
 export type MqttSessionState = Guarded<typeof MqttSessionState>
 
 export const MqttEvents = shape({
-  /** To be sent with the next poll. If the leader did not issue it last, events may be lost, and it returns `owned`. */
+  /**
+   * To be sent with the next poll. If it is not the leader's latest receipt, events may have been lost, so the leader returns
+   * `owned`.
+   */
   receipt: isString,
   /** Connections whose session another connection has taken over, or wants to. */
   evicted: arrayOf(isCount),

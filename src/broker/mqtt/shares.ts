@@ -31,7 +31,7 @@ interface Topics {
 
 /** Assignments that a member has not taken yet. A slow member holds back no more than these. */
 const ASSIGNMENTS_MAX = 64
-/** A change repeats the client id for each message, and a client id may have 65,535 bytes. */
+/** Limits the size of an `assign` change, which repeats the client id for each message. A client id may have 65,535 bytes. */
 const CHANGE_BYTES = 65_536
 const assignmentBytes = ({ clientId }: Session): number => 32 + clientId.length
 /** The cursor of a share without matching messages is stored at this interval, which bounds a new leader's scan. */
@@ -124,7 +124,7 @@ export class ShareDispatcher {
       const at = free.findIndex(({ packetBytesMax }) => packetBytesMax >= bytes)
       return at >= 0 && messages.push([free.splice(at, 1)[0]?.clientId ?? '', queueOffset]) > 0
     }
-    // A message waits for a member that can take it. If the last such member has left, any other discards it.
+    // A returned message waits for a member whose packet size limit allows it. If none is left, another member discards it.
     const bytesMax = share.returned.length === 0 ? 0 : this.#deps.table.packetBytesMaxOf(key)
     const isBlocked = !share.returned.every(([queueOffset, bytes]) => assign(queueOffset, Math.min(bytes, bytesMax)))
     const filter = plainFilter(filterOfShare(key))

@@ -107,7 +107,7 @@ export type Change =
   | readonly [op: 'retain', record: number]
   | readonly [op: 'expire', queueOffsets: readonly number[]]
 
-/** A shared subscription belongs to one user: another could take its messages. */
+/** Shared subscriptions are scoped by user, because another user could otherwise join one and take its messages. */
 export const shareKey = ({ username }: Pick<Session, 'username'>, filter: string): string =>
   scopedName(username, filter)
 
@@ -123,12 +123,18 @@ export const deliveryBytes = ({ share = '', ids }: MqttDelivery): number => shar
 const willBytes = (will: Will | undefined): number =>
   will === undefined ? 0 : 128 + textBytes(will.topic) + textBytes(will.properties) + will.body.length
 
-/** Most of the estimate for a subscription is its part of the `FilterTree`, which only connected sessions have. */
+/**
+ * Not charged to a session, because most of the estimate for a subscription is its part of the `FilterTree`, which only connected
+ * sessions have.
+ */
 const FREE_SUBSCRIPTION_BYTES = 320
 export const SHARE_BYTES = 512
 export const inflightBytes = (delivery: MqttDelivery): number => 192 + deliveryBytes(delivery)
 
-/** What a session holds until its client acknowledges. An owner that is at its limit of sessions must still receive messages. */
+/**
+ * What a session holds until its client acknowledges. It has its own budget, so that an owner at its limit of sessions can still
+ * receive messages.
+ */
 function unacknowledgedBytes({ inflight, unreleased, assignments, rejections }: Session): number {
   const bytes = PACKET_ID_BYTES * unreleased.size + 64 * (assignments.length + rejections.length)
   return inflight.size === 0 ? bytes : bytes + sumOf(inflight.values(), inflightBytes)

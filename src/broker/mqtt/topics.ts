@@ -56,7 +56,7 @@ export const matchUnits = (filter: string, topic: string): number => 0.2 + filte
 
 interface TreeNode<T> {
   children: Map<string, TreeNode<T>> | undefined
-  /** With their filters. */
+  /** The values at this node, each with its filter. */
   values: Map<T, string> | undefined
 }
 

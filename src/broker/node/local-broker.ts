@@ -12,7 +12,7 @@ import { ownerOf } from '../limits/owner.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 
 export interface LocalBrokerDeps {
-  /** Both by the name of the operation. */
+  /** `operations` and `handlers` are keyed by the name of the operation. */
   readonly operations: ReadonlyMap<string, Operation>
   readonly handlers: Readonly<Record<string, Handler<unknown, unknown>>>
   readonly featureLevel: LevelGate
@@ -21,7 +21,10 @@ export interface LocalBrokerDeps {
   readonly log: Log
 }
 
-/** `deleteRows` calls other operations, which would wait for the turn that it holds. */
+/**
+ * Audited operations run through `AdminTurns`, except `deleteRows`: the operations that it calls would wait for the turn it
+ * holds.
+ */
 const takesTurns = ({ audit, name }: Operation): boolean => audit !== undefined && name !== 'deleteRows'
 
 /** Does not forward: the caller checks `dispositionOf` first, as `Forwarder` does. */

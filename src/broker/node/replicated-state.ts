@@ -20,7 +20,7 @@ export interface ReplicatedStateHooks {
   readonly topicDeleted: (topic: string, index: number) => void
 }
 
-/** It is also the context from which the features build their tables. */
+/** These dependencies are also the context from which the features build their tables. */
 export interface ReplicatedStateDeps extends ReplicatedStateHooks, LedgerDeps {
   readonly clock: Clock
 }
@@ -29,7 +29,7 @@ export interface ReplicatedStateDeps extends ReplicatedStateHooks, LedgerDeps {
 const UNPACED_DIGEST_ROWS = 4_000
 const DIGEST_ROW_UNITS = 10
 
-/** A larger row takes as long to encode as several of this size. */
+/** `changedRows` counts one more row for each this many changed bytes, because large rows take longer to encode. */
 const TYPICAL_ROW_BYTES = 1_024
 
 /** The highest feature level that a build with these features supports. */
@@ -70,7 +70,7 @@ export class ReplicatedState<Tables = unknown> {
     const budgets = new Map(features.flatMap((feature) => Object.entries(feature.budgets ?? {})))
     owners.track({ ledger, tables, budgets, options: deps.options })
     this.#parts = tables.flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
-    // The owners are loaded last.
+    // `owners` comes last, because it must be loaded from a snapshot after all other tables.
     this.byName = new Map([...tables, owners].map((table) => [table.name, table]))
     assert(this.byName.size > tables.length, 'every table must have its own name')
   }

@@ -13,9 +13,9 @@ interface RouteNames {
 }
 
 interface FeatureLevels {
-  /** That of the group, as far as the node knows. */
+  /** The feature level of the group, as far as the node knows. */
   readonly featureLevel: number
-  /** The highest that its build supports. */
+  /** The highest level that the node's build supports. */
   readonly supportedLevel: number
 }
 
@@ -127,7 +127,7 @@ const outdated = (id: string, { supportedLevel }: FeatureLevels, { featureLevel 
 
 const reasons: readonly Reason[] = [
   [(_, hello) => hello.formatVersion !== PEER_FORMAT_VERSION, (_, hello) => formatMismatch(hello.formatVersion)],
-  // Before the group, whose name defaults to brokerName.
+  // Checked before the group name, which defaults to brokerName, so that the error names the setting that differs.
   differsIn('brokerName'),
   differsIn('brokerClusterName'),
   [

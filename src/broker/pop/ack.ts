@@ -111,7 +111,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
   async function acknowledge(queue: PopQueue, receipt: Receipt, offsets: readonly number[]): Promise<void> {
     if (receipt.ordered) {
       await Promise.all(offsets.map((offset) => proposer.propose(orderChanges.ack(queue, receipt.popTimeMs, offset))))
-      // The following messages may be popped now.
+      // The acknowledgement may have unblocked the queue for the next ordered pop.
       deps.polls.wake(queue.topic, queue.group)
       return
     }

@@ -46,7 +46,7 @@ export type PopChange = readonly unknown[]
 
 const TABLE = 'popCheckpoints'
 
-/** A row has the names in its key once more. */
+/** `key.length` counts the topic and group names, which a row holds in its fields as well as in its key. */
 const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
 
 interface Row extends Checkpoint {
@@ -149,7 +149,9 @@ export class PopCheckpoints implements ReplicatedTable {
     this.#forget('topic', topic)
   }
 
-  /** Unacknowledged messages lie before the offsets, so their checkpoints are kept for redelivery if the offsets are. */
+  /**
+   * If the offsets are kept, so are the checkpoints: unacknowledged messages lie before the offsets and would not be redelivered.
+   */
   forgetGroup(group: string, withOffsets: boolean): void {
     if (withOffsets) this.#forget('group', group)
   }

@@ -172,7 +172,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     if (!deps.leadership.isReady) return pop.done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
     const { selection } = pop
     const grant = deliveryThrottle.grant(selection.group, selection.maxCount)
-    // Even a pop that may take nothing fixes where a new group starts.
+    // The pop runs even if the quota allows no messages, because it commits the initial offsets of a new group.
     pops.pop(grant === undefined ? selection : { ...selection, maxCount: grant.messages, maxBytes: grant.bytes }).then(
       (result) => {
         grant?.settle(result)
@@ -181,7 +181,8 @@ export function popHandlers(deps: PopHandlersDeps) {
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
         if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
-        // A served attempt gets no new messages, so it does not wait, and passes its wake-up on.
+        // An ordered pop whose attempt id has already returned messages gets no new ones, so it wakes the next poll instead of
+        // waiting.
         const isServed = pops.isServed(pop.selection)
         if (isServed) polls.wake(pop.selection.topic, pop.selection.group)
         parkOrComplete(pop, mayWait && !isServed, hasMore)
@@ -206,7 +207,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         owner: ownerOf(context),
       })
     }
-    // Other pops could not read these queues in the meantime.
+    // Other pops could not read these queues while this one had claimed them, so the next one is woken.
     if (remaining > 0 || pops.hasPriorities(topic)) polls.wake(topic, group)
     done(undefined, { outcome: 'found', popTimeMs, queues, slices, lease, remaining })
   }
@@ -264,7 +265,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
   }
 
-  /** The request does not wait for it, and uses the default settings meanwhile. */
+  /** Creates the group in the background. The request uses the default settings meanwhile. */
   function createGroup(name: string, context: OwnerSource): void {
     const group = deps.autoCreate.group(name, ownerOf(context))
     if (group instanceof Promise) group.catch(() => undefined)

@@ -133,7 +133,8 @@ export class Pops {
       for (const queue of this.#queues(request, byPriority)) {
         if (endMs !== undefined && clock.monotonicMs() > endMs) capacity = NO_CAPACITY
         if (byPriority && this.#isContended(queue)) capacity = NO_CAPACITY
-        // The queue may not be read for a long time, and its end moves, so its initial offset is committed now.
+        // A new group's initial offset is committed even if the response is full, because the queue may not be read for a long
+        // time and its end moves meanwhile.
         const shouldTake = hasRoom(capacity) || ((byPriority || request.initMode === 'max') && this.#isNew(queue))
         const batch = shouldTake ? await this.#take(queue, capacity, request, lease) : 'later'
         if (batch === undefined) continue
@@ -142,7 +143,7 @@ export class Pops {
         if (fits) {
           taken.push(batch)
           capacity = { count: capacity.count - batch.offsets.length, bytes: capacity.bytes - batch.bytes }
-          // A size limit or a filter can end a read early.
+          // A size limit or a filter can end a read early. Lower priorities must not overtake the messages that remain.
           if (byPriority && this.#remainingAfter(batch) > 0) capacity = NO_CAPACITY
         } else {
           if (batch !== 'later') batch.release()
@@ -288,7 +289,7 @@ export class Pops {
   }
 
   #onServed({ ordered, group, queueId, attemptId = '' }: PopRequest): void {
-    // A client that names queues may use one id for several of them.
+    // The id of a pop for a single queue is not remembered, because its client may use the same id for other queues.
     if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
     this.#servedAttempts.set(`${group} ${attemptId}`, true)
     evictOldest(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
@@ -338,7 +339,7 @@ export class Pops {
         queueId,
         queueOffset: at,
         maxCount: Math.min(capacity.count, CHECKPOINT_MESSAGES_MAX),
-        // The store always returns at least one message.
+        // A limit of 1 byte still makes progress, because the store always returns at least one message.
         maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
         accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
@@ -409,8 +410,8 @@ export class Pops {
 }
 
 /**
- * Unlike in RocketMQ, ordered pops read retry topics too, because resent dead letters are there. Of those that name a
- * queue, only one does: they may share an attempt id, which would give each of them the same messages.
+ * Unlike in RocketMQ, ordered pops read retry topics too, because resent dead letters are there. Among the pops for a single
+ * queue, only that of queue 0 does: they may share an attempt id, which would give each of them the same messages.
  */
 export function retryTopicsOf({ topic, group, queueId, ordered }: PopRequest): readonly string[] {
   return ordered && queueId > 0 ? [] : popRetryTopics(topic, group)

@@ -167,7 +167,7 @@ function propertiesOf(
 ): Buffer {
   let properties = removeProperty(own, PropertyName.POP_CK)
   const additions = [
-    // First, because it decides who receives the message (`retry-topics.ts`).
+    // ORIGIN_GROUP is added first so that it fits, because it decides who receives the message (`retry-topics.ts`).
     { name: PropertyName.ORIGIN_GROUP, value: group, keepsExisting: false },
     { name: PropertyName.RETRY_TOPIC, value: topic, keepsExisting: true },
     { name: PropertyName.FIRST_POP_TIME, value: String(popTimeMs), keepsExisting: true },

@@ -30,7 +30,7 @@ export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'
         throw brokerError('BROKER_NO_PERMISSION', 'recall failed, operation is forbidden')
       if (!topics.has(request.topic))
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `recall failed, the topic[${request.topic}] not exist`)
-      // It writes to the log even if the message does not exist, so it counts as a message of its user.
+      // A recall writes to the log even if the message does not exist, so it counts as one message against its user's quota.
       if (deps.writePath.throttle.isActive) await deps.writePath.throttle.awaitTurn(requester, [RECALL_USAGE])
       const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
       if (topic !== request.topic) throw recallFailed('topic not match')

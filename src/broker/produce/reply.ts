@@ -50,7 +50,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<ProduceHandlers, 'sendReply
 
   return {
     async sendReply(request, requester) {
-      // Any consumer may reply, and a send to a retry topic would create its consumer group.
+      // Retry topics are refused, because any consumer may reply, and a send to a retry topic would create its consumer group.
       if (isRetryTopic(request.topic))
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${request.topic}] sending message is forbidden`)
       const properties = parseProperties(request.properties ?? '')

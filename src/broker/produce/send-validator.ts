@@ -98,7 +98,7 @@ const RESEND_PRODUCER_GROUP = 'ReSendMsgById'
 
 /** The bits of `sysFlag` that describe the body of an inner batch, and not the messages in it. */
 const BATCH_BODY_FLAGS = SysFlag.innerBatch | SysFlag.needUnwrap | SysFlag.compressed | COMPRESSION_MASK
-/** Ids have 32 or 56 characters. */
+/** Bounds the id of a batch. Real ids have 32 or 56 characters. */
 const BATCH_ID_LENGTH_MAX = 1_024
 const NO_PROPERTIES = Buffer.alloc(0)
 
@@ -199,7 +199,7 @@ export class SendValidator {
   /** `prepare` for a message of an MQTT connection, which is marked as such. */
   prepareMqtt(request: SendRequest, from: Host, topic: TopicConfig): PreparedSend {
     const send = this.prepare(request, from, topic)
-    // The draft is new and not shared yet. A copy would be slow on this path.
+    // The draft is mutated, which is safe because it is not shared yet. A copy would be slow on this path.
     if ('sysFlag' in send.draft) Object.assign(send.draft, { sysFlag: send.draft.sysFlag | SysFlag.fromMqtt })
     return send
   }
@@ -236,7 +236,7 @@ export class SendValidator {
     const group = await autoCreate.group(groupName, owner)
     if (group === undefined) throw groupNotFound(groupName)
     const times = request.reconsumeTimes ?? 0
-    // A consumer that returns a message sets a limit. Without one, an operator sent it for a consumer to receive.
+    // A consumer that returns a message sets a retry count or limit. A message with neither was sent by an operator.
     const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
     const isExhausted =
       times > (request.maxReconsumeTimes ?? group.retryMaxTimes) || (isReturned && locks.isGroupLocked(groupName))
@@ -245,7 +245,10 @@ export class SendValidator {
     return popRetries === undefined ? topic : autoCreate.topicWithQueues(popRetries, 1, owner)
   }
 
-  /** For a resent dead letter that its group had popped. Most POP consumers do not read `%RETRY%group`. */
+  /**
+   * The POP retry topic for a resent dead letter that its group had popped, because most POP consumers do not read
+   * `%RETRY%group`.
+   */
   #popRetryTopic(properties: string, group: string): string | undefined {
     const origin = lastProperty(properties, PropertyName.RETRY_TOPIC)
     if (origin === undefined || lastProperty(properties, PropertyName.FIRST_POP_TIME) === undefined) return undefined
@@ -338,7 +341,7 @@ export class SendValidator {
   #sanitize(text: string, topic: string, requestedTopic: string): string {
     const properties = parseProperties(text)
     properties.delete(PropertyName.POP_CK)
-    // It would assign the record to another group (`consume/retry-topics.ts`).
+    // A client's ORIGIN_GROUP could assign the record to another group (`consume/retry-topics.ts`).
     if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
     if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
     if (topic !== requestedTopic && isDlqTopic(topic)) {

@@ -36,7 +36,7 @@ export class UnknownOutcomes {
     if (id === undefined) return error
     const key = `${topic} ${id.slice(-ID_LENGTH_MAX)}`
     if (isUnknown) {
-      // The copy keeps the key from retaining all properties.
+      // The key is copied, because a V8 substring would keep all properties of the message in memory.
       this.#untilMs.set(Buffer.from(key).toString(), (this.#lastUntilMs = nowMs + KEPT_MS))
       evictOldest(this.#untilMs, MESSAGES_MAX)
     } else if (nowMs < (this.#untilMs.get(key) ?? 0)) {

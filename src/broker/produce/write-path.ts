@@ -115,15 +115,17 @@ export class WritePath {
     this.validator = new SendValidator(deps)
   }
 
-  /** The error that the log has for `bytes` now, counted as a failure. Lets overload skip the validation. */
+  /**
+   * The error with which the log would reject `bytes` now, counted as a failure. Call it first to skip validation under overload.
+   */
   rejection(requester: RequestContext, bytes: number, owner = ownerOf(requester)): Error | undefined {
     const error = this.#deps.proposals.admissionError(bytes, owner)
     return error && this.#countFailure(requester, error)
   }
 
   /**
-   * Step 2. Calls `done` once the quotas allow the write, which is before it returns unless the write has to and `mayWait`.
-   * Errors: `BROKER_BUSY`, `BROKER_DISK_FULL` and `BROKER_NOT_LEADER`.
+   * Step 2. Calls `done` once the quotas allow the write: synchronously, unless a quota delays it and `mayWait` is true. Errors:
+   * `BROKER_BUSY`, `BROKER_DISK_FULL` and `BROKER_NOT_LEADER`.
    */
   admit(
     requester: RequestContext,
@@ -312,7 +314,8 @@ export class WritePath {
         .commandWithRecords(command, drafts, receipt, owner)
         .then((stored) => onOutcome(undefined, stored), onError)
     else if (drafts.length > 0) proposals.records(drafts, onOutcome, when, receipt, owner)
-    // A deposed leader does not know that its successor has recalled the original or deleted its topic.
+    // All messages are duplicates. The barrier is needed because a deposed leader does not know that its successor has recalled
+    // the original or deleted its topic.
     else if (usesWindow) leadership.readBarrier().then(() => onStored([]), onError)
     else onStored([])
   }

@@ -76,7 +76,7 @@ export interface Throttled {
   rejections: number
 }
 
-/** Each one is a series in three metrics. */
+/** Limits the entities with statistics, because each is a series in three metrics. */
 const THROTTLED_MAX = 1_000
 
 export class Meters {
@@ -156,7 +156,10 @@ export class Meters {
   }
 }
 
-/** A full meter equals a new one. Checking two for each one that is added keeps their number near that of the active ones. */
+/**
+ * Drops meters that have refilled, since they equal new ones. Checking two for each meter that is added keeps their number near
+ * that of the active ones.
+ */
 function dropIdle(meters: Map<string, Meter>, nowMs: number): void {
   const [first, second] = meters
   for (const entry of [first, second]) {

@@ -33,7 +33,7 @@ export interface PacedWrite {
   readonly requester: RequestContext
   /** At most one for each topic. */
   readonly usage: readonly TopicUsage[]
-  /** If false, it passes at once where another write would wait, and later writes wait for it. */
+  /** If false, the write passes at once instead of being delayed, and later writes wait until it is paid off. */
   readonly mayWait: boolean
   /** The error is `BROKER_BUSY`. */
   readonly done: (error: Error | undefined) => void
@@ -45,10 +45,12 @@ interface WaitingLine {
   /** The number of its writes that are waiting, and when the last one is due. */
   waiting: number
   dueMs: number
-  /** Until then it repeats its last rejection, so that pipelined writes do not overtake the rejected one. 0: open. */
+  /**
+   * Until this time the line is closed: it rejects all writes, so that pipelined ones do not overtake a rejected one. 0 if open.
+   */
   closedUntilMs: number
   cause: Meter | undefined
-  /** One-way writes that wait for it to open, and are not charged yet. */
+  /** One-way writes that wait for the line to open, and are not charged yet. */
   readonly parked: Held[]
 }
 
@@ -72,7 +74,7 @@ interface Charge {
 
 /** Leaves most of the 2.5 s of a forwarded request, and of the 3 s of a stock client, for storing the write. */
 const DELAY_MS_MAX = 1_000
-/** Longer than a round trip. It also lets other connections use a quota that one of them would exhaust. */
+/** How long a line stays closed: longer than a round trip. The pause also lets other connections use the quota. */
 const CLOSED_MS = 250
 const PARKED_MS_MAX = 60_000
 /** The memory of waiting writes, shared between users. */
@@ -197,7 +199,10 @@ export class WriteThrottle {
     this.#alarm.fireBy(dueMs)
   }
 
-  /** A one-way write is kept instead, because its connection stops reading while a few of them are in progress. */
+  /**
+   * Rejects a write and closes its lines. A one-way write is parked instead: its client cannot learn of a rejection, but is
+   * slowed down because its connection stops reading while a few such writes are in progress.
+   */
   #refuse(held: Held, cause: Meter, nowMs: number): void {
     const { write, owner, heldBytes, arrivedMs } = held
     const { requester, usage } = write

@@ -33,7 +33,7 @@ const PACE = 1.25
  */
 const BACKLOGGED_FRACTION = 1 / 4
 const STALL_FRACTION = 3 / 8
-/** The log stops being backlogged once its backlog has stayed below the first value for the second. */
+/** The log stops being backlogged once its backlog has been small enough to drain in `SHORT_MS` for `RECOVERY_MS`. */
 const SHORT_MS = LOG_MS / 4
 const RECOVERY_MS = 1_000
 /** A gap this long between checks means that the process was paused. */

@@ -46,7 +46,7 @@ export class LogSharing {
 
   /** Records that an entry of `bytes` took `latencyMs`. The log held `depthBytes` once it was appended. */
   drained(bytes: number, depthBytes: number, latencyMs: number): void {
-    // Many owners with the smallest window make the log as short as it can be.
+    // At the smallest window the log cannot get any shorter, so the threshold for a short log grows with the number of owners.
     const shortBytes = SHORT_LOG_BYTES * (this.#windowBytes === FLOOR_BYTES ? 1 + this.logged.owners : 1)
     if (depthBytes <= shortBytes) {
       this.#baseMs ??= latencyMs

@@ -114,7 +114,7 @@ export class ProposalQueue {
   }
 
   #isNext({ command, order }: ProposalItem, isShared: boolean): boolean {
-    // Earlier records were admitted to a topic that still exists, and under the previous mode.
+    // A topic deletion or a mode change must not overtake records that were admitted to that topic or under the previous mode.
     if (isShared && deletedTopic(command) === undefined && !changesFlush(command)) return true
     for (const { first } of this.#records.values()) if ((first?.order ?? Infinity) < order) return false
     return true

@@ -85,7 +85,7 @@ export interface ProposalsDeps {
   readonly options: ProposalOptions
 }
 
-/** The least that a command counts for, excluding its records. */
+/** The minimum size that is charged for a command, excluding its records. */
 const COMMAND_BYTES = 256
 /** Commands cannot overtake each other, so this bounds how long those of one owner delay the others. */
 const OWNER_COMMANDS_MAX = 2_048
@@ -304,7 +304,7 @@ export class LocalProposals implements Proposals {
     if (!sharing.isShared(nowMs)) return { bytes, atLeastOne: this.#backlog.isLogEmpty }
     return {
       bytes,
-      // Light owners may keep the log from ever being empty.
+      // Owners with small writes may keep the log from ever being empty, so a short log also accepts one item of any size.
       atLeastOne: this.#backlog.isLogEmpty || (bytes > 0 && sharing.logged.total <= SHORT_LOG_BYTES),
       shares: {
         windowBytes: (owners) => sharing.windowBytes(owners),
@@ -540,8 +540,8 @@ export class CommitAcks {
   }
 
   /**
-   * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight.
-   * Returns false if a proposer still waits for apply.
+   * Calls `response` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight. Returns false if a
+   * proposer still waits for apply.
    */
   onProgress(index: number, flightBytes: number, response: (flight: InFlightEntry) => void): boolean {
     const { flights, leadership } = this.#deps

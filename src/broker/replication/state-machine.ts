@@ -176,7 +176,7 @@ export class StateMachine {
       for (const entry of entries) {
         this.#apply(entry)
         if (generation !== this.#generation) return
-        // Unlike records, a command can cost much more than its size suggests.
+        // Commands also limit the batch by time, because unlike records they can cost much more than their size suggests.
         if (entry.command === undefined) continue
         const nowMs = this.#deps.clock.monotonicMs()
         if (nowMs > (deadlineMs ??= nowMs + BATCH_MS)) break

@@ -1,4 +1,4 @@
-/** Delay levels and timers, and the checks of pending transactions, which share their rewriting by retention. */
+/** Delay levels, timers and the checks of pending transactions. All have pending messages that retention must rewrite. */
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import { DelayOffsets } from './delay-offsets.ts'
 import { ScheduleServices, type ScheduleServicesDeps } from './schedule-services.ts'

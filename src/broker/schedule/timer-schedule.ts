@@ -116,7 +116,7 @@ export class TimerSchedule {
       try {
         const copies = await this.#copiesOf(target)
         if (copies.length === 0 && isAfterBarrier) return isRecalled
-        // A timer that is not free was removed in the meantime, and may have been rewritten.
+        // A timer that is not free is being removed or has been, perhaps by a rewrite, so the copies are looked up again.
         if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
           const found = copies.map(({ timer }) => timer)
           await this.#propose(found, [], found.length > 0 ? receipt?.() : undefined, owner)

@@ -108,7 +108,7 @@ export class GroupReader {
       const maxCount = Math.min(batch, request.queueOffset + SCAN_MESSAGES - queueOffset)
       const hasMore = (status === 'found' || status === 'noMatched') && queueOffset < result.maxQueueOffset
       if (!hasMore || Math.min(missing, maxBytes, maxCount) <= 0 || clock.monotonicMs() >= endMs) return result
-      // A lasting failure is reported by the next read, which starts at this position.
+      // An error here only ends the scan. If it persists, the next read starts at this position and reports it.
       const more = await this.#filter(group, filter, { ...request, queueOffset, maxCount, maxBytes }, missing).catch(
         () => undefined,
       )

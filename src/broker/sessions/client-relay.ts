@@ -34,9 +34,9 @@ const METHOD = {
   query: 'clients.query',
 } as const
 
-/** A heartbeat with fewer groups costs the leader no more than it costs the follower. */
+/** Heartbeats with fewer groups are not limited, because they cost the leader no more than they cost the follower. */
 const LARGE_HEARTBEAT_GROUPS = 16
-/** The groups in the large heartbeats of one owner that may wait for the leader, ahead of other owners' requests. */
+/** Limits the groups in one owner's large heartbeats that the leader has not handled yet, because they delay other owners. */
 const UNHANDLED_GROUPS_MAX = 2_048
 const BARRIER_TIMEOUT_MS = 10_000
 

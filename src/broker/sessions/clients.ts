@@ -27,7 +27,7 @@ export interface ClientLocation {
 export const Registrant = shape({ principal: Principal, session: shape({ remoteHost: isString }) })
 export type Registrant = Guarded<typeof Registrant>
 
-/** Without the credentials, and without the exemption of a whitelist, which applies to the heartbeat only. */
+/** The requester without its credentials and without `isWhitelisted`, an exemption that applies only to the heartbeat itself. */
 export function registrantOf({ principal, session }: Requester): Registrant {
   const { credentials: _credentials, isWhitelisted: _isWhitelisted, ...user } = principal
   return { principal: user, session: { remoteHost: session.remoteHost } }
@@ -92,7 +92,7 @@ interface Group {
   data: ConsumerInfo
   readonly members: GroupMembers
   owner: string
-  /** Without the members. */
+  /** What the group is charged, excluding its members. */
   bytes: number
 }
 

@@ -74,7 +74,7 @@ interface CounterSample {
   readonly counters: Counters
 }
 
-/** With all of its samples. */
+/** The memory of an item with all of its samples. */
 const ITEM_BYTES = 1_280
 const SECOND_MS = 1_000
 const MINUTE_SAMPLE_MS = 10_000
@@ -86,7 +86,7 @@ const MINUTE_SAMPLES = 7
 const HOUR_SAMPLES = 7
 const DAY_SAMPLES = 25
 const RATE_SECONDS = [10, 60, 600] as const
-/** Ordinary answers to queries. */
+/** These errors are ordinary answers to queries, so they do not count as rejections. */
 const NOT_REJECTIONS: ReadonlySet<string> = new Set(['BROKER_NOT_FOUND', 'BROKER_CONSUMER_OFFLINE'])
 
 export interface BrokerStatsDeps {

@@ -42,7 +42,7 @@ export function transactionHandlers(
         if (errorCode(error) !== 'MESSAGE_BAD_ID') throw error
       }
       const message = record === undefined ? undefined : decodeRecord(record, 0)
-      // A pending half message is checked anyway, and an ended one must not start again.
+      // Only a discarded half message can be resumed. A pending one is checked anyway, and an ended one must not start again.
       if (record === undefined || message?.topic !== SystemTopic.transactionCheckMax) {
         throw brokerError(
           'BROKER_REJECTED',
@@ -76,7 +76,7 @@ export function transactionHandlers(
     // A send is acknowledged when it commits, which can be before it is applied.
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
     const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
-    // A record that appears later would be ended without a check.
+    // A missing record is rejected here, because one that appeared later would be ended without authorization.
     if (half === undefined && authorizer.isEnforced)
       throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
     if (half !== undefined)

@@ -30,7 +30,7 @@ export const upgradeFeature = defineFeature({
   services({ featureLevel, peers, state, listen, fatal }: UpgradeDeps) {
     peers.handle(METHOD, () => Promise.resolve({ meta: featureLevel.supported }))
     let recorded = 1
-    // The level also changes when a snapshot is installed, which reports no command.
+    // Checked after every entry, because installing a snapshot also changes the level, and reports no command.
     listen({
       entryApplied() {
         if (featureLevel.current <= recorded) return
