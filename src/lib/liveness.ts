@@ -8,7 +8,7 @@ export interface LivenessDeps<Peer> {
   readonly clock: Clock
   /** The interval between checks, and the most that a pause of this process counts for. */
   readonly periodMs: number
-  /** The silence of one that was never heard from starts when a check first finds it here. */
+  /** The peers to watch. For a peer that was never heard from, silence is counted from the first check that finds it. */
   readonly peers: () => Iterable<Peer>
   readonly timeoutMs: (peer: Peer) => number
   /** Called after every check, with the peers that have timed out. They are reported again unless they are removed. */
@@ -17,7 +17,7 @@ export interface LivenessDeps<Peer> {
 
 export class Liveness<Peer extends object> {
   readonly #deps: LivenessDeps<Peer>
-  /** In running time. */
+  /** When each peer was last heard from, on the clock of `#runningMs`, which excludes pauses of this process. */
   #heardMs = new WeakMap<Peer, number>()
   #runningMs = 0
   #checkedMs: number

@@ -17,7 +17,7 @@ export const UNITS_PER_TURN = 5_000
 /** A scan asks for a turn after this much work, so small tables are scanned synchronously. */
 const UNITS_PER_SLICE = 1_000
 
-/** Each may hold a copy of a table. */
+/** The maximum number of concurrent large listings, each of which may hold a copy of a table. */
 const LISTINGS_MAX = 8
 
 class Pacer {
@@ -103,7 +103,10 @@ export async function collectPaced<T, Result>(
   return results
 }
 
-/** Runs a client's request for a listing of about `units`. Rejects with `RMQ_TOO_MANY_LISTINGS` if it is large and must wait. */
+/**
+ * Runs a client's request for a listing that costs about `units` of work. Rejects with `RMQ_TOO_MANY_LISTINGS` if the listing
+ * is large and `LISTINGS_MAX` large ones are already in progress.
+ */
 export async function admitListing<T>(clock: TurnClock, units: number, list: () => Promise<T>): Promise<T> {
   if (units < 2 * UNITS_PER_TURN) return list()
   const pacer = pacerOf(clock)

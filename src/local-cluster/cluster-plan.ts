@@ -57,9 +57,9 @@ export interface NodePlan {
 export const HOST = '127.0.0.1'
 export const MAX_NODES = 7
 export const MAX_BROKERS = 26
-/** From a node's client port. */
+/** A node's metrics port, relative to its client port. */
 export const METRICS_PORT_OFFSET = 3
-/** From the first client port. */
+/** The name server's metrics port, relative to the first node's client port. */
 export const NAMESRV_METRICS_PORT_OFFSET = 7
 const PORT_STEP_PER_NODE = 10
 const PORT_STEP_PER_BROKER = 100
@@ -111,10 +111,13 @@ export function portsFrom(
   }
 }
 
-/** Added to the first gRPC port. The result is also free if that is the first client port + 2. */
+/**
+ * The stable gRPC port, relative to the first gRPC port. It collides with no node's port even when the first gRPC port is the
+ * first client port + 2 (`defaultGrpcPort`).
+ */
 export const STABLE_GRPC_PORT_OFFSET = 3
 
-/** Lies between the ports of the first two nodes, as does its VIP channel port, which is two less. */
+/** The port of a group's stable address. It and its VIP channel port (two less) lie between the ports of the first two nodes. */
 export const stablePortFrom =
   (base: number) =>
   (group: number): number =>

@@ -49,7 +49,7 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
   }
 }
 
-/** RocketMQ's first gRPC port next to its first client port, unless another program uses it. Otherwise `port + 2`. */
+/** RocketMQ's default gRPC port (8081) if `port` is its default client port and the gRPC ports are free, otherwise `port + 2`. */
 export async function defaultGrpcPort(port: number): Promise<number> {
   return port === 10_911 && (await isFree(8_081)) && (await isFree(8_081 + STABLE_GRPC_PORT_OFFSET)) ? 8_081 : port + 2
 }
@@ -61,8 +61,8 @@ export type ProtocolRequests = { readonly [Name in ProtocolName]?: number | bool
 const SPARE_PORT_OFFSET = 9
 
 /**
- * The first port of each requested protocol: its standard port next to RocketMQ's first client port, else `port + 9`,
- * else that plus a multiple of 100, whichever is the first that leaves a free port for every node.
+ * The first port of each requested protocol. The candidates are the protocol's standard port (only if `port` is RocketMQ's
+ * default), `port + 9`, and that plus multiples of 100. The first candidate that gives every node a free port is chosen.
  */
 export async function firstProtocolPorts(
   requests: ProtocolRequests,

@@ -99,7 +99,10 @@ export class AdminCheck {
     }
   }
 
-  /** Stock clients sign route lookups, whose signature is also valid for deleting that route. */
+  /**
+   * Remembers the signatures of route lookups, so that `#replayRisk` can reject them. Stock clients sign their lookups, and
+   * because a signature does not cover the request code, it would also be valid for deleting that route.
+   */
   recordPublicRequest({ code, fields, connection }: Call): void {
     if (code !== RequestCode.GET_ROUTEINFO_BY_TOPIC || !this.isRequired) return
     const signature = fields.get(AccessField.signature)
@@ -135,8 +138,9 @@ export class AdminCheck {
   }
 
   /**
-   * A RocketMQ signature covers the concatenated values, not their names or the request code. An unused field or body could
-   * absorb whatever another signed request has beyond the values that this one needs.
+   * Returns why the request may be reusing the signature of another one, or undefined. A RocketMQ signature covers only the
+   * concatenated values, not their names or the request code, so an attacker could move the surplus values of a captured
+   * request into an unused field or body.
    */
   #replayRisk({ code, fields, body, connection }: Call, rule: AdminRule): string | undefined {
     const entries = fields.entries()

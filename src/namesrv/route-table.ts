@@ -119,7 +119,9 @@ interface Group {
   leaderLastContactMs: number
   /** The channel that last wrote the group's topics. */
   topicsChannel: Channel | undefined
-  /** The topics registered since the start of a full set, if the others are to be deleted at its end. */
+  /**
+   * The topics listed so far by a full registration. Set only if the group's other topics are to be deleted when it completes.
+   */
   listed: Set<string> | undefined
 }
 
@@ -323,7 +325,8 @@ export class RouteTable {
     for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
       for (const name of [bname, scope, topic]) checkLength(name)
     }
-    // Other groups must not be able to take the routes of a trusted one, whose own table of topics has a budget.
+    // For a broker with a node identity, the limit applies to its group alone, so that other groups cannot crowd out its
+    // routes. The broker's own budget for topics bounds how many it registers.
     const size = registration.isIdentified === true ? this.topics.sizeOf(brokerName) : this.topics.size
     this.#checkCapacity(this.topics.growth(brokerName, topics), size)
     if (this.#live.has(keyOf(registration))) return
@@ -426,7 +429,10 @@ export class RouteTable {
     for (const [topic, mapping] of topics.topicQueueMappingInfoMap) this.topics.putMapping(topic, brokerName, mapping)
   }
 
-  /** Deletes at the end of a full set, so that a new leader's topics keep their routes while its pages arrive. */
+  /**
+   * Deletes the group's topics that a full registration does not list. A paged registration deletes them only after its last
+   * page, so that a new leader's topics keep their routes while the pages arrive.
+   */
   #deleteUnlisted(registration: Registration, group: Group, isNewWriter: boolean): void {
     const { brokerName, brokerId, topics, isComplete, page } = registration
     if (isNewWriter) group.listed = undefined
@@ -441,7 +447,7 @@ export class RouteTable {
     const { listed } = group
     if (listed === undefined) return
     for (const { topicName } of topics.topicConfigTable.values()) listed.add(topicName)
-    // A set that never ends must not grow for ever.
+    // Bound the memory used by a paged registration whose last page never arrives.
     if (listed.size > this.#options().maxRouteEntries) group.listed = undefined
     if (isComplete === false && page !== 'last') return
     group.listed = undefined

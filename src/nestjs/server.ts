@@ -133,7 +133,7 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
   async #dispatch(group: Group, replier: Producer, message: ReceivedMessage, delivery: MessageContext): Promise<void> {
     const { topic, tag = '' } = message
     const matching = group.handlersByTopic.get(topic)?.filter(({ tags }) => tags?.includes(tag) ?? true) ?? []
-    // A retry for a handler that only other members have, or that was removed, must not be dropped.
+    // A retried message may be meant for a handler that was removed, or that only other members have. Fail rather than drop it.
     if (matching.length === 0)
       throw clientErrors.create('CLIENT_STATE', `no handler for topic ${topic} and tag "${tag}"`)
     const responder = matching.findLast(({ isEvent }) => !isEvent)

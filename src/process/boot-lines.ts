@@ -24,12 +24,15 @@ export function proxyBootLine(nowMs = systemClock.nowMs()): string {
 /** Logs the line and, like RocketMQ, prints it on standard output. */
 export function announce(line: string, log: Log): void {
   log.info({}, line)
-  // One terminal would show it twice.
+  // The log goes to standard error, so skip this if both streams are a terminal, where the line would appear twice.
   if (!process.stdout.isTTY || !process.stderr.isTTY) writeOut(STANDARD_OUTPUT, `${line}\n`)
 }
 
 const READY_POLL_MS = 20
-/** RocketMQ reports its start without a quorum or a name server, and a script may wait for that before it starts them. */
+/**
+ * The wait for readiness is limited because RocketMQ prints its boot line even without a quorum or a name server, and a script
+ * may wait for that line before it starts the other servers.
+ */
 const READY_WAIT_MS = 10_000
 
 /** Calls `report` once the server is ready, so that a script's next command works, or after a limited wait. */

@@ -12,7 +12,10 @@ import { findSelfId } from './self-id.ts'
 export interface BrokerSources {
   /** If undefined, all defaults apply. */
   readonly configFile?: string | undefined
-  /** Nobody chose `configFile`, so its brokerName yields to the one that the data directory was created with. */
+  /**
+   * Whether `configFile` is a default rather than the user's choice. If so, the brokerName that the data directory was created
+   * with overrides the one in the file.
+   */
   readonly isDefaultFile?: boolean
   /** Overrides the configuration file. */
   readonly namesrvAddr?: string | undefined

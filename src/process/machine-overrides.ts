@@ -5,12 +5,18 @@ type Overrides = Pick<BrokerParts, 'fileSystem' | 'bootId' | 'wrapSockets'>
 
 let create = (): Overrides => ({})
 
-/** `factory` runs when the node starts to listen to its parent, so that it too can listen without consuming messages. */
+/**
+ * `factory` is called only after the node has started to listen for IPC messages. A listener that a preloaded module added
+ * earlier would receive the parent's first messages, and the node would miss them.
+ */
 export function setMachineOverrides(factory: () => Overrides): void {
   create = factory
 }
 
-/** A preloaded module adds features through this global, which works although this module is bundled (`testkit/next-level.ts`). */
+/**
+ * A preloaded module (`testkit/next-level.ts`) adds features through this global. It cannot import this module to do so,
+ * because the build bundles it.
+ */
 const MORE_FEATURES = Symbol.for('raftmq.moreFeatures')
 
 export const machineOverrides = (): Overrides & Pick<BrokerParts, 'moreFeatures'> => ({

@@ -74,7 +74,7 @@ const ACCESS_CONTROL_KEY = /^auth\w+Enabled$/
 
 /**
  * Adds the proxy's settings to a broker's. In local mode both are one server, so the broker's access control, limits and
- * metrics apply. `warnings` lists the proxy's settings that lose.
+ * metrics apply. `warnings` lists the proxy's settings that therefore have no effect.
  * @throws `OPTIONS_INVALID` if the proxy's security settings would be lost.
  */
 export function withLocalProxy(

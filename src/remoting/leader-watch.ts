@@ -62,7 +62,7 @@ export class LeaderWatch {
   #subscribe(address: string, retryMs: number): void {
     const remoting = this.#deps.remoting()
     remoting.invokeCallback(address, { code: LeaderWatchCode.WATCH_LEADERS }, REQUEST_TIMEOUT_MS, (_, response) => {
-      // A stock name server.
+      // A stock name server does not support watching, so do not retry.
       if (response?.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return
       const connection = remoting.existing(address)
       if (response?.code !== ResponseCode.SUCCESS || connection === undefined) {

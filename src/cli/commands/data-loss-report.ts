@@ -11,7 +11,8 @@ import { formatBytes, pluralize } from '../support/client-io.ts'
 const MAX_LISTED = 8
 
 /**
- * Lists the queues that lost already consumed messages. Checks all nodes, because the leader at the time records them.
+ * Lists the queues that lost messages which had already been consumed. Checks all nodes, because only the node that was leader
+ * at the time of the loss records it.
  */
 export function truncatedQueuesText(
   nodes: readonly { readonly truncatedQueues: readonly TruncatedQueueStatus[] }[],

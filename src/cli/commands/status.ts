@@ -38,7 +38,7 @@ interface NodeStatus {
   readonly pid: number | null
   /** The RaftMQ version of the node. */
   readonly version: string | null
-  /** That of the group, as far as the node has applied the log, and the highest that its build supports. */
+  /** The group's feature level as far as this node has applied the log, and the highest level that the node's build supports. */
   readonly featureLevel: number | null
   readonly supportedFeatureLevel: number | null
   readonly address: string
@@ -297,7 +297,7 @@ function upgradeText(nodes: readonly BrokerNode[]): string {
     .join('')
 }
 
-/** Any client can trigger a rejection, so these lines alone do not fail the command. */
+/** Lists what a name server has rejected. Any client can trigger a rejection, so these lines alone do not fail the command. */
 function namesrvReportText({ rejected, authFailures }: NamesrvReport): string {
   const lines = rejected.map(
     ({ brokerName, address, reason, isConflictingMaster }) =>

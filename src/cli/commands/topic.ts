@@ -173,7 +173,8 @@ async function show(
     cluster: group.cluster,
     leader: leaderOf(group) ?? null,
   }))
-  // Reading the configuration needs more permissions than the rest, and a leader in every group.
+  // The configuration is optional here, because reading it needs more permissions than the other requests, and a leader in
+  // every group.
   const settings = await topicSettings(connection, topic, {}).catch(() => [])
   const deduplicationWindowMs = Math.max(0, ...settings.map((one) => one.deduplicationWindowMs)) || undefined
   const queueType = settings.find((one) => one.queueType !== 'SimpleCQ')?.queueType

@@ -109,7 +109,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
 const ownerName = (owner: string): string => (owner === '' ? '(broker)' : printable(owner))
 
-/** Clients choose keys, so these must not reach a terminal as they are. */
+/** Escapes and shortens a key. Clients choose keys, so they may contain control characters that a terminal would interpret. */
 function printable(key: string): string {
   const shown = key.length > CHARACTERS_SHOWN ? `${key.slice(0, CHARACTERS_SHOWN)}…` : key
   return shown.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)

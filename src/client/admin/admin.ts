@@ -85,14 +85,17 @@ export class Admin {
     return this.#connection.route(topic)
   }
 
-  /** Lists the quotas, sorted by type and name. One that differs between broker groups appears once for each version. */
+  /**
+   * Lists the quotas, sorted by type and name. A quota whose limits differ between broker groups appears once for each set of
+   * limits.
+   */
   quotas(selector: BrokerSelector = {}): Promise<Quota[]> {
     return listQuotas(this.#connection, selector)
   }
 
   /**
-   * Changes the given limits of a quota on every selected broker group, and returns their names. If only some groups
-   * fail, the message of the error names them and those that have changed. The call is safe to repeat.
+   * Changes the given limits of a quota on every selected broker group, and returns the names of those groups. If only some
+   * groups fail, the error message lists the groups that failed and the groups that were changed. The call is safe to repeat.
    */
   setQuota(change: QuotaTarget & QuotaLimitChanges): Promise<string[]> {
     return setQuota(this.#connection, change)
@@ -293,8 +296,8 @@ export class Admin {
   }
 
   /**
-   * Calls a public operation of a broker group by name, such as `describeUpgrade` (docs/reference/operations.md). The request and the
-   * result are JSON values. It is not repeated if its outcome is unknown.
+   * Calls a public operation of a broker group by name, such as `describeUpgrade` (docs/reference/operations.md). The request
+   * and the result are JSON values. The call is not retried if its outcome is unknown.
    */
   async call(broker: string, operation: string, request: object = {}): Promise<unknown> {
     checkString('broker', broker)
@@ -323,9 +326,7 @@ export class Admin {
   }
 }
 
-/**
- * Maps the `offsetTable` rows of broker responses, sorted by queue. `read` returns a field of the row, or 0 if absent.
- */
+/** Concatenates the `offsetTable` rows of broker responses, sorted by queue. */
 function offsetRows<Row extends readonly [MessageQueue, unknown]>(
   schema: { decode(body: Buffer): { readonly offsetTable: readonly Row[] } },
   bodies: readonly Buffer[],

@@ -42,7 +42,7 @@ export async function allGroupConfigs(
 
 interface Paging<Page> {
   readonly request: (from: number) => Request
-  /** Brokers that do not support pages omit it, and return everything. */
+  /** The response field with the total number of rows. Brokers that do not support paging omit it and return the whole table. */
   readonly totalField: string
   readonly decode: (body: Buffer) => Page
   readonly sizeOf: (page: Page) => number

@@ -181,7 +181,8 @@ export class AdminConnection {
   async leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
     const { remoting } = this.#core
     const address = leaderAddress(group)
-    // The leader's own connection is also used for requests about that node, so it must not go through the balancer.
+    // If the leader is unreachable, use a separate connection to the stable address. The connection for the leader's address
+    // also carries requests about that particular node, so it must never go through the balancer.
     const reachable =
       group.stableAddress === undefined
         ? address

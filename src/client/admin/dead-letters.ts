@@ -157,7 +157,8 @@ export class DeadLetters {
   /** Keeps the message ID so that consumers can deduplicate. */
   #toResendMessage({ message, topic }: DeadLetter, body: Buffer, toTopic: boolean): ResendMessage {
     const kept = [...message.properties].filter(([name]) => !deliveryProperties.has(name))
-    // With an origin, a deduplication window does not take it for a retry of the first send.
+    // ORIGIN_MESSAGE_ID marks a deliberate repeat, so that a deduplication window does not drop it as a retry of the first
+    // send.
     const properties = { [PropertyName.ORIGIN_MESSAGE_ID]: message.offsetMessageId, ...Object.fromEntries(kept) }
     const { flag } = message
     if (toTopic) return { topic, body, flag, properties }

@@ -122,7 +122,6 @@ export async function changeMembers(
   change: GroupChange,
   timeoutMs: number,
 ): Promise<void> {
-  // The wire format calls the peer address `peerAddress`.
   const header =
     'peerAddress' in change ? { change: change.change, id: change.id, peerAddress: change.peerAddress } : { ...change }
   const request = { code: RaftmqCode.CHANGE_MEMBERS, header }

@@ -35,7 +35,7 @@ export interface Quota extends QuotaLimits {
   readonly type: QuotaType
   /** `*` for the default. */
   readonly name: string
-  /** Each of them enforces the limits separately. */
+  /** The broker groups on which the quota has these limits. Each group enforces them separately. */
   readonly brokers: readonly string[]
   /** The broker groups on which it is missing or has other limits. */
   readonly missingOn: readonly string[]

@@ -9,7 +9,10 @@ export type BudgetReport = ReturnType<typeof UsageReport.decode>['budgets'][numb
 export type TableRow = ReturnType<typeof RowPage.decode>['rows'][number]
 export type Deletions = ReturnType<typeof DeletedRows.decode>
 
-/** A request must end within the time for which a follower forwards it, and may have few long strings (`json-limits.ts`). */
+/**
+ * Keys are deleted in small batches, because a forwarded request must finish before the follower times it out, and a request
+ * body may contain only a limited number of long strings (`json-limits.ts`).
+ */
 const KEYS_PER_DELETION = 50
 
 /** Methods throw the errors of {@link AdminConnection}. */

@@ -40,8 +40,8 @@ const OVERDUE_CHECK_MS = 1_000
 /** Messages that a worker handles before yielding to other feeds. */
 const WORKER_QUANTUM = 64
 /**
- * How long new workers are started before the event loop gets a turn. A limit in messages would starve the consumer
- * whenever other work makes the turns long.
+ * The time for which new workers may be started before yielding to the event loop. The limit is a time because a fixed number
+ * of messages per turn would starve the consumer whenever other work makes the turns long.
  */
 const TIME_SLICE_MS = 20
 

@@ -63,7 +63,10 @@ export class InitialOffset {
     return core.callLeader(queue, (address, options) => searchOffset(invoke, address, at, options), limits)
   }
 
-  /** Queues are assigned after the consumer has started, and messages sent in between must not be skipped. Best effort. */
+  /**
+   * Records where each queue ends at subscription time, for `from: 'last'`. Queues are assigned later, and starting from their
+   * ends at that point would skip the messages sent in between. Best effort.
+   */
   async #recordEnds({ topic, brokers }: TopicRoute): Promise<void> {
     const { invoke, closing } = this.#deps.core
     await Promise.allSettled(

@@ -150,7 +150,8 @@ async function save(
       await file.close()
     }
     await rename(temporary, path)
-    // Without the file, a consumer starts from the last message. Later saves only spare it some redeliveries.
+    // Only the creation of the file must be durable: without the file, a consumer starts at the end of each queue and skips
+    // messages, whereas losing a later save only causes redeliveries.
     if (isNew) syncDirectory(dirname(path))
   } catch (error) {
     await rm(temporary, { force: true }).catch(() => undefined)

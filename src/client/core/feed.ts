@@ -1,4 +1,4 @@
-/** Interfaces between the dispatcher and its message sources (pulled or popped queues). */
+/** Interfaces between the dispatcher (`HandlerScheduler`) and its message sources (pulled or popped queues). */
 import type { MessageQueue } from './message-queue.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import type { TopicRates } from './topic-rates.ts'

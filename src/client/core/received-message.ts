@@ -49,7 +49,10 @@ export class ReceivedMessage {
   readonly #namespace: Namespace | undefined
   readonly #record: Buffer
   readonly #at: number
-  /** If the record is a batch record: the position of this message in it, and of the range that gives it its offset. */
+  /**
+   * For a batch record, `#member` is the position of this message in the buffer, and `#start` is where the range of the log
+   * that it occupies begins, which determines its offset (`batch-record.ts`).
+   */
   readonly #member: number | undefined
   readonly #start: number
   /** The name of the broker group. */
@@ -259,7 +262,10 @@ export function pulledMessages(body: Buffer, from: MessageOrigin, checkCrc: bool
   })
 }
 
-/** Producers can set the flags. Only a broker that gave the record several queue offsets sets INNER_BASE. */
+/**
+ * Any producer can set the `sysFlag` bits, so this also requires INNER_BASE, which a broker sets when it assigns several queue
+ * offsets to the record.
+ */
 function isInnerBatch(record: ReceivedMessage): boolean {
   return (
     (record.sysFlag & INNER_BATCH) === INNER_BATCH &&

@@ -148,7 +148,7 @@ export class RouteCache {
     return new Set(topics.values())
   }
 
-  /** Stores a route of a cached topic that was queried out of turn. */
+  /** Stores a route that the caller queried without `refresh`. Ignored unless its topic is cached. */
   set(route: TopicRoute): void {
     const entry = this.#entries.get(route.topic)
     if (entry !== undefined) this.#update(entry, route)

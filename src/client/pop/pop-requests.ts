@@ -82,14 +82,15 @@ export async function pop(
   const popTime = field('popTime')
   const head = `${popTime} ${field('invisibleTime')} ${field('reviveQid')}`
   const messages = receivedMessages(response.body, request, true)
-  // Only RaftMQ returns so many. RocketMQ before 5.1.4 has no BATCH_ACK_MESSAGE.
+  // RocketMQ before 5.1.4 has no BATCH_ACK_MESSAGE, so acknowledgements are batched only if the response is larger than a stock
+  // broker's can be, which identifies a RaftMQ broker.
   const batchesAcks = messages.length > STOCK_POP_MESSAGES_MAX
   const times = { rq: Number(field('reviveQid')), pt: Number(popTime), it: Number(field('invisibleTime')) }
   const popTimeMs = times.pt || 0
   let checkpoint: Checkpoint | undefined
   return messages.map((message) => {
     const { queueId, queueOffset, storedTopic } = message
-    // Only stock brokers rewrite topics.
+    // Only stock brokers rewrite topics, so a response that is known to come from RaftMQ needs no check.
     const renamed = batchesAcks ? undefined : receiptOfRenamed(message, popTime)
     const flag = renamed?.split(' ')[4] ?? retryFlag(storedTopic)
     const so = takeStart(starts.get(`${flag} ${queueId}`), queueOffset)

@@ -256,7 +256,7 @@ export class PoppedFeed implements Feed {
     }
   }
 
-  /** A message that no handler has failed keeps all of its retries. */
+  /** Returns the buffered messages to the broker. The redelivery counts as a retry only for those already passed to a handler. */
   #releaseAll(): void {
     for (const { popped, deliveries } of this.#waiting.splice(0))
       this.#track(this.changeInvisible(popped, RELEASE_INVISIBLE_MS, deliveries === popped.deliveries))

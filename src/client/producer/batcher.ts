@@ -73,7 +73,7 @@ const UNBATCHABLE_PROPERTIES: readonly string[] = [
   PropertyName.PGROUP,
   // A reply needs the cluster name, which brokers add only to single messages.
   PropertyName.REPLY_TO_CLIENT,
-  // A duplicate has the result of its original, which a batch response cannot express.
+  // A deduplicated message is answered with the position of the original, which a batch response cannot express.
   PropertyName.IDEMPOTENCY_KEY,
   PropertyName.TIMER_DELAY_SEC,
   PropertyName.TIMER_DELAY_MS,

@@ -116,7 +116,7 @@ function keysText(keys: string | readonly string[]): string {
   return list.join(KEY_SEPARATOR)
 }
 
-/** Brokers would silently ignore the priority or the queue of the combinations that this rejects. */
+/** Rejects combinations of fields in which a broker would silently ignore either the priority or the chosen queue. */
 function priorityText(message: OutgoingMessage, priority: number): string {
   if (!Number.isInteger(priority) || priority < 0 || priority > PRIORITY_MAX) {
     throw illegal(`priority must be an integer from 0 to ${PRIORITY_MAX}, got ${inspect(priority)}`)

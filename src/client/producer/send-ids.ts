@@ -15,7 +15,7 @@ export class SendIds {
     this.#options = options
   }
 
-  /** Numbers a send that is about to be written to its queue, unless it has kept its number. */
+  /** Assigns a sequence number to a send that is about to be written, unless it kept the number of an earlier attempt. */
   assign(send: Send): void {
     if (!this.#options.idempotent || send.ids !== undefined || send.queue === undefined) return
     const { brokerName } = send.queue

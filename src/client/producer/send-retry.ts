@@ -72,7 +72,7 @@ const busy: Verdict = {
   suspectMs: 0,
   error: 'CLIENT_BUSY',
 }
-/** A quota may delay the next attempt by a second before it is stored. */
+/** A broker may delay an over-quota send by a second before storing it, so a retry needs more remaining time than usual. */
 const overQuota: Verdict = { ...busy, attemptMinMs: 1_400 }
 const notLeader: Verdict = {
   outcome: 'notStored',

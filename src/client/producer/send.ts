@@ -6,7 +6,7 @@ import type { BackOff, Verdict } from './send-retry.ts'
 /** The send ids of a producer for one broker group. */
 export interface GroupIds {
   readonly sequences: SendSequence
-  /** False if the group's last response showed that it ignores them, as a stock broker does. */
+  /** False if the group's last response showed that it ignores send ids, as a stock broker does. */
   isRecognized: boolean
 }
 
@@ -25,7 +25,10 @@ export class Send {
   /** Defined while `sequence` is in use (`send-ids.ts`). */
   ids: GroupIds | undefined = undefined
   sequence = 0
-  /** An attempt with an unknown outcome had no id, or one that later attempts do not have. */
+  /**
+   * Set if an attempt with an unknown outcome had no send id, or one that later attempts do not reuse, so that the broker
+   * cannot recognize them as retries.
+   */
   mayBeDuplicate = false
   /** Created on the first retry. */
   backOff: BackOff | undefined = undefined

@@ -251,7 +251,8 @@ export class Sender {
 
   #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#backOffStart()): void {
     if (send.done === undefined) return releaseId(send)
-    // The text of a later rejection would claim that the message was not stored.
+    // After an unknown outcome, keep that error: the text of a later rejection would wrongly claim that the message was not
+    // stored.
     if (!send.hadUnknownOutcome || verdict.outcome === 'unknown') send.lastError = error
     send.lastVerdict = verdict
     if (verdict.counts) send.counted += 1
@@ -273,7 +274,10 @@ export class Sender {
     this.#park(send, verdict.refreshRoute)
   }
 
-  /** After an attempt that did not succeed. A send keeps its id, and thus its group, only if that prevents a duplicate. */
+  /**
+   * Called after an unsuccessful attempt. The send keeps its id, which ties it to the same broker group, only if an attempt had
+   * an unknown outcome and the group recognizes ids. Otherwise the next attempt may choose any queue.
+   */
   #attemptEnded(send: Send): void {
     if (send.hadUnknownOutcome && send.ids?.isRecognized === true && send.done !== undefined) return
     send.mayBeDuplicate ||= send.hadUnknownOutcome

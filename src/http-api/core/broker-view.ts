@@ -50,7 +50,7 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     ({ brokerId, id }) => brokerId !== undefined || source === undefined || members.includes(id ?? ''),
   )
   const unseen = members.filter((id) => !current.some((node) => node.id === id))
-  // A node that never responded cannot be told from an unseen member.
+  // A node that never responded has no ID and may be one of the unseen members. Omit it, so that it is not listed twice.
   const known = unseen.length > 0 ? current.filter(({ id }) => id !== undefined) : current
   const nodes = [...known, ...unseen.map((id) => ({ id }))]
     .map((node) =>

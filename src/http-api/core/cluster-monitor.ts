@@ -41,7 +41,8 @@ class Poll<T> {
         )
         .finally(() => (this.#pending = undefined))
     }
-    // A target that failed last time is not waited for, and the first request also has to connect.
+    // Do not wait for a target that failed last time. Wait longer for the first response, because that request also has to
+    // connect.
     if (this.error === undefined)
       await within(clock, this.value === undefined ? UNRESPONSIVE_AFTER_MS : WAIT_MS, this.#pending)
     // Timers fire before sockets are read, so a stall of this process must not count against the target.
@@ -56,7 +57,7 @@ interface WatchedGroup {
   registeredAtMs: number
   readonly nodes: Map<string, { readonly poll: Poll<Runtime>; id: string | undefined }>
   readonly points: SeriesPoint[]
-  /** Of the last point. */
+  /** The readings from which the last chart point was computed. */
   readings: readonly NodeReading[]
   pointAtMs: number
   view: Broker | undefined
@@ -111,7 +112,7 @@ export class ClusterMonitor {
         const errors: readonly unknown[] = error instanceof AggregateError ? error.errors : [error]
         const denial = errors.find(isDenied)
         if (denial !== undefined) this.#permittedAtMs.delete(client)
-        // A viewer who was permitted can still watch an outage.
+        // If the nodes are merely unreachable, a viewer who was permitted earlier keeps access, in order to watch the outage.
         if (!this.#permittedAtMs.has(client)) throw denial ?? errors[0] ?? noBroker()
       }
     }
@@ -158,7 +159,7 @@ export class ClusterMonitor {
     await Promise.all(nodes.map(([address, { poll }]) => poll.refresh(clock, () => client.admin.runtimeInfo(address))))
     const polls = nodes.map(([, { poll }]) => poll)
     if (polls.some(({ error }) => isDenied(error)) && polls.every(({ value }) => value === undefined)) {
-      // Polling on would fill the brokers' logs with authentication failures.
+      // Stop polling with this client, which would otherwise fill the brokers' logs with authentication failures.
       this.#isRejected ||= client === this.#deps.client
       this.#client = undefined
       for (const [, { poll }] of nodes) poll.error = undefined
@@ -213,7 +214,7 @@ export class ClusterMonitor {
       const isSameLoss = (event: ClusterEvent): boolean =>
         event.broker === broker && event.loss !== null && event.term === change.loss?.term
       const declared = this.events.find(isSameLoss)
-      // The former leader reports the number of lost messages later.
+      // The former leader reports the number of lost messages later, so update the existing event rather than add a second one.
       if (declared !== undefined) declared.loss = change.loss ?? null
       else if (change.loss == null || group.view?.losses.some(({ term }) => term === change.term) !== true) {
         const id = (this.events[0]?.id ?? 0) + 1

@@ -95,7 +95,8 @@ export const messageHandlers = {
       Receipt,
       token,
     )
-    // The broker cannot tell this from a repeated acknowledgement, which succeeds.
+    // Check the receipt here: the broker would treat one for another group or topic as a repeated acknowledgement and report
+    // success.
     if (ownGroup !== group || ownTopic !== topic) {
       throw consoleError(
         'CONSOLE_BAD_REQUEST',

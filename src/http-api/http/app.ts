@@ -50,7 +50,7 @@ type Http = HonoContext<Env>
 const BODY_BYTES_MAX = 64 * 1024
 /** Holds the largest message, 4 MiB, in base64. */
 const SEND_BODY_BYTES_MAX = 6 * 1024 * 1024
-/** One user or address gets four fifths of each. */
+/** Limits on concurrent requests. A single user or address may use four fifths of each limit (`FairShares`). */
 const REQUESTS_MAX = 640
 const LARGE_REQUESTS_MAX = 20
 

@@ -15,7 +15,7 @@ export const browserHeaders = secureHeaders({
     frameAncestors: ["'none'"],
   },
   xFrameOptions: 'DENY',
-  // It would apply to every other port of the host.
+  // HSTS is off because a browser would apply it to every other port of the host too.
   strictTransportSecurity: false,
 })
 

@@ -8,7 +8,10 @@ import { chargeBody } from './listener.ts'
 import { jsonSchemaOf } from './openapi.ts'
 
 const ISSUES_MAX = 5
-/** A value takes two bytes in the body and far more in memory. */
+/**
+ * The limit on JSON values in a body, and the memory charged for each. A value can take as little as two bytes in the body, but
+ * far more once it is parsed.
+ */
 const [VALUES_MAX, VALUE_BYTES] = [10_000, 64]
 const types = new WeakMap<Route, ReadonlyMap<string, unknown>>()
 

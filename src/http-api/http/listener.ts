@@ -46,7 +46,7 @@ class Connection extends MeteredSocket {
       evict: () => inbound.socket.destroy(),
     })
     this.#clock = clock
-    // The timeouts of the HTTP server apply to a request.
+    // Suspend the deadline to authenticate while a request is in progress, because the request's own timeouts apply then.
     inbound.isBusy = () => this.#requests.size > 0
     this.once('close', () => this.#idleTimer?.cancel())
   }
@@ -112,7 +112,8 @@ export async function listen(options: ListenOptions, serve: RequestListener): Pr
     ...PORT_LIMITS,
   })
   await port.bind(options)
-  // The server is handed its connections, and starts to enforce its timeouts on this event.
+  // The HTTP server never listens itself, because the listener layer hands it its connections. It starts to enforce its
+  // timeouts only on this event.
   server.emit('listening')
   return {
     port: port.port,

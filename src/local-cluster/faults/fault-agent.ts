@@ -28,7 +28,7 @@ setMachineOverrides(() => {
     apply(message.faults)
     process.send?.(message, () => {})
   })
-  // Nothing could end a partition any more, and it would delay the shutdown.
+  // Heal the network when the parent disconnects: no one is left to end a partition, and it would delay the shutdown.
   process.on('disconnect', () => network.set({}))
   return {
     wrapSockets: network.wrap,

@@ -53,7 +53,7 @@ export const RegisterBrokerResponseHeader = defineHeader({
   masterAddr: optional(name),
   /** The name server verified the node identity. */
   raftmqIdentified: optional(flag),
-  /** Confirms the request's field. */
+  /** Echoes the request's `raftmqStableAddr`, so that the broker can detect a name server that ignores it. */
   raftmqStableAddr: optional(name),
 })
 export type RegisterBrokerResponseHeader = HeaderOf<typeof RegisterBrokerResponseHeader.fields>

@@ -173,7 +173,7 @@ async function sourceOf(path: string, file: FileHandle, passphrase: string | und
   const isEncrypted = (await readAt(0, ENCRYPTED_MAGIC.length)).equals(ENCRYPTED_MAGIC)
   if (isEncrypted && passphrase !== undefined) return decrypted(path, stored, passphrase)
   if (!isEncrypted && passphrase === undefined) return stored
-  // Anyone could have written a plain file in the place of an encrypted one.
+  // A plain file is rejected if a passphrase was given, because an attacker could have substituted it for the encrypted one.
   const problem = isEncrypted
     ? 'is encrypted: use --passphrase-file or RAFTMQ_BACKUP_PASSPHRASE'
     : 'is not an encrypted backup: if you trust it, omit --passphrase-file and RAFTMQ_BACKUP_PASSPHRASE'
@@ -196,7 +196,8 @@ export function verifyBackup(file: BackupFile, onProgress?: OnProgress): Promise
 function contentError(frame: Buffer, index: number): string | undefined {
   if (frameIndex(frame, 0) !== index) return `index ${frameIndex(frame, 0)}`
   try {
-    // A restore discards the old memberships. A table of a later feature level is refused when the node starts.
+    // Membership entries are not checked, because a restore discards them. Every table is accepted here; a node refuses those
+    // of a later feature level when it starts.
     if (frameKind(frame, 0) !== FrameKind.membership) checkReceived([frame], [], { has: () => true })
     return undefined
   } catch (error) {

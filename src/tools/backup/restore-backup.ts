@@ -53,7 +53,7 @@ export async function restoreBackup(deps: RestoreDeps): Promise<VerifiedBackup> 
   if (backup.broker !== options.brokerName) {
     throw refused(`${path} is a backup of ${backup.broker}, but this node's brokerName is ${options.brokerName}`)
   }
-  // Verification can take hours.
+  // Check again: verification can take hours, and the directory may have been used in the meantime.
   checkEmpty(options)
   const directory = await openDataDirectory(options, parts)
   const { isNew } = directory

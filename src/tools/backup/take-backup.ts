@@ -86,7 +86,7 @@ async function download(
   try {
     await write(encodeBackup({ ...header, createdMs: Math.floor(clock.nowMs()) }, contents()))
   } finally {
-    // If this fails, the backup expires.
+    // A failure to close is harmless, because the node releases the backup when it expires.
     await connection
       .invoke(address, { code: RaftmqCode.CLOSE_BACKUP, header: { id } }, { timeoutMs: CLOSE_TIMEOUT_MS })
       .catch(() => undefined)

@@ -22,14 +22,14 @@ export interface CheckResult {
 }
 
 const SKEW_WARNING_MS = 1000
-/** The tolerance of the store and of the peers' own warning. */
+/** The skew that the store tolerates in timestamps, and at which nodes warn about their peers' clocks. */
 const SKEW_ERROR_MS = 5000
 const FSYNC_MEDIAN_WARNING_MS = 20
 const FSYNC_P99_WARNING_MS = 200
 /** At this median, a few consecutive flushes exceed the 3 s send timeout of stock clients. */
 const FSYNC_MEDIAN_ERROR_MS = 500
 
-/** Above this, there is hardly room for any owner. */
+/** A budget that is this full is an error rather than a warning, because hardly any owner can still add to it. */
 const BUDGET_ERROR_PERCENT = 95
 
 const finding =

@@ -191,7 +191,7 @@ export class HistoryChecker {
     const findings = new Findings(this.#maxFindings)
     const lost = new Set<Message>()
     for (const reader of this.#readers.values()) this.#checkReader(reader, options, findings, lost)
-    // An empty topic gives its readers nothing to record.
+    // Readers of an empty topic record no events, so check an empty reader, which misses every acknowledged message.
     if (this.#readers.size === 0) this.#checkReader(newReader('every reader'), options, findings, lost)
     const lostBytes = lost.size * (allowedLoss?.bodyBytes ?? 0)
     if (allowedLoss !== undefined && lostBytes > allowedLoss.maxBytes) {
@@ -226,7 +226,8 @@ export class HistoryChecker {
     messages.flags.mark(message, MessageFlag.sent | how | (this.#isAuditing ? MessageFlag.late : 0))
     if (!messages.flags.has(message, MessageFlag.seen)) this.#unseen.add(message)
     for (const group of this.#groups.values()) group.acknowledged(message)
-    // A message acknowledged by the leader alone may be replaced until it is committed; a read proves that it was.
+    // A message acknowledged by the leader alone may be replaced until it is committed, so its position is recorded only when a
+    // reader or consumer sees it.
     if (!isDurable) return undefined
     return this.#place(message, event, PositionFlag.final | PositionFlag.required, 'its producer')
   }
@@ -301,7 +302,7 @@ export class HistoryChecker {
       const { queue, queueOffset } = messages.ackOf(message)
       const isFound = reader.found.get(message) !== 0
       const there = foundAt(queue, queueOffset)
-      // If the reader disagrees with others about the position, that has been reported.
+      // If the reader disagrees with others about the position, `#place` has already reported the conflict.
       if (isFound && (there > SAME || (there === SAME && !messages.isReplaced(message)))) return
       const isRepeated = (flags & MessageFlag.mayBeDuplicate) !== 0
       const text = `${messages.nameOf(message)}, acknowledged at ${positionText(queue, queueOffset)},`
@@ -325,7 +326,8 @@ export class HistoryChecker {
       queue.flags.forEach((queueOffset, flags) => {
         if ((flags & PositionFlag.required) === 0 || foundAt(queue, queueOffset) !== 0) return
         const message = queue.messages.get(queueOffset)
-        // The loss of a message is reported once, unless it is allowed only for messages that were not consumed.
+        // Skip a message that was already reported as lost. With an allowed loss it may not have been, and that allowance does
+        // not cover consumed messages, so it is reported here.
         if (!isExpected(queue, queueOffset) || (lost.has(message) && allowedLoss === undefined)) return
         const text = `${messages.nameOf(message)}, seen at ${positionText(queue, queueOffset)}, is missing for ${reader.name}`
         findings.add('changed', text)
@@ -357,7 +359,8 @@ export class HistoryChecker {
           else if (first !== at())
             findings.add('duplicated', `${messages.nameOf(message)} is at ${first} and at ${at()}`)
         }
-        // The positions of lost messages are reused, and a copy from another attempt may be stored at any time.
+        // Lost messages are exempt from the order check: their positions are reused, and a copy from another attempt may be
+        // stored at any time.
         if ((flags & MessageFlag.acknowledged) === 0 || !isFinal || lost.has(message)) return
         if (messages.mayBeReplacement(message) && allowedLoss !== undefined) return
         const ack = messages.ackOf(message)

@@ -40,7 +40,7 @@ export type HistoryEvent =
   | Event<'delivered', MessageId & Partial<Position> & { group: string }>
   /** The broker reported a group's offset. A provisional one may not be replicated yet, so later ones may be lower. */
   | Event<'committed', Position & { group: string; isProvisional?: boolean }>
-  /** A fault begins, so consumers no longer have to resume from the previous one. */
+  /** A fault begins, which ends the deadline that the last `healed` event set for consumers to resume. */
   | Event<'fault'>
   /** All faults have ended. Each group must resume every queue in which it has a backlog. */
   | Event<'healed', { resumeWithinMs: number }>

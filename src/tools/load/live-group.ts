@@ -56,7 +56,7 @@ export class LiveGroup {
       this.#ticking ??= this.#tick()
         .catch((error: unknown) => {
           this.#noteError(error)
-          // During an outage, a queue may be revoked without its commit.
+          // Forget what was handled: during an outage, a queue may be revoked before its offset is committed.
           this.#first.handled.clear()
         })
         .finally(() => (this.#ticking = undefined))
@@ -106,7 +106,8 @@ export class LiveGroup {
     const leaving = isDue ? this.#second : undefined
     if (isDue) this.#second ??= this.#join()
     await this.#checkOffsets()
-    // The brokers have just responded. A member that left during an outage would keep its queue locks for a minute.
+    // The member leaves only now that the brokers have responded. If it left during an outage, its queue locks would stay held
+    // for a minute.
     if (leaving === undefined) return
     this.#second = undefined
     await leaving.consumer.close()
