@@ -148,6 +148,7 @@ export class Forwarder implements BrokerApi {
     // waits for the end of the turn, because a disconnect is read after the client's data.
     clock.endOfTurn(() => {
       if (context.session.closed) done(notLeader('the client has disconnected'))
+      else if (locator.current()?.id !== leader.id) done(this.#noLeader.withSpace)
       else this.#send(leader, operation, context, request, done)
     })
   }

@@ -12,7 +12,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('call')
     .description(
-      'Call a public operation of a broker group by name, and print its result as JSON (docs/reference/operations.md).',
+      'Call a public operation of a broker group by name, and print its result as JSON. An unknown name lists the operations.',
     )
     .argument('<operation>', 'for example describeUpgrade')
     .argument('[request]', 'a JSON object', parseRequest, {})

@@ -296,7 +296,7 @@ export class Admin {
   }
 
   /**
-   * Calls a public operation of a broker group by name, such as `describeUpgrade` (docs/reference/operations.md). The request
+   * Calls a public operation of a broker group by name, such as `describeUpgrade`. The request
    * and the result are JSON values. The call is not retried if its outcome is unknown.
    */
   async call(broker: string, operation: string, request: object = {}): Promise<unknown> {
