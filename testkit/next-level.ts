@@ -8,7 +8,7 @@ import { onCluster } from '../src/broker/api/permissions.ts'
 import { noFields } from '../src/broker/api/shapes.ts'
 import type { Command, ReplicatedTable } from '../src/broker/common/ports.ts'
 import { FEATURE_LEVEL } from '../src/broker/metadata/feature-level.ts'
-import { TableRows } from '../src/broker/metadata/table-rows.ts'
+import { RowTable } from '../src/broker/metadata/table-rows.ts'
 import { isCount } from '../src/lib/guards.ts'
 
 export const NEXT_LEVEL = FEATURE_LEVEL + 1
@@ -17,30 +17,23 @@ const TABLE = 'stamps'
 const STAMP: Command = { table: TABLE, op: 'add', args: [] }
 const STAMP_PERIOD_MS = 500
 
-class Stamps implements ReplicatedTable {
+const EXEMPTION = { exempt: 'it has one row' }
+
+class Stamps extends RowTable<number> implements ReplicatedTable {
   readonly name = TABLE
-  readonly budget = { exempt: 'it has one row' }
-  readonly #rows = new TableRows<number>(this.budget)
+  readonly budget = EXEMPTION
+
+  constructor() {
+    super(EXEMPTION, { decode: Number })
+  }
 
   get count(): number {
-    return this.#rows.get('count') ?? 0
+    return this.stored.get('count') ?? 0
   }
 
   apply(): number {
-    this.#rows.set('count', this.count + 1)
+    this.stored.set('count', this.count + 1)
     return this.count
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges((count) => count)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted((count) => count)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, Number)
   }
 }
 

@@ -17,6 +17,7 @@ export function peerConversation(random: Random, to: string, members: readonly s
     formatVersion: PEER_FORMAT_VERSION,
     featureLevel: pick(random, [1, 1, 1, 2 ** 53 - 1]),
     supportedLevel: 1,
+    nowMs: 0,
     brokerName: 'broker-a',
     brokerClusterName: 'DefaultCluster',
     group: 'broker-a',

@@ -8,7 +8,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
 import { dataBytes, NO_GROWTH, type TableBudget } from '../common/budgets.ts'
 
 /** One ACL rule, with RocketMQ's field names (PolicyEntry). */
@@ -32,31 +32,34 @@ export type AclOutcome = 'done' | 'missing'
 
 const TABLE = 'acls'
 
-export class Acls implements ReplicatedTable {
+export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<readonly Policy[]>({ name: 'acls', bytes: dataBytes })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [username, policies]) => {
       if (op !== 'update') return NO_GROWTH
       const key = String(username)
-      return { acls: this.#rows.growth(key, decode(policies).reduce(merged, this.get(key) ?? [])) }
+      return { acls: this.stored.growth(key, decode(policies).reduce(merged, this.get(key) ?? [])) }
     },
   }
   readonly #isUser: (username: string) => boolean
 
   constructor(isUser: (username: string) => boolean) {
+    super({ name: 'acls', bytes: dataBytes }, { decode })
     this.#isUser = isUser
   }
 
   /** Rows are immutable, so callers can detect a change by identity. */
   get(username: string): readonly Policy[] | undefined {
-    return this.#rows.get(username)
+    return this.stored.get(username)
   }
 
   /** Sorted by name. */
   all(): { readonly username: string; readonly policies: readonly Policy[] }[] {
-    return Array.from(this.#rows.sorted(identity), ([username, policies]) => ({ username, policies: decode(policies) }))
+    return Array.from(this.stored.sorted(identity), ([username, policies]) => ({
+      username,
+      policies: decode(policies),
+    }))
   }
 
   apply(op: string, args: readonly unknown[]): AclOutcome {
@@ -67,30 +70,18 @@ export class Acls implements ReplicatedTable {
     const policies = this.get(username) ?? []
     if (op === 'update') this.#set(username, decode(rest[0]).reduce(merged, policies))
     else if (typeof rest[1] === 'string') this.#set(username, without(policies, rest[0], rest[1]))
-    else this.#rows.delete(username)
+    else this.stored.delete(username)
     return 'done'
   }
 
   /** Called while applying the entry that deletes the user. */
   forget(username: string): void {
-    this.#rows.delete(username)
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges(identity)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted(identity)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, decode)
+    this.stored.delete(username)
   }
 
   #set(username: string, policies: readonly Policy[]): void {
-    if (policies.length === 0) this.#rows.delete(username)
-    else this.#rows.set(username, policies)
+    if (policies.length === 0) this.stored.delete(username)
+    else this.stored.set(username, policies)
   }
 }
 

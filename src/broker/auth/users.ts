@@ -12,7 +12,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
 import { NO_GROWTH, type TableBudget, textBytes } from '../common/budgets.ts'
 
 /** Uses RocketMQ's values (UserType, UserStatus). */
@@ -30,20 +30,16 @@ export type UserOutcome = 'done' | 'exists' | 'missing' | 'onlyBySuper'
 
 const TABLE = 'users'
 
-export class Users implements ReplicatedTable {
+export class Users extends RowTable<User> implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<User>({
-    name: 'users',
-    bytes: ({ username, password }) => 64 + textBytes(username) + textBytes(password),
-  })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [first, changes]) => {
       if (op === 'delete') return NO_GROWTH
       const existing = op === 'create' ? decode(first) : this.get(nameOf(first))
       if (existing === undefined) return NO_GROWTH
       return {
-        users: this.#rows.growth(
+        users: this.stored.growth(
           existing.username,
           decode({ ...existing, ...(typeof changes === 'object' && changes) }),
         ),
@@ -54,25 +50,32 @@ export class Users implements ReplicatedTable {
 
   /** `deleted` removes a user's rows from other tables. It runs during apply and must be deterministic. */
   constructor(deleted: (username: string) => void) {
+    super(
+      {
+        name: 'users',
+        bytes: ({ username, password }) => 64 + textBytes(username) + textBytes(password),
+      },
+      { decode },
+    )
     this.#deleted = deleted
   }
 
   get size(): number {
-    return this.#rows.size
+    return this.stored.size
   }
 
   get(username: string): User | undefined {
-    return this.#rows.get(username)
+    return this.stored.get(username)
   }
 
   has(username: string): boolean {
-    return this.#rows.has(username)
+    return this.stored.has(username)
   }
 
   /** Sorted by name. */
   all(): User[] {
     return Array.from(
-      this.#rows.sorted((user) => user),
+      this.stored.sorted((user) => user),
       ([, user]) => decode(user),
     )
   }
@@ -90,25 +93,13 @@ export class Users implements ReplicatedTable {
     }
   }
 
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges((row) => row)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted((row) => row)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, decode)
-  }
-
   /** Creating an identical user succeeds, because `mqadmin -c` sends the request to every node of a group. */
   #create(user: User, isBySuper: boolean): UserOutcome {
     const existing = this.get(user.username)
     // Check this first, or the outcome would reveal whether a normal user guessed a super user's password.
     if (user.userType === 'Super' && !isBySuper) return 'onlyBySuper'
     if (existing !== undefined) return isSame(existing, user) ? 'done' : 'exists'
-    this.#rows.set(user.username, user)
+    this.stored.set(user.username, user)
     return 'done'
   }
 
@@ -117,13 +108,13 @@ export class Users implements ReplicatedTable {
     if (existing === undefined) return 'missing'
     const user = decode({ ...existing, ...(typeof changes === 'object' && changes) })
     if ((existing.userType === 'Super' || user.userType === 'Super') && !isBySuper) return 'onlyBySuper'
-    this.#rows.set(username, user)
+    this.stored.set(username, user)
     return 'done'
   }
 
   #delete(username: string, isBySuper: boolean): UserOutcome {
     if (this.get(username)?.userType === 'Super' && !isBySuper) return 'onlyBySuper'
-    this.#rows.delete(username)
+    this.stored.delete(username)
     this.#deleted(username)
     return 'done'
   }

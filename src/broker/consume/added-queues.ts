@@ -18,7 +18,7 @@ import { TopicConsumer } from './topic-consumer.ts'
 import type { Command, ReplicatedTable, TopicQueueCount } from '../common/ports.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
-import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
 import { dataBytes, type Growth, NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../common/budgets.ts'
 
@@ -41,16 +41,14 @@ export const addedQueueCommands = {
   complete: (topic: string): Command => ({ table: TABLE, op: 'complete', args: [topic] }),
 }
 
-export class AddedQueues implements ReplicatedTable {
+export class AddedQueues extends RowTable<number> implements ReplicatedTable {
   readonly name = TABLE
-  /** By topic, the first added queueId. */
-  readonly #rows = new TableRows<number>({ name: 'addedQueues', bytes: () => 0 })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [topic, consumers]) => {
       if (op !== 'inherit' || typeof topic !== 'string' || !arrayOf(TopicConsumer)(consumers)) return NO_GROWTH
       const { topics, groups, offsets } = this.#deps
-      const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.#rows.get(topic) ?? 0))
+      const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.stored.get(topic) ?? 0))
       return totalGrowth(
         consumers.flatMap(({ group, settings, subscription }) => [
           { offsets: offsets.growth(topic, group, added), jmsSubscriptions: dataBytes(subscription) },
@@ -62,15 +60,25 @@ export class AddedQueues implements ReplicatedTable {
   readonly #deps: AddedQueuesDeps
 
   constructor(deps: AddedQueuesDeps) {
+    // By topic, the first added queueId.
+    super(
+      { name: 'addedQueues', bytes: () => 0 },
+      {
+        decode: (first, topic) => {
+          assert(isCount(first), 'invalid first added queue of %', topic)
+          return first
+        },
+      },
+    )
     this.#deps = deps
   }
 
   has(topic: string): boolean {
-    return this.#rows.has(topic)
+    return this.stored.has(topic)
   }
 
   topics(): string[] {
-    return [...this.#rows.keys()]
+    return [...this.stored.keys()]
   }
 
   /** What `topicChanged` would add. */
@@ -80,7 +88,7 @@ export class AddedQueues implements ReplicatedTable {
     if (added <= 0) return NO_GROWTH
     const groups = previous === undefined ? [] : offsets.groupsOfTopic(topic)
     return {
-      addedQueues: this.#rows.growth(topic, 0),
+      addedQueues: this.stored.growth(topic, 0),
       offsets: sumOf(groups, (group) => offsets.growth(topic, group, added)),
     }
   }
@@ -94,21 +102,21 @@ export class AddedQueues implements ReplicatedTable {
       for (const group of offsets.groupsOfTopic(topic)) offsets.startAtBeginning(topic, group, first, readQueueNums)
     // Retry and system topics inherit no offsets. Clients read retry topics from their start anyway.
     if (isRetryTopic(topic) || isSystemTopic(topic)) return
-    this.#rows.set(topic, Math.min(first, this.#rows.get(topic) ?? first))
+    this.stored.set(topic, Math.min(first, this.stored.get(topic) ?? first))
   }
 
   /** Called while applying the entry that deletes the topic. */
   forgetTopic(topic: string): void {
-    this.#rows.delete(topic)
+    this.stored.delete(topic)
   }
 
   apply(op: string, [topic, consumers]: readonly unknown[], at: { readonly timestampMs: number }): undefined {
     assert(typeof topic === 'string', '% must have a topic', op)
-    if (op === 'complete') return void this.#rows.delete(topic)
+    if (op === 'complete') return void this.stored.delete(topic)
     if (op !== 'inherit') return unknownOperation(TABLE, op)
     assert(arrayOf(TopicConsumer)(consumers), 'inherit must have a list of consumers')
     const { topics, groups, offsets, jmsTable } = this.#deps
-    const first = this.#rows.get(topic)
+    const first = this.stored.get(topic)
     if (first === undefined) return undefined
     for (const { group, settings, subscription } of consumers) {
       if (subscription !== undefined && !jmsTable.adopt(subscription)) continue
@@ -116,20 +124,5 @@ export class AddedQueues implements ReplicatedTable {
       offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
     }
     return undefined
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges((first) => first)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted((first) => first)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, (first, topic) => {
-      assert(isCount(first), 'invalid first added queue of %', topic)
-      return first
-    })
   }
 }

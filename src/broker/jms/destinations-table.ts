@@ -101,9 +101,9 @@ export const destinationCommand = <Op extends keyof Changes>(op: Op, change: Cha
 })
 
 const INDEX_BYTES = 100
-const LANE_BYTES = 48
+const SLOT_BYTES = 48
 const leaseBytes = ({ username, clientId, commits }: ConnectionLease): number =>
-  INDEX_BYTES + 200 + textBytes(username) + textBytes(clientId) + LANE_BYTES * Object.keys(commits).length
+  INDEX_BYTES + 200 + textBytes(username) + textBytes(clientId) + SLOT_BYTES * Object.keys(commits).length
 const consumerBytes = ({ lease, group, selector }: Consumer): number =>
   INDEX_BYTES + 100 + textBytes(lease) + textBytes(group) + textBytes(selector)
 const refusalBytes = (settlements: readonly Settlement[]): number =>
@@ -283,7 +283,7 @@ export class DestinationsTable implements ReplicatedTable {
     },
     settle: ({ settlements }) => ({ jmsBacklogs: refusalBytes(settlements) }),
     commit: ({ lease, slot, settlements }) => ({
-      jmsLeases: this.leases.get(lease)?.commits[slot] === undefined ? LANE_BYTES : 0,
+      jmsLeases: this.leases.get(lease)?.commits[slot] === undefined ? SLOT_BYTES : 0,
       jmsBacklogs: refusalBytes(settlements),
     }),
     closeLease: undefined,

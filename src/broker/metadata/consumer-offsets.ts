@@ -14,7 +14,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable, TopicReaders } from '../common/ports.ts'
 import { NO_GROWTH, sumOf, type TableBudget } from '../common/budgets.ts'
-import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, RowTable, TableRows, unknownOperation } from './table-rows.ts'
 
 /** One group's committed offsets for the queues of one topic. */
 export interface OffsetCommit {
@@ -56,11 +56,10 @@ const SEPARATOR = '@'
 const ROW_BYTES = 360
 const QUEUE_BYTES = 48
 
-export class ConsumerOffsets implements ReplicatedTable {
+export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<Queues>({ name: 'offsets', bytes: (queues) => ROW_BYTES + QUEUE_BYTES * queues.size })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [commits]) => {
       if ((op !== 'commit' && op !== 'reset') || !Array.isArray(commits)) return NO_GROWTH
       return {
@@ -70,8 +69,8 @@ export class ConsumerOffsets implements ReplicatedTable {
       }
     },
   }
-  readonly #byTopic = this.#rows.indexBy(keyPart(0), 'topic')
-  readonly #byGroup = this.#rows.indexBy(keyPart(1), 'group')
+  readonly #byTopic = this.stored.indexBy(keyPart(0), 'topic')
+  readonly #byGroup = this.stored.indexBy(keyPart(1), 'group')
   /**
    * By `topic@group`: the queues whose offset was reset or whose topic was deleted, with no commit since. Their
    * consumers may not have noticed yet. The state is short-lived, so snapshots omit it.
@@ -81,27 +80,31 @@ export class ConsumerOffsets implements ReplicatedTable {
   readonly #deps: ConsumerOffsetsDeps
 
   constructor(deps: Partial<ConsumerOffsetsDeps> = {}) {
+    super(
+      { name: 'offsets', bytes: (queues) => ROW_BYTES + QUEUE_BYTES * queues.size },
+      { encode: encodeQueues, decode: decodeQueues },
+    )
     this.#deps = { onReset: () => {}, isKnown: () => true, ...deps }
   }
 
   get size(): number {
-    return this.#rows.size
+    return this.stored.size
   }
 
   /** The next queueOffset to consume, or undefined if the group has never committed one for this queue. */
   get(topic: string, group: string, queueId: number): number | undefined {
-    return this.#rows.get(keyOf(topic, group))?.get(queueId)
+    return this.stored.get(keyOf(topic, group))?.get(queueId)
   }
 
   /** The group's committed offsets for the topic, by queueId. */
   ofTopic(topic: string, group: string): ReadonlyMap<number, number> {
-    return this.#rows.get(keyOf(topic, group)) ?? new Map()
+    return this.stored.get(keyOf(topic, group)) ?? new Map()
   }
 
   /** How many bytes offsets for these queues would add. A number stands for that many queues that have none. */
   growth(topic: string, group: string, queueIds: readonly number[] | number): number {
     const key = keyOf(topic, group)
-    const queues = this.#rows.get(key)
+    const queues = this.stored.get(key)
     const added = typeof queueIds === 'number' ? queueIds : sumOf(queueIds, (id) => (queues?.has(id) === true ? 0 : 1))
     return QUEUE_BYTES * added + (queues === undefined ? TableRows.bytesOfNew(key, ROW_BYTES) : 0)
   }
@@ -129,7 +132,7 @@ export class ConsumerOffsets implements ReplicatedTable {
 
   /** All rows: `topic@group` → queueId → queueOffset. */
   all(): Iterable<readonly [key: string, offsets: ReadonlyMap<number, number>]> {
-    return this.#rows.entries()
+    return this.stored.entries()
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
@@ -150,7 +153,7 @@ export class ConsumerOffsets implements ReplicatedTable {
         return undefined
       }
       case 'remove':
-        this.#rows.delete(keyOf(String(args[0]), String(args[1])))
+        this.stored.delete(keyOf(String(args[0]), String(args[1])))
         return undefined
       default:
         return unknownOperation(TABLE, op)
@@ -166,9 +169,9 @@ export class ConsumerOffsets implements ReplicatedTable {
   startAtBeginning(topic: string, group: string, first: number, end: number): void {
     if (first >= end) return
     const key = keyOf(topic, group)
-    const queues: Queues = this.#rows.get(key) ?? new Map<number, number>()
+    const queues: Queues = this.stored.get(key) ?? new Map<number, number>()
     for (let queueId = first; queueId < end; queueId++) if (!queues.has(queueId)) queues.set(queueId, 0)
-    this.#rows.set(key, queues)
+    this.stored.set(key, queues)
   }
 
   /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
@@ -181,7 +184,7 @@ export class ConsumerOffsets implements ReplicatedTable {
     for (const group of this.groupsOfTopic(topic)) {
       const queueIds = room > 0 ? this.ofTopic(topic, group).keys() : []
       for (const queueId of queueIds) if (room-- > 0) this.#noteMoved({ topic, group, queueId })
-      this.#rows.delete(keyOf(topic, group))
+      this.stored.delete(keyOf(topic, group))
     }
   }
 
@@ -192,20 +195,12 @@ export class ConsumerOffsets implements ReplicatedTable {
     if (!withOffsets) return
     for (const topic of this.topicsOfGroup(group)) {
       this.#forgetMoved(keyOf(topic, group), this.ofTopic(topic, group).keys())
-      this.#rows.delete(keyOf(topic, group))
+      this.stored.delete(keyOf(topic, group))
     }
   }
 
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges(encodeQueues)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted(encodeQueues)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, decodeQueues)
+  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    super.load(rows)
     this.#moved.clear()
     this.#movedCount = 0
   }
@@ -215,11 +210,11 @@ export class ConsumerOffsets implements ReplicatedTable {
     const [topic, group]: readonly unknown[] = commit
     assert(typeof topic === 'string' && typeof group === 'string', 'commit must have a topic and a group')
     const key = keyOf(topic, group)
-    let queues = this.#rows.get(key)
+    let queues = this.stored.get(key)
     if (queues === undefined) {
       if (!this.#deps.isKnown(topic, group)) return
-      this.#rows.set(key, (queues = new Map()))
-    } else this.#rows.touch(key)
+      this.stored.set(key, (queues = new Map()))
+    } else this.stored.touch(key)
     setPairs(queues, commit, 2)
     if (this.#moved.has(key)) this.#forgetMoved(key, queueIdsOf(commit))
   }

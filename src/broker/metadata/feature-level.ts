@@ -12,7 +12,7 @@ import { isCount } from '../../lib/guards.ts'
 import type { LevelGate } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { unknownOperation } from './table-rows.ts'
+import { RowTable, unknownOperation } from './table-rows.ts'
 
 /** The highest level that this build supports, unless a feature declares a higher one. Raise it with any change of a format. */
 export const FEATURE_LEVEL = 1
@@ -20,63 +20,45 @@ export const FEATURE_LEVEL = 1
 const TABLE = 'featureLevel'
 const KEY = 'level'
 
-export class FeatureLevel implements ReplicatedTable, LevelGate {
+const EXEMPTION = { exempt: 'it has one row' }
+
+export class FeatureLevel extends RowTable<number> implements ReplicatedTable, LevelGate {
   readonly name = TABLE
-  readonly budget = { exempt: 'it has one row' }
+  readonly budget = EXEMPTION
   /** The highest level that this build supports. */
   readonly supported: number
-  /** 0 until the group's first leader has set it. */
-  #level = 0
-  #isChanged = false
 
   constructor(supported: number) {
+    super(EXEMPTION, { decode: (level) => checked(level, supported) })
     this.supported = supported
   }
 
   get current(): number {
-    return Math.max(1, this.#level)
+    return this.stored.get(KEY) ?? 1
   }
 
+  /** False until the group's first leader has set the level. */
   get isInitialized(): boolean {
-    return this.#level > 0
+    return this.stored.has(KEY)
   }
 
   refusal(level: number, what: string): Error | undefined {
-    return levelRefusal(this.current, level, what)
+    return level === 1 ? undefined : levelRefusal(this.current, level, what)
   }
 
   /** Throws `BROKER_UPGRADE_REQUIRED`, which stops the node, if this build could not apply the entries that follow. */
   apply(op: string, [level]: readonly unknown[]): undefined {
     if (op !== 'initialize' && op !== 'finalize') return unknownOperation(TABLE, op)
     if (op === 'initialize' && this.isInitialized) return undefined
-    this.#isChanged = true
-    return this.#raise(level)
+    this.stored.set(KEY, Math.max(this.current, checked(level, this.supported)))
   }
+}
 
-  takeChanges(): ReadonlyMap<string, unknown> {
-    const changes = new Map(this.#isChanged ? this.rows() : [])
-    this.#isChanged = false
-    return changes
-  }
-
-  *rows(): Generator<readonly [key: string, value: unknown]> {
-    if (this.isInitialized) yield [KEY, this.#level]
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#level = 0
-    this.#isChanged = false
-    for (const [, level] of rows) this.#raise(level)
-  }
-
-  #raise(level: unknown): undefined {
-    assert(isCount(level), 'a feature level must be an integer')
-    if (level > this.supported) {
-      const message = `the group is at feature level ${level}, but this build supports only level ${this.supported}; upgrade this node`
-      throw brokerError('BROKER_UPGRADE_REQUIRED', message)
-    }
-    this.#level = Math.max(this.#level, level)
-  }
+function checked(level: unknown, supported: number): number {
+  assert(isCount(level), 'a feature level must be an integer')
+  if (level <= supported) return level
+  const message = `the group is at feature level ${level}, but this build supports only level ${supported}; upgrade this node`
+  throw brokerError('BROKER_UPGRADE_REQUIRED', message)
 }
 
 /** See `LevelGate`. */

@@ -8,27 +8,30 @@
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
-import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, RowTable, unknownOperation } from './table-rows.ts'
 
 const TABLE = 'groupForbidden'
 /** RocketMQ PermName.INDEX_PERM_READ: the bit of a topic's value in `forbiddenTable`. */
 const READ_BIT = 1 << 2
 
-export class GroupForbidden implements ReplicatedTable {
+export class GroupForbidden extends RowTable<true> implements ReplicatedTable {
   readonly name = TABLE
-  /** One `group@topic` key per forbidden pair. */
-  readonly #rows = new TableRows<true>({ name: 'forbiddenTopics', bytes: () => 80 })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (_op, [group, topic, isForbidden]) =>
       isForbidden === true
-        ? { forbiddenTopics: this.#rows.growth(keyOf(String(group), String(topic)), true) }
+        ? { forbiddenTopics: this.stored.growth(keyOf(String(group), String(topic)), true) }
         : NO_GROWTH,
   }
-  readonly #byGroup = this.#rows.indexBy(keyPart(0), 'group')
+  readonly #byGroup = this.stored.indexBy(keyPart(0), 'group')
+
+  constructor() {
+    // One `group@topic` key per forbidden pair.
+    super({ name: 'forbiddenTopics', bytes: () => 80 }, { decode: () => true })
+  }
 
   isReadForbidden(group: string, topic: string): boolean {
-    return this.#rows.has(keyOf(group, topic))
+    return this.stored.has(keyOf(group, topic))
   }
 
   /** In RocketMQ's shape: the permission bits of each topic that the group may not read. */
@@ -40,26 +43,14 @@ export class GroupForbidden implements ReplicatedTable {
     if (op !== 'set') return unknownOperation(TABLE, op)
     const [group, topic, isForbidden] = args
     assert(typeof group === 'string' && typeof topic === 'string', 'set must have a group and a topic')
-    if (isForbidden === true) this.#rows.set(keyOf(group, topic), true)
-    else this.#rows.delete(keyOf(group, topic))
+    if (isForbidden === true) this.stored.set(keyOf(group, topic), true)
+    else this.stored.delete(keyOf(group, topic))
     return undefined
   }
 
   /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
-    for (const key of this.#byGroup.get(group)) this.#rows.delete(key)
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges((row) => row)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted((row) => row)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, () => true)
+    for (const key of this.#byGroup.get(group)) this.stored.delete(key)
   }
 }
 

@@ -4,19 +4,24 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from './table-rows.ts'
 
 const TABLE = 'logStart'
 const KEY = 'offset'
 
-export class LogStartTable implements ReplicatedTable {
+const EXEMPTION = { exempt: 'it has one row' }
+
+export class LogStartTable extends RowTable<number> implements ReplicatedTable {
   readonly name = TABLE
-  readonly budget = { exempt: 'it has one row' }
-  #offset = 0
-  #isChanged = false
+  readonly budget = EXEMPTION
+
+  constructor() {
+    super(EXEMPTION, { decode: Number })
+  }
 
   /** CommitLog bytes before this offset may be deleted. */
   get offset(): number {
-    return this.#offset
+    return this.stored.get(KEY) ?? 0
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
@@ -24,26 +29,7 @@ export class LogStartTable implements ReplicatedTable {
     const [offset] = args
     assert(typeof offset === 'number' && Number.isSafeInteger(offset), 'log start must be an integer offset')
     // The start never decreases, because deleted segments cannot be restored.
-    if (offset <= this.#offset) return undefined
-    this.#offset = offset
-    this.#isChanged = true
-    return undefined
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    const changes = new Map<string, unknown>(this.#isChanged ? [[KEY, this.#offset]] : [])
-    this.#isChanged = false
-    return changes
-  }
-
-  *rows(): Generator<readonly [key: string, value: unknown]> {
-    if (this.#offset > 0) yield [KEY, this.#offset]
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#offset = 0
-    for (const [, value] of rows) if (typeof value === 'number') this.#offset = value
-    this.#isChanged = false
+    if (offset > this.offset) this.stored.set(KEY, offset)
   }
 }
 

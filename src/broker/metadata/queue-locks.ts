@@ -13,7 +13,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Command, Proposals, ReplicatedTable } from '../common/ports.ts'
 import { NO_GROWTH, sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, RowTable, unknownOperation } from './table-rows.ts'
 
 export interface LockedQueue {
   readonly topic: string
@@ -34,22 +34,20 @@ const TABLE = 'queueLocks'
 /** The memory of a lock's renewal time and index entries. */
 const LOCK_BYTES = 200
 
-export class QueueLocks implements ReplicatedTable {
+export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   readonly name = TABLE
   readonly #deps: QueueLocksDeps
-  /** `group@topic@queueId` → clientId. */
-  readonly #rows = new TableRows<string>({ name: 'queueLocks', bytes: (clientId) => LOCK_BYTES + textBytes(clientId) })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [group, clientId, queues]) => {
       if (op !== 'lock' || !Array.isArray(queues)) return NO_GROWTH
       return {
-        queueLocks: sumOf(queues, (queue) => this.#rows.growth(`${String(group)}@${String(queue)}`, String(clientId))),
+        queueLocks: sumOf(queues, (queue) => this.stored.growth(`${String(group)}@${String(queue)}`, String(clientId))),
       }
     },
   }
-  readonly #byGroup = this.#rows.indexBy(keyPart(0), 'group')
-  readonly #byTopic = this.#rows.indexBy(keyPart(1), 'topic')
+  readonly #byGroup = this.stored.indexBy(keyPart(0), 'group')
+  readonly #byTopic = this.stored.indexBy(keyPart(1), 'topic')
   /** Monotonic time of each lock's last renewal in this term. Other leases count from `#electedMs`. */
   readonly #renewed = new Map<string, number>()
   #electedMs = 0
@@ -58,8 +56,18 @@ export class QueueLocks implements ReplicatedTable {
   readonly #acquiring = new Map<string, string>()
 
   constructor(deps: QueueLocksDeps) {
+    // `group@topic@queueId` → clientId.
+    super(
+      { name: 'queueLocks', bytes: (clientId) => LOCK_BYTES + textBytes(clientId) },
+      {
+        decode: (value) => {
+          assert(typeof value === 'string', 'lock row must be a client id')
+          return value
+        },
+      },
+    )
     this.#deps = deps
-    this.#rows.drop = (key) => this.#forget([key])
+    this.stored.drop = (key) => this.#forget([key])
   }
 
   /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
@@ -93,7 +101,7 @@ export class QueueLocks implements ReplicatedTable {
       for (const queue of wanted) this.#acquiring.delete(keyOf(group, queue))
     }
     // Check again: an unlock, or another leader's lock, may have been applied during the wait.
-    return [...held, ...wanted].filter((queue) => this.#rows.get(keyOf(group, queue)) === clientId)
+    return [...held, ...wanted].filter((queue) => this.stored.get(keyOf(group, queue)) === clientId)
   }
 
   /** Restarts every lease when this node becomes leader, since it does not know when they were last renewed. */
@@ -105,7 +113,7 @@ export class QueueLocks implements ReplicatedTable {
   }
 
   async unlock(group: string, clientId: string, queues: readonly LockedQueue[], owner?: string): Promise<void> {
-    const held = queues.filter((queue) => this.#rows.get(keyOf(group, queue)) === clientId)
+    const held = queues.filter((queue) => this.stored.get(keyOf(group, queue)) === clientId)
     if (held.length === 0) return
     await this.#deps.proposals.commandWithRecords({ owner, ...command('unlock', group, clientId, held) }, [])
   }
@@ -113,7 +121,7 @@ export class QueueLocks implements ReplicatedTable {
   /** Releases the lock with this row key, whoever holds it. */
   async revoke(key: string): Promise<void> {
     const [group = '', topic = '', queueId] = key.split('@')
-    await this.unlock(group, this.#rows.get(key) ?? '', [{ topic, queueId: Number(queueId) }])
+    await this.unlock(group, this.stored.get(key) ?? '', [{ topic, queueId: Number(queueId) }])
   }
 
   /**
@@ -145,12 +153,12 @@ export class QueueLocks implements ReplicatedTable {
       const key = `${group}@${String(queue)}`
       switch (op) {
         case 'lock':
-          this.#rows.set(key, clientId)
+          this.stored.set(key, clientId)
           this.#renewed.set(key, this.#deps.clock.monotonicMs())
           break
         case 'unlock':
-          if (this.#rows.get(key) === clientId) {
-            this.#rows.delete(key)
+          if (this.stored.get(key) === clientId) {
+            this.stored.delete(key)
             this.#renewed.delete(key)
           }
           break
@@ -161,32 +169,21 @@ export class QueueLocks implements ReplicatedTable {
     return undefined
   }
 
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges((clientId) => clientId)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted((clientId) => clientId)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, (value) => {
-      assert(typeof value === 'string', 'lock row must be a client id')
-      return value
-    })
+  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    super.load(rows)
     this.#renewed.clear()
   }
 
   #forget(keys: readonly string[]): void {
     for (const key of keys) {
-      this.#rows.delete(key)
+      this.stored.delete(key)
       this.#renewed.delete(key)
     }
   }
 
   /** The client that holds the lock, unless its lease has expired. */
   #liveHolder(key: string): string | undefined {
-    const holder = this.#rows.get(key)
+    const holder = this.stored.get(key)
     if (holder === undefined) return undefined
     const sinceMs = Math.max(this.#renewed.get(key) ?? 0, this.#electedMs)
     return this.#deps.clock.monotonicMs() - sinceMs > this.#deps.leaseMs ? undefined : holder

@@ -10,7 +10,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
-import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, RowTable, unknownOperation } from './table-rows.ts'
 
 export interface RequestMode {
   readonly mode: 'PULL' | 'POP'
@@ -20,61 +20,52 @@ export interface RequestMode {
 
 const TABLE = 'requestModes'
 
-export class RequestModes implements ReplicatedTable {
+export class RequestModes extends RowTable<RequestMode> implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<RequestMode>({ name: 'requestModes', bytes: () => 200 })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [topic, group, ...mode]) =>
       op !== 'set'
         ? NO_GROWTH
         : {
-            requestModes: this.#rows.growth(keyOf(String(topic), String(group)), decode(mode)),
+            requestModes: this.stored.growth(keyOf(String(topic), String(group)), decode(mode)),
           },
   }
-  readonly #byTopic = this.#rows.indexBy(keyPart(0), 'topic')
-  readonly #byGroup = this.#rows.indexBy(keyPart(1), 'group')
+  readonly #byTopic = this.stored.indexBy(keyPart(0), 'topic')
+  readonly #byGroup = this.stored.indexBy(keyPart(1), 'group')
+
+  constructor() {
+    super({ name: 'requestModes', bytes: () => 200 }, { encode, decode })
+  }
 
   get(topic: string, group: string): RequestMode | undefined {
-    return this.#rows.get(keyOf(topic, group))
+    return this.stored.get(keyOf(topic, group))
   }
 
   all(): { readonly topic: string; readonly group: string; readonly mode: RequestMode }[] {
-    return [...this.#rows.entries()].map(([key, mode]) => {
+    return [...this.stored.entries()].map(([key, mode]) => {
       const [topic = '', group = ''] = key.split('@')
       return { topic, group, mode }
     })
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
-    if (op === 'delete') return void this.#rows.delete(String(args[0]))
+    if (op === 'delete') return void this.stored.delete(String(args[0]))
     if (op !== 'set') return unknownOperation(TABLE, op)
     const [topic, group, ...mode] = args
     assert(typeof topic === 'string' && typeof group === 'string', 'set must have a topic and a group')
-    this.#rows.set(keyOf(topic, group), decode(mode))
+    this.stored.set(keyOf(topic, group), decode(mode))
     return undefined
   }
 
   /** Called while applying the entry that deletes the topic. */
   forgetTopic(topic: string): void {
-    for (const key of this.#byTopic.get(topic)) this.#rows.delete(key)
+    for (const key of this.#byTopic.get(topic)) this.stored.delete(key)
   }
 
   /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
-    for (const key of this.#byGroup.get(group)) this.#rows.delete(key)
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges(encode)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted(encode)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, decode)
+    for (const key of this.#byGroup.get(group)) this.stored.delete(key)
   }
 }
 

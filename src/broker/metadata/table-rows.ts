@@ -14,6 +14,7 @@ import {
 } from '../common/budgets.ts'
 import { SetMap } from '../../lib/set-map.ts'
 import { SortedKeys } from '../../lib/sorted-keys.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
 
 /** The keys of a table's rows by some other value. Their order differs between replicas. */
 export type RowIndex = Pick<SetMap, 'count' | 'get' | 'values'>
@@ -204,6 +205,39 @@ export class TableRows<Row> implements BudgetedRows {
         if (value !== undefined) index.keys.add(value, key)
       }
     }
+  }
+}
+
+/** Converts a row to and from plain data, for snapshots. */
+export interface RowCodec<Row> {
+  /** By default a row is stored as it is, so it must not be mutated afterwards. */
+  readonly encode?: (row: Row) => unknown
+  /** The data has passed a checksum, so a wrong shape is a bug. */
+  readonly decode: (value: unknown, key: string) => Row
+}
+
+/** The base of a table that consists of one `TableRows`. It provides the snapshots. */
+export abstract class RowTable<Row> implements Pick<ReplicatedTable, 'takeChanges' | 'rows' | 'load'> {
+  protected readonly stored: TableRows<Row>
+  readonly #encode: (row: Row) => unknown
+  readonly #decode: RowCodec<Row>['decode']
+
+  constructor(budget: RowBudget<Row> | Exemption, { encode = (row) => row, decode }: RowCodec<Row>) {
+    this.stored = new TableRows(budget)
+    this.#encode = encode
+    this.#decode = decode
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return this.stored.takeChanges(this.#encode)
+  }
+
+  rows(): Iterable<readonly [key: string, value: unknown]> {
+    return this.stored.sorted(this.#encode)
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    this.stored.load(rows, this.#decode)
   }
 }
 

@@ -174,7 +174,7 @@ export class IncomingPeers {
     const text = 'a connection to the peer port uses an incompatible protocol'
     this.#deps.log.warn(
       { reason: error?.message },
-      `${text}; if it is a node of another version, this upgrade requires stopping all nodes`,
+      `${text}; check that only the nodes of this group use the port, and that they run compatible versions`,
     )
   }
 }

@@ -34,7 +34,7 @@ export interface Hello extends RouteNames, FeatureLevels {
   /** The sender's configured limit on unflushed bytes with async flush. */
   readonly maxUnflushedBytes: number
   /** The sender's wall clock time. */
-  readonly nowMs: number | undefined
+  readonly nowMs: number
 }
 
 export interface Identity extends RouteNames, FeatureLevels {
@@ -95,7 +95,7 @@ const isHello = struct<Hello>({
   linkKind: literal('raft', 'service'),
   peerAddress: maybe(isString),
   maxUnflushedBytes: isCount,
-  nowMs: maybe(isNumber),
+  nowMs: isNumber,
 })
 
 /** Validates a hello and returns undefined if it is malformed. Null fields count as absent. */

@@ -267,7 +267,7 @@ export class Peers {
   /** Clock skew affects only scheduled messages, which are delivered by the leader's clock. */
   #warnOfClockSkew(member: string, { nowMs }: Hello): void {
     const { clock, log } = this.#deps
-    const aheadMs = nowMs === undefined ? 0 : nowMs - clock.nowMs()
+    const aheadMs = nowMs - clock.nowMs()
     if (Math.abs(aheadMs) < CLOCK_SKEW_WARN_MS) return
     log.warn(
       { member, aheadMs },

@@ -540,17 +540,17 @@ export class CommitAcks {
   }
 
   /**
-   * Calls `response` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight. Returns false if a
+   * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight. Returns false if a
    * proposer still waits for apply.
    */
-  onProgress(index: number, flightBytes: number, response: (flight: InFlightEntry) => void): boolean {
+  onProgress(index: number, flightBytes: number, acknowledge: (flight: InFlightEntry) => void): boolean {
     const { flights, leadership } = this.#deps
     // A ready leader's log still holds the entries it proposed in this term, since no other leader has written to it.
     if (!leadership.isReady || flightBytes > IN_FLIGHT_MAX_BYTES) return flightBytes === 0
     let areAllAcknowledged = true
     for (let at = Math.max(this.#next, flights.first()?.[0] ?? Infinity); at <= index; at++) {
       const flight = flights.get(at)
-      if (flight?.term === leadership.term && flight.items[0]?.command === undefined) response(flight)
+      if (flight?.term === leadership.term && flight.items[0]?.command === undefined) acknowledge(flight)
       else if (flight !== undefined) areAllAcknowledged = false
     }
     this.#next = index + 1

@@ -8,7 +8,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
 import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
 
 export interface ScriptFilter {
@@ -21,28 +21,28 @@ const TABLE = 'scriptFilters'
 export const SCRIPT_FILTERS_MAX = 400
 export const SOURCE_BYTES_MAX = 16_384
 
-export class ScriptFilters implements ReplicatedTable {
+export class ScriptFilters extends RowTable<ScriptFilter> implements ReplicatedTable {
   readonly name = TABLE
-  /** Every filter counts as one of the largest size, so that one owner cannot take all of `SCRIPT_FILTERS_MAX`. */
-  readonly #rows = new TableRows<ScriptFilter>({ name: 'scriptFilters', bytes: () => SOURCE_BYTES_MAX })
   readonly budget: TableBudget = {
-    parts: [this.#rows],
+    parts: [this.stored],
     growth: (op, [group, source]) =>
-      op === 'set' ? { scriptFilters: this.#rows.growth(String(group), decode([source, 0])) } : NO_GROWTH,
+      op === 'set' ? { scriptFilters: this.stored.growth(String(group), decode([source, 0])) } : NO_GROWTH,
   }
   readonly #hasGroup: (group: string) => boolean
 
   constructor(hasGroup: (group: string) => boolean) {
+    // Every filter counts as one of the largest size, so that one owner cannot take all of `SCRIPT_FILTERS_MAX`.
+    super({ name: 'scriptFilters', bytes: () => SOURCE_BYTES_MAX }, { encode, decode })
     this.#hasGroup = hasGroup
   }
 
   /** Returns the same object until the filter is replaced. */
   get(group: string): ScriptFilter | undefined {
-    return this.#rows.get(group)
+    return this.stored.get(group)
   }
 
   all(): Iterable<readonly [group: string, filter: ScriptFilter]> {
-    return this.#rows.entries()
+    return this.stored.entries()
   }
 
   apply(op: string, args: readonly unknown[], { timestampMs }: { readonly timestampMs: number }): unknown {
@@ -51,25 +51,13 @@ export class ScriptFilters implements ReplicatedTable {
     if (op === 'delete') return this.forgetGroup(group)
     if (op !== 'set') return unknownOperation(TABLE, op)
     if (!this.#hasGroup(group)) return 'noGroup'
-    if (!this.#rows.has(group) && this.#rows.size >= SCRIPT_FILTERS_MAX) return 'full'
-    return this.#rows.set(group, decode([source, timestampMs]))
+    if (!this.stored.has(group) && this.stored.size >= SCRIPT_FILTERS_MAX) return 'full'
+    return this.stored.set(group, decode([source, timestampMs]))
   }
 
   /** Also called while applying the entry that deletes the group. */
   forgetGroup(group: string): boolean {
-    return this.#rows.delete(group)
-  }
-
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges(encode)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted(encode)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, decode)
+    return this.stored.delete(group)
   }
 }
 

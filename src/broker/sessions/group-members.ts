@@ -34,18 +34,18 @@ export class GroupMembers {
     return this.#byConnection.entries()
   }
 
-  /** Returns true if the client is a new member. */
+  /** Returns true if the client ids changed: this client joined, or the one that used the connection before left. */
   set(connectionKey: string, member: Member): boolean {
     const { clientId } = member
     if (this.#byConnection.get(connectionKey)?.clientId === clientId) {
       this.#byConnection.set(connectionKey, member)
       return false
     }
-    this.delete(connectionKey)
+    const hasLeft = this.delete(connectionKey)
     this.#byConnection.set(connectionKey, member)
     const connections = this.#connections.get(clientId) ?? 0
     this.#connections.set(clientId, connections + 1)
-    if (connections > 0) return false
+    if (connections > 0) return hasLeft
     this.#sortedIds = undefined
     this.#digest = (this.#digest + digestOf(clientId)) % DIGEST_RANGE
     return true

@@ -12,18 +12,30 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows } from '../metadata/table-rows.ts'
+import { RowTable } from '../metadata/table-rows.ts'
 
 /** The serialized name of the half message table. */
 const TABLE = 'halfMessages'
 const FROM = 'from'
 const MESSAGES_PER_ROW = 1024
 
-export class PendingHalfMessages implements ReplicatedTable {
+const EXEMPTION = { exempt: 'a recent half message costs one bit; the message itself is on disk' }
+
+export class PendingHalfMessages extends RowTable<Buffer | number> implements ReplicatedTable {
   readonly name = TABLE
-  readonly budget = { exempt: 'a recent half message costs one bit; the message itself is on disk' }
-  readonly #rows = new TableRows<Buffer | number>(this.budget)
+  readonly budget = EXEMPTION
   #from = 0
+
+  constructor() {
+    super(EXEMPTION, {
+      encode,
+      decode: (value) => {
+        if (typeof value === 'number') return value
+        assert(typeof value === 'string', 'a half message row must be a base64 bitmap')
+        return Buffer.from(value, 'base64')
+      },
+    })
+  }
 
   /** The first queueOffset that may be pending; all earlier ones have ended. */
   get from(): number {
@@ -58,26 +70,14 @@ export class PendingHalfMessages implements ReplicatedTable {
     return undefined
   }
 
-  takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges(encode)
-  }
-
-  rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted(encode)
-  }
-
-  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, (value) => {
-      if (typeof value === 'number') return value
-      assert(typeof value === 'string', 'a half message row must be a base64 bitmap')
-      return Buffer.from(value, 'base64')
-    })
-    const from = this.#rows.get(FROM)
+  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    super.load(rows)
+    const from = this.stored.get(FROM)
     this.#from = typeof from === 'number' ? from : 0
   }
 
   #isEnded(queueOffset: number): boolean {
-    const row = this.#rows.get(keyOf(queueOffset))
+    const row = this.stored.get(keyOf(queueOffset))
     if (!Buffer.isBuffer(row)) return false
     const bit = queueOffset % MESSAGES_PER_ROW
     return ((row[bit >>> 3] ?? 0) & (1 << (bit & 7))) !== 0
@@ -90,7 +90,7 @@ export class PendingHalfMessages implements ReplicatedTable {
   #firstNotEnded(at: number): number {
     let queueOffset = at
     for (;;) {
-      const row = this.#rows.get(keyOf(queueOffset))
+      const row = this.stored.get(keyOf(queueOffset))
       if (!Buffer.isBuffer(row)) return queueOffset
       for (let bit = queueOffset % MESSAGES_PER_ROW; bit < MESSAGES_PER_ROW; ) {
         const rest = (row[bit >>> 3] ?? 0) >>> (bit & 7)
@@ -104,9 +104,9 @@ export class PendingHalfMessages implements ReplicatedTable {
 
   #mark(queueOffset: number): void {
     const key = keyOf(queueOffset)
-    let row = this.#rows.get(key)
-    if (!Buffer.isBuffer(row)) this.#rows.set(key, (row = Buffer.alloc(MESSAGES_PER_ROW / 8)))
-    else this.#rows.touch(key)
+    let row = this.stored.get(key)
+    if (!Buffer.isBuffer(row)) this.stored.set(key, (row = Buffer.alloc(MESSAGES_PER_ROW / 8)))
+    else this.stored.touch(key)
     const bit = queueOffset % MESSAGES_PER_ROW
     row[bit >>> 3] = (row[bit >>> 3] ?? 0) | (1 << (bit & 7))
   }
@@ -117,8 +117,8 @@ export class PendingHalfMessages implements ReplicatedTable {
     if (this.#from === before) return
     const kept = Math.floor(this.#from / MESSAGES_PER_ROW)
     for (let row = Math.floor(before / MESSAGES_PER_ROW); row < kept; row++)
-      this.#rows.delete(keyOf(row * MESSAGES_PER_ROW))
-    this.#rows.set(FROM, this.#from)
+      this.stored.delete(keyOf(row * MESSAGES_PER_ROW))
+    this.stored.set(FROM, this.#from)
   }
 }
 

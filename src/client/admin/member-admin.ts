@@ -122,9 +122,7 @@ export async function changeMembers(
   change: GroupChange,
   timeoutMs: number,
 ): Promise<void> {
-  const header =
-    'peerAddress' in change ? { change: change.change, id: change.id, peerAddress: change.peerAddress } : { ...change }
-  const request = { code: RaftmqCode.CHANGE_MEMBERS, header }
+  const request = { code: RaftmqCode.CHANGE_MEMBERS, header: { ...change } }
   const work = (): Promise<unknown> => retryTransient(deps, () => invokeAnyNode(deps, broker, request))
   await withKeepAlive(deps.clock, () => retryUntil(deps, timeoutMs, (code) => code === NOT_CAUGHT_UP, work))
 }

@@ -32,8 +32,7 @@ export async function changeSettings(
   }
   await update(leader, requestOf(Object.entries(settings)))
   const perNode = Object.entries(settings).filter(([key]) => !replicatedKeys.has(key))
-  if (perNode.length === 0) return
-  const followers = [...group.addresses.values()].filter((address) => address !== leader)
+  const followers = perNode.length === 0 ? [] : [...group.addresses.values()].filter((address) => address !== leader)
   const failures = await Promise.all(
     followers.map(async (address) => {
       try {

@@ -3,16 +3,16 @@ import { clientErrors } from '../core/errors.ts'
 import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ObservedHandling } from './observed-handling.ts'
-import type { HandlerScheduler } from './dispatcher.ts'
+import type { HandlerScheduler } from './handler-scheduler.ts'
 import type { MessageHandler } from './message-context.ts'
 
 export class MessageOutlet {
-  readonly #dispatcher: HandlerScheduler
+  readonly #scheduler: HandlerScheduler
   readonly #observed: ObservedHandling
   #mode: 'none' | 'handler' | 'iteration' = 'none'
 
-  constructor(dispatcher: HandlerScheduler, observed: ObservedHandling) {
-    this.#dispatcher = dispatcher
+  constructor(scheduler: HandlerScheduler, observed: ObservedHandling) {
+    this.#scheduler = scheduler
     this.#observed = observed
   }
 
@@ -23,7 +23,7 @@ export class MessageOutlet {
   async setHandler(handler: MessageHandler): Promise<void> {
     this.#claim('handler')
     await this.#observed.start()
-    this.#dispatcher.setHandler(this.#observed.wrap(handler))
+    this.#scheduler.setHandler(this.#observed.wrap(handler))
   }
 
   /**
@@ -40,13 +40,13 @@ export class MessageOutlet {
       if (delivery === undefined) return
       this.#observed.done(delivery.message)
       delivery.handled(false)
-      this.#dispatcher.offer(delivery.feed)
+      this.#scheduler.offer(delivery.feed)
     }
     return {
       next: async () => {
         settle()
         if (!isClosed) await begin()
-        const next = isClosed ? undefined : await this.#dispatcher.next()
+        const next = isClosed ? undefined : await this.#scheduler.next()
         // The iterator was closed while waiting, for example by a timeout. Release the message so that it is
         // redelivered.
         if (isClosed) next?.release()
@@ -57,14 +57,14 @@ export class MessageOutlet {
         return { done: false, value: message }
       },
       return: async () => {
-        if (!isClosed) this.#dispatcher.cancelNext()
+        if (!isClosed) this.#scheduler.cancelNext()
         isClosed = true
         const delivery = current
         current = undefined
         this.#mode = 'none'
         if (delivery !== undefined) {
           this.#observed.released(delivery.message)
-          await this.#dispatcher.abandoned(delivery)
+          await this.#scheduler.abandoned(delivery)
         }
         return { done: true, value: undefined }
       },

@@ -16,7 +16,7 @@ import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { ObservedHandling } from './observed-handling.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
-import { HandlerScheduler } from './dispatcher.ts'
+import { HandlerScheduler } from './handler-scheduler.ts'
 import { FailureHandling, sendBackVia } from './failure-handling.ts'
 import type { MessageHandler } from './message-context.ts'
 import { MessageOutlet } from './message-outlet.ts'
@@ -47,7 +47,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #core: ClientCore
   readonly #subscriptions = new Map<string, SubscriptionData>()
   readonly #feeds: PoppedFeeds
-  readonly #dispatcher: HandlerScheduler
+  readonly #scheduler: HandlerScheduler
   readonly #observed: ObservedHandling
   readonly #outlet: MessageOutlet
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
@@ -75,7 +75,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
         onGroupChanged: (address) => this.#onGroupChanged(address),
         pulled: () => [],
         popped: () => this.#feeds.feeds,
-        handleDirectly: (message) => this.#dispatcher.handleDirectly(message),
+        handleDirectly: (message) => this.#scheduler.handleDirectly(message),
       }),
     })
     this.#core = core
@@ -86,12 +86,12 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
       capacity: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,
-      onMessages: (feed) => this.#dispatcher.offer(feed),
+      onMessages: (feed) => this.#scheduler.offer(feed),
     })
     this.#observed = new ObservedHandling(this.#options)
     const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
-    this.#dispatcher = new HandlerScheduler({ options: this.#options, clock, log, failures })
-    this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
+    this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
+    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed)
   }
 
   /** The ID that identifies this client to brokers. */
@@ -223,7 +223,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     this.#state = 'closing'
     this.#topicLookup?.cancel()
     this.#feeds.dropAll()
-    await this.#dispatcher.stop(this.#options.closeTimeoutMs)
+    await this.#scheduler.stop(this.#options.closeTimeoutMs)
     await this.#feeds.whenSettled()
     const unregistering = wasStarted ? this.#core.unregisterAll({ consumerGroup: this.#options.group }) : undefined
     await Promise.all([unregistering, this.#observed.close()])

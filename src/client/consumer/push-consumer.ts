@@ -18,7 +18,7 @@ import { brokerAssignment } from './broker-assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { resolveConsumerOptions, type PushConsumerOptions, type ResolvedConsumerOptions } from './consumer-options.ts'
 import { consumerRequests } from './consumer-requests.ts'
-import { HandlerScheduler } from './dispatcher.ts'
+import { HandlerScheduler } from './handler-scheduler.ts'
 import { FailureHandling, sendBackVia } from './failure-handling.ts'
 import { Membership } from './membership.ts'
 import type { MessageHandler } from './message-context.ts'
@@ -52,7 +52,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #core: ClientCore
   readonly #membership: Membership
   readonly #popped: PoppedFeeds | undefined
-  readonly #dispatcher: HandlerScheduler
+  readonly #scheduler: HandlerScheduler
   readonly #observed: ObservedHandling
   readonly #outlet: MessageOutlet
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
@@ -81,7 +81,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
         rates,
         popped: () => this.#popped?.feeds ?? [],
         membership: () => this.#membership,
-        handleDirectly: (message) => this.#dispatcher.handleDirectly(message),
+        handleDirectly: (message) => this.#scheduler.handleDirectly(message),
       }),
     })
     this.#core = core
@@ -98,15 +98,15 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
           clientRebalance
             ? assignmentOf(core, this.#options, topic, memberLists)
             : brokerAssignment(core, this.#options, topic),
-        onMessages: (feed) => this.#dispatcher.offer(feed),
+        onMessages: (feed) => this.#scheduler.offer(feed),
         isPaused: () => this.#isPaused,
-        onLost: (feed, reason) => this.#dispatcher.abortHandlers(feed, reason),
+        onLost: (feed, reason) => this.#scheduler.abortHandlers(feed, reason),
       },
     })
     this.#observed = new ObservedHandling(this.#options)
     const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
-    this.#dispatcher = new HandlerScheduler({ options: this.#options, clock, log, failures })
-    this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
+    this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
+    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed)
   }
 
   /** The ID that identifies this client to brokers. */
@@ -197,7 +197,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     this.#popped?.resume()
     for (const feed of this.#membership.feeds) {
       feed.wake()
-      this.#dispatcher.offer(feed)
+      this.#scheduler.offer(feed)
     }
   }
 
@@ -241,7 +241,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     const wasStarted = this.#state === 'started'
     this.#state = 'closing'
     this.#membership.stop()
-    await this.#dispatcher.stop(this.#options.closeTimeoutMs)
+    await this.#scheduler.stop(this.#options.closeTimeoutMs)
     await this.#popped?.whenSettled()
     await Promise.all([wasStarted ? this.#membership.leave() : undefined, this.#observed.close()])
     this.#state = 'closed'
@@ -256,7 +256,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
       capacity: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,
-      onMessages: (feed) => this.#dispatcher.offer(feed),
+      onMessages: (feed) => this.#scheduler.offer(feed),
     })
   }
 

@@ -1,4 +1,4 @@
-/** Interfaces between the dispatcher (`HandlerScheduler`) and its message sources (pulled or popped queues). */
+/** Interfaces between the scheduler (`HandlerScheduler`) and its message sources (pulled or popped queues). */
 import type { MessageQueue } from './message-queue.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import type { TopicRates } from './topic-rates.ts'
@@ -12,9 +12,9 @@ export interface Feed {
   readonly rates: TopicRates
   /** Monotonic time at which a handler last finished. */
   lastConsumeMs: number
-  /** Whether the feed is in the dispatcher's ready list. */
+  /** Whether the feed is in the scheduler's ready list. */
   isReady: boolean
-  /** Number of dispatcher workers on this feed. */
+  /** Number of scheduler workers on this feed. */
   workers: number
   take(): Delivery | undefined
 }

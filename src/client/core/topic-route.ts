@@ -131,7 +131,7 @@ export function sameRoute(a: TopicRoute | undefined, b: TopicRoute | undefined):
 }
 
 function sameAddresses(a: BrokerGroup, b: BrokerGroup | undefined): boolean {
-  if (a.addresses.size !== b?.addresses.size) return false
+  if (a.addresses.size !== b?.addresses.size || a.stableAddress !== b.stableAddress) return false
   for (const [id, address] of a.addresses) if (b.addresses.get(id) !== address) return false
   return true
 }

@@ -40,7 +40,7 @@ export class ObservedSends {
     const tracedDone = traced?.wrap(message, done) ?? done
     if (telemetry === undefined) return { message, done: tracedDone }
     const { topic, body, properties } = message
-    const span = telemetry.sending({ topic, group, bodyBytes: body.length })
+    const span = telemetry.sending({ topic, group, bodyBytes: Buffer.byteLength(body) })
     return {
       message: { ...message, properties: { ...properties, ...span.properties } },
       done: (error, result) => {

@@ -27,12 +27,12 @@ export interface SendableRange {
 export class Replication {
   readonly #node: NodeState
   readonly #followers: ProgressTracker
-  readonly #flushPolicy: FlushRule
+  readonly #flushRule: FlushRule
 
   constructor(node: NodeState, followers: ProgressTracker, flushing: FlushRule) {
     this.#node = node
     this.#followers = followers
-    this.#flushPolicy = flushing
+    this.#flushRule = flushing
   }
 
   /** Broadcasts a heartbeat for ReadIndex round `round` and repeats unacknowledged probes. */
@@ -40,7 +40,7 @@ export class Replication {
     const node = this.#node
     for (const progress of this.#followers.all.values()) {
       if (progress.id === node.id) continue
-      const fields = { round, commit: this.#commitFor(progress), durable: this.#flushPolicy.isDurable }
+      const fields = { round, commit: this.#commitFor(progress), durable: this.#flushRule.isDurable }
       node.send(heartbeatMessage(node, progress, fields))
       progress.probing = false
       this.probe(progress)
@@ -195,7 +195,7 @@ export class Replication {
   }
 
   #buildAppend(progress: Progress, runs: readonly TermRun[], memberships: Append['memberships']): Append {
-    return appendMessage(this.#node, progress, { runs, memberships, durable: this.#flushPolicy.isDurable })
+    return appendMessage(this.#node, progress, { runs, memberships, durable: this.#flushRule.isDurable })
   }
 
   #commitFor(progress: Progress): Index {

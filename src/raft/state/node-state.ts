@@ -290,13 +290,9 @@ export class NodeState {
   }
 
   /** Whether a snapshot at `start` covers the corrupt entry that this node cannot apply. */
-  isRepairedBySnapshot(incarnation: EntryId): boolean {
+  isRepairedBySnapshot(start: EntryId): boolean {
     const { unrepairableIndex } = this.health
-    return (
-      unrepairableIndex !== undefined &&
-      unrepairableIndex <= incarnation.index &&
-      incarnation.index > this.log.start.index
-    )
+    return unrepairableIndex !== undefined && unrepairableIndex <= start.index && start.index > this.log.start.index
   }
 
   /** Replaces the log with `state` after a snapshot was installed. */

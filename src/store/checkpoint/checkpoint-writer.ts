@@ -304,7 +304,7 @@ export class CheckpointWriter {
     const isSpilling = this.#units.bytes > this.options.tailBytes
     if (isSpilling) for (const queue of this.queues.all()) if (queue.written < queue.next) this.#markDirty(queue)
     const changed = this.#changed
-    const removeQueue = this.#removed
+    const removed = this.#removed
     const released = this.pages.releasedCount
     const unwritten = this.#unwrittenBytes
     this.#changed = new Set()
@@ -320,7 +320,7 @@ export class CheckpointWriter {
     const payload = encodeCheckpoint({
       isFull,
       meta: { ...position, nextQueueNumber: this.queues.nextNumber },
-      removed: isFull ? [] : removeQueue,
+      removed: isFull ? [] : removed,
       queues: isFull ? this.queues.all() : changed,
       keyPart: keyCapture.part,
       queueCount: isFull ? this.queues.count : changed.size,
@@ -334,7 +334,7 @@ export class CheckpointWriter {
       await this.file.save(payload, isFull)
     } catch (error) {
       for (const queue of changed) if (!queue.isRemoved) this.#markDirty(queue)
-      this.#removed.push(...removeQueue)
+      this.#removed.push(...removed)
       this.#unwrittenBytes += unwritten
       this.#failed(error)
       throw error

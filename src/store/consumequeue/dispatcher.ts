@@ -173,8 +173,8 @@ export class Dispatcher {
    * that range, so that readers get a corruption error.
    */
   #fillLostGap(queue: ConsumeQueue, { queueOffset, offset, timestampMs }: RecordPosition): void {
-    const before = this.#deps.unrecoverable.filter((dispatchLost) => dispatchLost.end <= offset)
-    const lostBytes = before.reduce((sum, dispatchLost) => sum + dispatchLost.end - dispatchLost.offset, 0)
+    const before = this.#deps.unrecoverable.filter((range) => range.end <= offset)
+    const lostBytes = before.reduce((sum, range) => sum + range.end - range.offset, 0)
     const last = before.at(-1)
     if (last !== undefined && queueOffset - queue.next <= lostBytes) {
       while (queue.next < queueOffset) this.#deps.onUnitAppended(queue, queue.append(last.offset, 1, 0, timestampMs))

@@ -12,14 +12,14 @@ export async function searchQueue(
   let low = pageIndexOf(min)
   let high = pageIndexOf(next - 1) + 1
   while (high - low > 1) {
-    const middle = (low + high) >> 1
+    const middle = Math.floor((low + high) / 2)
     if (await isBefore(middle * UNITS_PER_PAGE, true)) low = middle
     else high = middle
   }
   let from = Math.max(min, low * UNITS_PER_PAGE)
   let to = Math.min(next, (low + 1) * UNITS_PER_PAGE)
   while (from < to) {
-    const middle = (from + to) >> 1
+    const middle = Math.floor((from + to) / 2)
     if (await isBefore(middle, false)) from = middle + 1
     else to = middle
   }

@@ -3,7 +3,7 @@
  *
  * The binding never verifies LevelDB's block checksums, and LevelDB skips corrupt records of its own log. So every batch also
  * updates the row `!checksum`: the sum of the CRC-32s of all other rows. Unlike a checksum per row, it also detects rows that
- * are missing, stale or resurrected. A database written before checksums existed gets one with its next batch.
+ * are missing, stale or resurrected.
  *
  * With `LazyVerification`, the rows `!partition/<first key>` split that sum by key range. Opening then checks only that they
  * add up to the total, and each range is verified before its first read.
@@ -76,8 +76,6 @@ class LevelDatabase implements Database {
   readonly #lazy: LazyVerification | undefined
   /** A failed write may have left half a record in LevelDB's log, and nothing may be appended to that. */
   #mustReopen = false
-  /** Stands in for the checksum row until there is one. */
-  #verifiedChecksum = 0
   #isMarked: boolean
   /** Each batch builds on the checksum of the previous one. */
   #writing: Promise<unknown> = Promise.resolve()
@@ -179,10 +177,9 @@ class LevelDatabase implements Database {
       }),
     )
     const [expected, total = 0] = [stored.get(CHECKSUM_KEY), actual.get(CHECKSUM_KEY)]
-    if (expected === undefined ? isMarked : expected !== total) {
+    if ((expected === undefined && isMarked) || (expected ?? 0) !== total) {
       throw corruption(`the rows have checksum ${total}, but ${expected ?? 'none'} is stored`)
     }
-    this.#verifiedChecksum = total
     const stale = [...stored.keys(), ...actual.keys()].filter(
       (key) => key !== CHECKSUM_KEY && stored.get(key) !== actual.get(key),
     )
@@ -335,9 +332,7 @@ class LevelDatabase implements Database {
     await this.#forEachStored([...rows.keys()], (key, old) =>
       this.#addToSums(sums, key, rowChecksum(key, rows.get(key)) - rowChecksum(key, old)),
     )
-    await this.#forEachStored([...sums.keys()], (key, old) =>
-      addTo(sums, key, key === CHECKSUM_KEY && old === undefined ? this.#verifiedChecksum : sumIn(old)),
-    )
+    await this.#forEachStored([...sums.keys()], (key, old) => addTo(sums, key, sumIn(old)))
     return sums
   }
 

@@ -29,6 +29,14 @@ describe('GroupMembers', () => {
     expect([members.size, members.clientIds()]).toEqual([0, []])
   })
 
+  test("reports a change when a connection takes over another member's client id", () => {
+    const members = new GroupMembers()
+    members.set('/1', member('a'))
+    members.set('/2', member('b'))
+    expect(members.set('/2', member('a'))).toBe(true)
+    expect(members.clientIds()).toEqual(['a'])
+  })
+
   test('lists distinct sorted ids, and sorts again only after a client joins or leaves', () => {
     const members = new GroupMembers()
     for (const id of ['b', 'a']) members.set(`/${id}`, member(id))

@@ -150,16 +150,10 @@ test('a batch that LevelDB skips in the middle of its log is detected', async ()
   expect(await read(directory)).toBe('corrupt')
 })
 
-test('a database without a checksum stays readable and is protected from its next batch on', async () => {
+test('a database that has rows but no checksum is corrupt', async () => {
   const directory = temporaryDirectory()
   const plain = new Level(directory)
   await plain.put('a', '1')
-  await plain.close()
-  expect(await read(directory)).toBe('a=1')
-  await write(directory, [put('b', '2'), put('b', '3')])
-  expect(await read(directory)).toBe('a=1,b=3')
-  await plain.open()
-  await plain.put('a', '2')
   await plain.close()
   expect(await read(directory)).toBe('corrupt')
 })
