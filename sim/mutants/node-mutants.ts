@@ -327,4 +327,20 @@ export const nodeMutants: readonly Mutant[] = [
     scope: 'node',
     reference: 'DLedger: checksums are never computed',
   },
+  {
+    name: 'a new build proposes its commands before the upgrade is finalized',
+    file: 'server/node-core',
+    find: 'replicated.featureLevelOf(command)',
+    replace: '1',
+    scope: 'node',
+    reference: 'Kafka KIP-778: nothing of a metadata version is written before it is finalized',
+  },
+  {
+    name: 'a member that does not respond counts as upgraded',
+    file: 'broker/upgrade/feature',
+    find: 'response.meta > 0 ? response.meta : null',
+    replace: 'response.meta > 0 ? response.meta : featureLevel.supported',
+    scope: 'node',
+    reference: 'RaftMQ code review: the absent voter was locked out',
+  },
 ]

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { inspect } from 'node:util'
 import { Admin } from '../client/admin/admin.ts'
+import { machineOverrides } from '../process/machine-overrides.ts'
 import { startBroker } from '../server/main.ts'
 import { checkAddresses } from '../process/broker-addresses.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../broker/config/options.ts'
@@ -461,6 +462,7 @@ class InProcessCluster implements Cluster {
     let broker: RunningBroker | undefined
     const configuration = this.#configure(member.plan)
     member.latest = startChecked(configuration, {
+      moreFeatures: machineOverrides().moreFeatures,
       clusterSecret: loadClusterSecret(configuration.options),
       log: childLog({ broker: member.broker, node: member.id }, log),
       clock: member.clock,

@@ -14,7 +14,7 @@ export function setMachineOverrides(factory: () => Overrides): void {
 }
 
 /**
- * A preloaded module (`testkit/next-level.ts`) adds features through this global. It cannot import this module to do so,
+ * A preloaded module (`testkit/next-level-preload.ts`) adds features through this global. It cannot import this module to do so,
  * because the build bundles it.
  */
 const MORE_FEATURES = Symbol.for('raftmq.moreFeatures')

@@ -101,13 +101,19 @@ describe('the data directory identity', () => {
     expect(slots.value?.toString()).toBe('one')
   })
 
-  test('is rejected if it has a newer format', async () => {
+  test.each([
+    ['an older format', { format: 1 }, 'STORE_OLDER_FORMAT'],
+    ['a newer format', { format: 3, featureLevel: 1 }, 'STORE_NEWER_FORMAT'],
+    ['a higher feature level', { format: 2, featureLevel: 2 }, 'STORE_NEWER_FORMAT'],
+  ])('is rejected, and nothing is changed, if it has %s', async (_case, version, code) => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     const slots = await SlotFile.open(disk, 'data/identity')
-    await slots.save(Buffer.from(JSON.stringify({ format: 2, nodeId: 'n0', group: 'broker-a', clusterId: null })))
+    await slots.save(Buffer.from(JSON.stringify({ ...version, nodeId: 'n0', group: 'broker-a', clusterId: null })))
     await slots.close()
-    expect(await codeOf(open(disk))).toBe('STORE_NEWER_FORMAT')
+    const before = disk.changeCount
+    expect(await codeOf(open(disk))).toBe(code)
+    expect(disk.changeCount).toBe(before)
   })
 
   test('can be read without the lock while at least one copy is intact', async () => {
