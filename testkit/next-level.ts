@@ -7,11 +7,12 @@ import { defineOperations, operation } from '../src/broker/api/operation.ts'
 import { onCluster } from '../src/broker/api/permissions.ts'
 import { noFields } from '../src/broker/api/shapes.ts'
 import type { Command, ReplicatedTable } from '../src/broker/common/ports.ts'
-import { FEATURE_LEVEL } from '../src/broker/metadata/feature-level.ts'
+import { features } from '../src/broker/features.ts'
 import { RowTable } from '../src/broker/metadata/table-rows.ts'
+import { supportedLevelOf } from '../src/broker/node/replicated-state.ts'
 import { isCount } from '../src/lib/guards.ts'
 
-export const NEXT_LEVEL = FEATURE_LEVEL + 1
+export const NEXT_LEVEL = supportedLevelOf(features) + 1
 
 const TABLE = 'stamps'
 const STAMP: Command = { table: TABLE, op: 'add', args: [] }

@@ -11,7 +11,9 @@ import { topicConfig } from '../../src/broker/metadata/topics.ts'
 import { DEDUPLICATION_WINDOW } from '../../src/lib/topic-flags.ts'
 import { encodeBatch } from '../../src/message/batch.ts'
 import { PropertyName } from '../../src/message/properties.ts'
-import type { Caller } from './caller.ts'
+import type { Caller as Connection } from './caller.ts'
+
+type Caller = Pick<Connection, 'call'>
 
 /** Adds rows whose keys contain `key`. Rejects with `BROKER_LIMIT_EXCEEDED` once there is no room, except in a cache. */
 type Step = (key: string) => Promise<unknown>
@@ -117,10 +119,18 @@ const subscribe = (filter: string): MqttAction => ({
   subscription: { filter, qos: 1, noLocal: false, retainAsPublished: false, id: 0 },
 })
 
-export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
+/** A table that the abuse suite's tenants may not fill. `test/cluster/budgets.test.ts` still checks who is charged for its rows. */
+const forAdministrators = (fill: Filler): Exemption & { readonly fill: Filler } => ({
+  exempt: 'only administrators add rows',
+  fill,
+})
+
+export const fillers: Readonly<
+  Record<Exclude<TableBudgetName, 'addedQueues'>, Filler | ReturnType<typeof forAdministrators>>
+> = {
+  // This also fills `addedQueues`, which has a row for each new topic until the broker removes it.
   topics: async (caller, name) => (key) =>
     caller.call('updateTopics', { topics: times(8, (at) => topicConfig(padded(`${name}-${key}-${at}`, 127))) }),
-  addedQueues: { exempt: 'it has a row for each new topic until the broker removes it, so filling topics fills it' },
   groups: async (caller, name) => (key) =>
     caller.call('updateGroups', { groups: times(8, (at) => subscriptionGroup(padded(`${name}-${key}-${at}`, 120))) }),
   async offsets(caller, topic) {
@@ -159,9 +169,20 @@ export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
     const group = await createGroup(caller, `${name}-${key}`)
     await caller.call('setScriptFilter', { group, source: `(message) => message.tag !== '${padded(key, 16_000)}'` })
   },
-  users: { exempt: 'only administrators create users' },
-  acls: { exempt: 'only administrators create policies' },
-  quotas: { exempt: 'only administrators set quotas' },
+  users: forAdministrators(
+    async (caller, name) => (key) => caller.call('createUser', { username: `${name}-${key}`, password: 'secret' }),
+  ),
+  acls: forAdministrators(async (caller, username) => {
+    await caller.call('createUser', { username, password: 'secret' })
+    return (key) => {
+      const entries = [{ resource: `Topic:${key}`, actions: ['Pub'], sourceIps: [], decision: 'Allow' }]
+      return caller.call('updateAcl', { subject: `User:${username}`, policies: [{ policyType: 'Custom', entries }] })
+    }
+  }),
+  quotas: forAdministrators(
+    async (caller, name) => (key) =>
+      caller.call('setQuota', { type: 'user', name: `${name}-${key}`, messagesPerSecond: 10 }),
+  ),
   async producerSessions(caller, topic) {
     await createTopic(caller, topic, 1)
     const send = { topic, queueId: 0, body: Buffer.from('x'), bornMs: 0 }

@@ -5,6 +5,7 @@ import { Admin } from '../../src/client/admin/admin.ts'
 import { assert } from '../../src/lib/assert.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { LaunchOptions, NodeProcess } from '../../src/local-cluster/node-process.ts'
+import { NEXT_LEVEL } from '../../testkit/next-level.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
 
 const BROKER = 'broker-a'
@@ -71,7 +72,7 @@ async function upgrade(context: FaultContext): Promise<void> {
 
   // Every node has run the next build, and one of them has led. All return to the previous one.
   await roll(context, nodes, NEXT)
-  await expectOutcome(context, 'stamp', /needs feature level 2/)
+  await expectOutcome(context, 'stamp', /needs feature level/)
   await roll(context, nodes, PREVIOUS)
 
   // Two nodes are upgraded, all three stop, and the upgraded ones start first.
@@ -82,12 +83,12 @@ async function upgrade(context: FaultContext): Promise<void> {
   await expectOutcome(context, 'finalizeUpgrade', new RegExp(`${last.id} does not respond`))
   last.start(PREVIOUS)
   await settle(context, nodes)
-  await expectOutcome(context, 'finalizeUpgrade', new RegExp(`${last.id} supports only level 1`))
+  await expectOutcome(context, 'finalizeUpgrade', new RegExp(`${last.id} supports only level ${NEXT_LEVEL - 1}`))
   // A node that has run the next build starts the previous one while an old voter remains.
   await roll(context, two.slice(0, 1), PREVIOUS)
 
   await roll(context, nodes.slice(0, 2), NEXT)
-  await expectOutcome(context, 'finalizeUpgrade', /"level":2/)
+  await expectOutcome(context, 'finalizeUpgrade', new RegExp(`"level":${NEXT_LEVEL}`))
   await expectOutcome(context, 'stamp', /^\d+$/)
   await settle(context, nodes)
 

@@ -1,4 +1,4 @@
-/** The features of the broker, and what a node provides to them. A new feature is added to `features`, and nowhere else. */
+/** The features of the broker, and what a node provides to them. See docs/internals/adding-a-feature.md. */
 import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Histogram } from '../lib/histogram.ts'

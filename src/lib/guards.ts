@@ -142,6 +142,15 @@ export function shape<F extends Readonly<Record<string, Guard<unknown>>>>(
   return Object.assign(objectOf<ShapeOf<F>>(Object.entries(fields)), { fields })
 }
 
+/** The first field of `value` that `guard` rejects, if `guard` is a `shape`. */
+export function invalidField(
+  guard: Guard<unknown> & { readonly fields?: Readonly<Record<string, Guard<unknown>>> },
+  value: unknown,
+): string | undefined {
+  if (!isObject(value)) return undefined
+  return Object.entries(guard.fields ?? {}).find(([name, accepts]) => !accepts(value[name]))?.[0]
+}
+
 export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value)
 }

@@ -227,12 +227,8 @@ export class BrokerNode implements RunningBroker {
    */
   async #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
     const { peers, locator } = this.#network
-    const hasPeers = this.#options.role !== 'slave' && peers.ids.length > 0
-    for (
-      let waitedMs = 0;
-      hasPeers && waitedMs < RESYNC_LEADER_WAIT_MS && locator.current() === undefined;
-      waitedMs += RESYNC_POLL_MS
-    )
+    const waitMs = this.#options.role !== 'slave' && peers.ids.length > 0 ? RESYNC_LEADER_WAIT_MS : 0
+    for (let waitedMs = 0; waitedMs < waitMs && locator.current() === undefined; waitedMs += RESYNC_POLL_MS)
       await sleep(this.#parts.clock, RESYNC_POLL_MS)
     return locator.current()
   }

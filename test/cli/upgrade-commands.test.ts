@@ -6,10 +6,11 @@ import { register as upgrade } from '../../src/cli/commands/upgrade.ts'
 import { register as user } from '../../src/cli/commands/user.ts'
 import { type Cluster, type ClusterNode, startCluster } from '../../src/index.ts'
 import { environmentCredentials } from '../../src/process/environment-credentials.ts'
-import { nextLevelFeature } from '../../testkit/next-level.ts'
+import { NEXT_LEVEL, nextLevelFeature } from '../../testkit/next-level.ts'
 import { type Outcome, runWith, terminal } from '../support/terminal.ts'
 
 const MORE_FEATURES = Symbol.for('raftmq.moreFeatures')
+const LEVEL = NEXT_LEVEL - 1
 const POLL = { timeout: 60_000 }
 
 let cluster: Cluster
@@ -46,11 +47,11 @@ async function upgradeNode(node: ClusterNode): Promise<void> {
 }
 
 test('call reaches only public operations, with a valid request and the permission', async () => {
-  expect(JSON.parse(await inA('call', 'describeUpgrade'))).toMatchObject({ level: 1, members: { length: 3 } })
+  expect(JSON.parse(await inA('call', 'describeUpgrade'))).toMatchObject({ level: LEVEL, members: { length: 3 } })
   expect(await inA('call', 'deleteTopic', '{"topic":"T"}')).toMatch(
     /not a public operation; this node has .*describeUpgrade/,
   )
-  expect(await inA('call', 'finalizeUpgrade', '{"level":"2"}')).toContain('level')
+  expect(await inA('call', 'finalizeUpgrade', '{"level":"2"}')).toContain('lacks a valid level')
   expect(await inA('call', 'finalizeUpgrade', '{')).toContain('JSON')
 
   await root('user', 'create', 'shop', '--password', 'secret')
@@ -61,21 +62,21 @@ test('call reaches only public operations, with a valid request and the permissi
 test('an upgrade is shown as pending until it is finalized, for each group', async () => {
   const [last, ...others] = cluster.nodes.filter(({ broker }) => broker === 'broker-a')
   if (last === undefined) throw new Error('broker-a has no nodes')
-  expect(await inA('upgrade', 'finalize')).toContain('broker-a is already at feature level 1')
+  expect(await inA('upgrade', 'finalize')).toContain(`broker-a is already at feature level ${LEVEL}`)
 
   for (const node of others) await upgradeNode(node)
   await expect
     .poll(() => root('upgrade', 'status'), POLL)
-    .toMatch(/n0: 1, n1: 2, n2: 2 +level 2 waits for n0\nbroker-b +1 .* finalized/)
-  expect(await inA('upgrade', 'finalize')).toContain('n0 supports only level 1')
-  const pending = 'broker-a is at feature level 1, and its upgrade to level 2 is not finalized'
+    .toMatch(new RegExp(`n0: ${LEVEL}, .* level ${NEXT_LEVEL} waits for n0\nbroker-b .* finalized`))
+  expect(await inA('upgrade', 'finalize')).toContain(`n0 supports only level ${LEVEL}`)
+  const pending = `broker-a is at feature level ${LEVEL}, and its upgrade to level ${NEXT_LEVEL} is not finalized`
   for (const command of ['status', 'doctor']) await expect.poll(() => root(command), POLL).toContain(pending)
 
   await upgradeNode(last)
-  await expect.poll(() => inA('upgrade', 'status'), POLL).toContain('ready to finalize level 2')
-  expect(await inA('call', 'stamp')).toContain('needs feature level 2')
-  expect(await inA('upgrade', 'finalize')).toContain('broker-a is now at feature level 2')
+  await expect.poll(() => inA('upgrade', 'status'), POLL).toContain(`ready to finalize level ${NEXT_LEVEL}`)
+  expect(await inA('call', 'stamp')).toContain(`needs feature level ${NEXT_LEVEL}`)
+  expect(await inA('upgrade', 'finalize')).toContain(`broker-a is now at feature level ${NEXT_LEVEL}`)
   await expect.poll(() => inA('call', 'stamp'), POLL).toMatch(/^\d+\n$/)
-  expect(await inA('upgrade', 'finalize', '--level', '1')).toContain('cannot be lowered')
+  expect(await inA('upgrade', 'finalize', '--level', String(LEVEL))).toContain('cannot be lowered')
   for (const command of ['status', 'doctor']) await expect.poll(() => root(command), POLL).not.toContain(pending)
 })

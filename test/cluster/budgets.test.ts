@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { fillers } from '../../chaos/abuse/tables.ts'
 import { ForwardedSession } from '../../src/broker/api/context.ts'
 import type { TableBudgetName } from '../../src/broker/features.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../testkit/operations.ts'
@@ -143,8 +144,8 @@ async function sendWithId(topic: string): Promise<void> {
   }
 }
 
-/** Creates a row in each table, in this order. They are deleted in the reverse order. */
-const creators: Readonly<Record<Exclude<TableBudgetName, 'addedQueues'>, () => Promise<unknown>>> = {
+/** Creates a row in the tables whose rows depend on each other, in this order. They are deleted in the reverse order. */
+const dependentCreators: Partial<Record<TableBudgetName, () => Promise<unknown>>> = {
   topics: () => createTopic('orders').then(() => send('orders')),
   groups: () => shop('updateGroups', { groups: ['plain', 'popped', 'ordered'].map((name) => subscriptionGroup(name)) }),
   offsets: () => shop('commitOffset', { topic: 'orders', group: 'plain', queueId: 0, queueOffset: 1 }),
@@ -157,12 +158,6 @@ const creators: Readonly<Record<Exclude<TableBudgetName, 'addedQueues'>, () => P
   requestModes: () => shop('setRequestMode', { topic: 'orders', group: 'popped', mode: 'POP', popShareQueueNum: 0 }),
   forbiddenTopics: () => shop('setGroupReadable', { group: 'plain', topic: 'secret', readable: false }),
   scriptFilters: () => shop('setScriptFilter', { group: 'plain', source: '() => true' }),
-  users: () => shop('createUser', { username: 'clerk', password: 'secret' }),
-  acls() {
-    const entries = [{ resource: 'Topic:orders', actions: ['Pub'], sourceIps: [], decision: 'Allow' }]
-    return shop('updateAcl', { subject: 'User:clerk', policies: [{ policyType: 'Custom', entries }] })
-  },
-  quotas: () => shop('setQuota', { type: 'user', name: 'clerk', messagesPerSecond: 10 }),
   jmsLeases: () => shop('openLease', { lease, clientId: '', replaces: false, durationMs: 600_000, waitedMs: 0 }),
   jmsTemporaries: () => shop('createTemporary', { lease, topic: 'JMS_TEMP_1' }),
   jmsSubscriptions() {
@@ -191,9 +186,16 @@ const creators: Readonly<Record<Exclude<TableBudgetName, 'addedQueues'>, () => P
     createTopic('payments', { '+deduplication.window.ms': '600000' }).then(() => sendWithId('payments')),
 }
 
+/** Every other table gets its rows from its filler in the abuse suite. */
+const creators = new Map(Object.entries(dependentCreators))
+for (const [table, filler] of Object.entries(fillers)) {
+  const fill = typeof filler === 'function' ? filler : filler.fill
+  if (!creators.has(table)) creators.set(table, async () => (await fill({ call: shop }, table))('k'))
+}
+
 test('every row is charged to its creator across a restart, and an administrator can delete it', async () => {
-  const tables = Object.keys(creators)
-  for (const [table, create] of Object.entries(creators)) {
+  const tables = [...creators.keys()]
+  for (const [table, create] of creators) {
     await create()
     expect([table, (await rowsOf(table)).length > 0]).toEqual([table, true])
   }

@@ -82,6 +82,7 @@ export function forwardingNode({
     elect: (leader: string, term: number): void => locator.learn(leader, { role: 'leader', leader, term }),
     /** Executes a call that n1 has forwarded. */
     async receive<Request, Result>(
+      this: void,
       operation: Operation<Request, Result>,
       request: Request,
     ): Promise<CallOutcome<Result>> {

@@ -42,7 +42,7 @@ export interface Lifecycle {
 /** Passes a change in one table on to all others, within the same entry. */
 export type Cascades = Required<Omit<TableListener, 'forgetTopic'>> & {
   /** `row` is undefined if the topic did not exist. `readers` are the groups whose offsets restart at 0. */
-  deleteTopic(topic: string, row: TopicQueueCount | undefined, readers: readonly string[]): void
+  deleteTopic(this: void, topic: string, row: TopicQueueCount | undefined, readers: readonly string[]): void
 }
 
 /** What the tables of every feature can use. */
@@ -98,9 +98,10 @@ export interface Feature<
   Own = NoInfer<BasicDeps & Tables & ServiceDeps & Services>,
 > {
   /**
-   * The feature's tables accept no commands, and its operations are refused, until the group has reached this level. Default 1.
+   * The feature's tables accept no commands, and its operations are refused, until the group has reached this level. A new feature
+   * declares the level after that of the last release.
    */
-  readonly featureLevel?: number
+  readonly featureLevel: number
   readonly operations?: Operations
   /** May use the tables of earlier features. Every other function may use all tables, by these names. */
   readonly tables?: (deps: Needed) => Tables
@@ -113,6 +114,7 @@ export interface Feature<
   readonly metrics?: readonly MetricFamily<Own>[]
 }
 
+// oxlint-disable-next-line typescript/no-generated-empty-object-type -- a feature that declares nothing adds no keys
 type Empty = Readonly<Record<never, never>>
 
 export function defineFeature<
@@ -129,7 +131,7 @@ export function defineFeature<
 
 /** Any feature, as the code that builds it sees it. `Wired` checks the arguments. */
 export interface AnyFeature {
-  readonly featureLevel?: number
+  readonly featureLevel: number
   readonly operations?: OperationTable
   readonly tables?: (deps: never) => Readonly<Record<string, ReplicatedTable>>
   readonly services?: (deps: never) => object

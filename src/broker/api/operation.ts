@@ -6,7 +6,7 @@
  */
 import { boundsCheck } from '../../lib/bounds.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { describe, type Guard, type Guarded } from '../../lib/guards.ts'
+import { describe, type Guard, type Guarded, invalidField } from '../../lib/guards.ts'
 import { brokerError } from '../common/errors.ts'
 import type { RequestContext } from './context.ts'
 import type { Permission } from './permissions.ts'
@@ -100,8 +100,11 @@ export function operationOf<Request, Result>(
 }
 
 /** The error for a request that has failed the guard of its operation. */
-export const invalidRequest = ({ name, boundsError }: Operation, request: unknown): Error =>
-  boundsError(request) ?? brokerError('BROKER_INVALID_PARAMETER', `the request does not have the fields of ${name}`)
+export function invalidRequest({ name, boundsError, request: guard }: Operation, request: unknown): Error {
+  const field = invalidField(guard, request)
+  const problem = field === undefined ? 'has the wrong shape' : `lacks a valid ${field}`
+  return boundsError(request) ?? brokerError('BROKER_INVALID_PARAMETER', `the request of ${name} ${problem}`)
+}
 
 /**
  * Turns `BROKER_NOT_LEADER` into an unknown outcome for a `settlesMessage` operation that has reached a leader, because that

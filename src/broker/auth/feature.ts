@@ -8,6 +8,7 @@ import { authOperations } from './operations.ts'
 import { Users } from './users.ts'
 
 export const authFeature = defineFeature({
+  featureLevel: 1,
   operations: authOperations,
   tables() {
     const users: Users = new Users((username) => acls.forget(username))

@@ -83,6 +83,7 @@ function consumeServices(deps: ConsumeDeps) {
 }
 
 export const consumeFeature = defineFeature({
+  featureLevel: 1,
   operations: consumeOperations,
   tables: (deps: AddedQueuesDeps) => ({ addedQueues: new AddedQueues(deps) }),
   services: consumeServices,

@@ -5,6 +5,7 @@ import { Deduplicator, type DeduplicatorDeps } from './deduplicator.ts'
 import { sendsCommands, SendsTable } from './sends-table.ts'
 
 export const deduplicationFeature = defineFeature({
+  featureLevel: 1,
   tables: ({ topics, owners }: TableDeps & { readonly topics: Topics }) => ({
     sends: new SendsTable((topic) => topics.has(topic), undefined, {
       chargeTo: (owner) => owners.chargeTo(owner),

@@ -44,14 +44,15 @@ export function markDiverted(properties: Map<string, string>): void {
   properties.delete(PropertyName.FIRST_POP_TIME)
 }
 
+const setFirst = (properties: Buffer, name: string, value: string): Buffer =>
+  findProperty(properties, name) === undefined ? setPropertyIfFits(properties, name, value) : properties
+
 /**
  * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). A property that
  * does not fit is left out, because the message must be able to leave its queue.
  */
 export function failureProperties(message: StoredMessage, delayLevel: number, popTimeMs: number | undefined): Buffer {
   const { ORIGIN_GROUP, RETRY_TOPIC, ORIGIN_MESSAGE_ID, WAIT, DELAY, FIRST_POP_TIME } = PropertyName
-  const setFirst = (properties: Buffer, name: string, value: string): Buffer =>
-    findProperty(properties, name) === undefined ? setPropertyIfFits(properties, name, value) : properties
   // ORIGIN_GROUP would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
   let properties = removeProperty(message.properties, ORIGIN_GROUP)
   properties = setFirst(properties, RETRY_TOPIC, message.topic)

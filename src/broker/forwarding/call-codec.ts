@@ -96,7 +96,7 @@ export function decodeOutcome<Result>(guard: Guard<Result>, bytes: Buffer): Call
 function encode(head: object, value: unknown): Buffer[] {
   const body: unknown = isObject(value) ? value['body'] : undefined
   const parts: readonly unknown[] = Array.isArray(body) ? body : [body]
-  const hasBody = isObject(value) && parts.every(Buffer.isBuffer)
+  const hasBody = isObject(value) && parts.every((part) => Buffer.isBuffer(part))
   const packed = pack({ hasBody, value: hasBody ? { ...value, body: undefined } : value, ...head })
   const prefixed = Buffer.allocUnsafe(4 + packed.length)
   prefixed.writeUInt32BE(packed.length)

@@ -13,6 +13,7 @@ export interface JmsDeps extends Pick<BasicDeps, 'listen'>, Omit<DestinationServ
 }
 
 export const jmsFeature = defineFeature({
+  featureLevel: 1,
   operations: jmsOperations,
   tables: (deps: DestinationsTableDeps) => ({ jmsTable: new DestinationsTable(deps) }),
   services: (deps: JmsDeps) => ({

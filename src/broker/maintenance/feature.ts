@@ -26,6 +26,7 @@ export type MaintenanceDeps = BasicDeps &
   }
 
 export const maintenanceFeature = defineFeature({
+  featureLevel: 1,
   operations: maintenanceOperations,
   tables: () => ({ logStart: new LogStartTable() }),
   services(deps: MaintenanceDeps) {

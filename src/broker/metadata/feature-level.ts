@@ -51,6 +51,7 @@ export class FeatureLevel extends RowTable<number> implements ReplicatedTable, L
     if (op !== 'initialize' && op !== 'finalize') return unknownOperation(TABLE, op)
     if (op === 'initialize' && this.isInitialized) return undefined
     this.stored.set(KEY, Math.max(this.current, checked(level, this.supported)))
+    return undefined
   }
 }
 

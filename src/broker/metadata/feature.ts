@@ -14,6 +14,7 @@ import { createTopics } from './topics.ts'
 const LOCK_LEASE_MS = 60_000
 
 export const metadataFeature = defineFeature({
+  featureLevel: 1,
   tables({ cascades, proposals, clock }: TableDeps & Pick<QueueLocksDeps, 'proposals' | 'clock'>) {
     const topics = createTopics({
       changed: cascades.topicChanged,

@@ -5,6 +5,7 @@ import { mqttOperations } from './operations.ts'
 import { MqttTable } from './table.ts'
 
 export const mqttFeature = defineFeature({
+  featureLevel: 1,
   operations: mqttOperations,
   tables: ({ owners }: TableDeps) => ({ mqttTable: new MqttTable((owner) => owners.chargeTo(owner)) }),
   services: (deps: BasicDeps & Omit<MqttServicesDeps, 'table'> & { readonly mqttTable: MqttTable }) => ({

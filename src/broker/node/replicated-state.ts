@@ -34,7 +34,7 @@ const TYPICAL_ROW_BYTES = 1_024
 
 /** The highest feature level that a build with these features supports. */
 export const supportedLevelOf = (features: readonly AnyFeature[]): number =>
-  Math.max(FEATURE_LEVEL, ...features.map(({ featureLevel = 1 }) => featureLevel))
+  Math.max(FEATURE_LEVEL, ...features.map(({ featureLevel }) => featureLevel))
 
 export class ReplicatedState<Tables = unknown> {
   /** By the names that their features gave them. */
@@ -60,7 +60,7 @@ export class ReplicatedState<Tables = unknown> {
     const supportedLevel = supportedLevelOf(features)
     const shared: TableDeps = { cascades: this.#cascades(), owners, applying: () => this.#applying, supportedLevel }
     const named = {}
-    for (const { tables, featureLevel = 1 } of features) {
+    for (const { tables, featureLevel } of features) {
       const created = tables?.(wired({ ...deps, ...shared, ...named })) ?? {}
       provide(named, created)
       for (const table of Object.values(created)) this.#levels.set(table, featureLevel)

@@ -14,7 +14,7 @@ export interface RunningFeaturesDeps extends Pick<BasicDeps, 'log'> {
 /** Every operation of `features` by name, with the feature level that it needs. */
 export function operationsOf(features: readonly AnyFeature[]): ReadonlyMap<string, Operation> {
   const all = new Map<string, Operation>()
-  for (const { operations = {}, featureLevel = 1 } of features) {
+  for (const { operations = {}, featureLevel } of features) {
     for (const [name, one] of Object.entries(operations)) {
       assert(!all.has(name), 'two features have the operation %', name)
       all.set(name, { ...one, featureLevel: Math.max(featureLevel, one.featureLevel ?? 1) })

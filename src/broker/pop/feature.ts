@@ -24,6 +24,7 @@ type PopDeps = BasicDeps &
 const PENDING_CHANGES_MAX = 100_000
 
 export const popFeature = defineFeature({
+  featureLevel: 1,
   operations: popOperations,
   tables: ({ offsets }: { readonly offsets: ConsumerOffsets }) => ({
     checkpoints: new PopCheckpoints({

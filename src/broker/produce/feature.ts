@@ -16,6 +16,7 @@ type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
 }
 
 export const produceFeature = defineFeature({
+  featureLevel: 1,
   operations: produceOperations,
   services(deps: ProduceDeps) {
     const { options, retention, machine } = deps

@@ -15,6 +15,7 @@ export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrot
 }
 
 export const quotaFeature = defineFeature({
+  featureLevel: 1,
   operations: quotaOperations,
   tables: () => ({ quotas: new QuotaTable() }),
   services({ quotas, peers, leadership, clock, listen }: QuotaDeps) {

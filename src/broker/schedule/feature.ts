@@ -5,6 +5,7 @@ import { ScheduleServices, type ScheduleServicesDeps } from './schedule-services
 import { TimerRemovals } from './timer-removals.ts'
 
 export const scheduleFeature = defineFeature({
+  featureLevel: 1,
   tables: ({ timerIndex }: { readonly timerIndex: ConstructorParameters<typeof TimerRemovals>[0] }) => ({
     delayOffsets: new DelayOffsets(),
     timerRemovals: new TimerRemovals(timerIndex),

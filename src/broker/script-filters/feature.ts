@@ -12,6 +12,7 @@ function byLabel(group: string, label: string, counts: Readonly<Record<string, n
 }
 
 export const scriptFilterFeature = defineFeature({
+  featureLevel: 1,
   operations: scriptFilterOperations,
   tables: ({ groups }: { readonly groups: SubscriptionGroups }) => ({
     scriptFilters: new ScriptFilters((group) => groups.has(group)),

@@ -212,6 +212,7 @@ export function createHarness(
   const shared = { clock, identity, leadership, options, log: overrides.log ?? silentLog }
   /** Stand-ins for the features that need Raft or log files. */
   const standIns = defineFeature({
+    featureLevel: 1,
     operations: { ...groupOperations, ...maintenanceOperations },
     services: () => ({
       retention: { rejectsSends: false },
