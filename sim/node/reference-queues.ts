@@ -116,10 +116,10 @@ function* messagesOfBatch(record: ReferenceRecord, headBytes: number): Generator
   }
 }
 
-/** A command is the msgpack array `[version, table, op, args]`, where the version takes one byte. */
+/** A command is the msgpack array `[table, op, args]`, whose header takes one byte. */
 function deletedTopic(command: Buffer): string | undefined {
-  if (!command.subarray(2, 2 + DELETION.length).equals(DELETION)) return undefined
-  const [, , , args]: readonly unknown[] = unpack(command)
+  if (!command.subarray(1, 1 + DELETION.length).equals(DELETION)) return undefined
+  const [, , args]: readonly unknown[] = unpack(command)
   return Array.isArray(args) ? String(args[0]) : undefined
 }
 

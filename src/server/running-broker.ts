@@ -63,7 +63,10 @@ export interface BrokerParts {
   readonly onStatus?: (status: BrokerStatus) => void
 }
 
-export const featuresOf = ({ moreFeatures = [] }: BrokerParts): readonly AnyFeature[] => [...features, ...moreFeatures]
+export const featuresOf = ({ moreFeatures = [] }: Pick<BrokerParts, 'moreFeatures'>): readonly AnyFeature[] => [
+  ...features,
+  ...moreFeatures,
+]
 
 export const namesrvsOf = (
   options: { readonly namesrvAddr: readonly Address[] },

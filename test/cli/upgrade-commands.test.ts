@@ -1,4 +1,8 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { register as backup } from '../../src/cli/commands/backup.ts'
 import { register as call } from '../../src/cli/commands/call.ts'
 import { register as doctor } from '../../src/cli/commands/doctor.ts'
 import { register as status } from '../../src/cli/commands/status.ts'
@@ -26,7 +30,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-const commands = runWith([call, doctor, status, upgrade, user])
+const commands = runWith([backup, call, doctor, status, upgrade, user])
 
 function runAs(name: string, ...args: readonly string[]): Promise<Outcome> {
   const session = terminal()
@@ -52,6 +56,7 @@ test('call reaches only public operations, with a valid request and the permissi
     /not a public operation; this node has .*describeUpgrade/,
   )
   expect(await inA('call', 'finalizeUpgrade', '{"level":"2"}')).toContain('lacks a valid level')
+  expect(await inA('call', 'finalizeUpgrade', '{"levle":1}')).toContain('has no field "levle"')
   expect(await inA('call', 'finalizeUpgrade', '{')).toContain('JSON')
 
   await root('user', 'create', 'shop', '--password', 'secret')
@@ -79,4 +84,13 @@ test('an upgrade is shown as pending until it is finalized, for each group', asy
   await expect.poll(() => inA('call', 'stamp'), POLL).toMatch(/^\d+\n$/)
   expect(await inA('upgrade', 'finalize', '--level', String(LEVEL))).toContain('cannot be lowered')
   for (const command of ['status', 'doctor']) await expect.poll(() => root(command), POLL).not.toContain(pending)
+
+  const dir = mkdtempSync(join(tmpdir(), 'raftmq-upgrade-'))
+  onTestFinished(() => rmSync(dir, { recursive: true }))
+  const file = join(dir, 'backup')
+  await inA('backup', 'create', file)
+  const check = (): Promise<Outcome> => commands(['backup', 'restore', file, '--check'])
+  expect((await check()).notes).toContain(`feature level ${NEXT_LEVEL}`)
+  Reflect.deleteProperty(globalThis, MORE_FEATURES)
+  expect((await check()).error).toContain(`this build supports only level ${LEVEL}`)
 })

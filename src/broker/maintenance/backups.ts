@@ -25,6 +25,7 @@ export interface BackupSource {
 
 export interface BackupDeps {
   readonly openBackup: () => Promise<BackupSource>
+  readonly featureLevel: { readonly current: number }
   readonly users: Pick<Users, 'get' | 'size'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly identity: BrokerIdentity
@@ -83,6 +84,7 @@ export class Backups {
         id,
         broker,
         hasPasswords,
+        featureLevel: this.#deps.featureLevel.current,
         startIndex: start.index,
         startTerm: start.term,
         index,

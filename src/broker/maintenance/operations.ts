@@ -22,6 +22,7 @@ export const maintenanceOperations = defineOperations({
     result: shape({
       id: isString,
       broker: isString,
+      featureLevel: isInteger,
       startIndex: isInteger,
       startTerm: isInteger,
       index: isInteger,

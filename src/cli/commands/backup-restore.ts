@@ -1,9 +1,10 @@
 import type { Command } from 'commander'
 import type { BrokerOptions } from '../../broker/config/options.ts'
 import { formatAddress } from '../../broker/config/options-values.ts'
+import { machineOverrides } from '../../process/machine-overrides.ts'
 import { type VerifiedBackup, verifyBackup } from '../../tools/backup/backup-file.ts'
 import { backupErrors } from '../../tools/backup/errors.ts'
-import { restoreBackup } from '../../tools/backup/restore-backup.ts'
+import { checkSupported, restoreBackup } from '../../tools/backup/restore-backup.ts'
 import { loadBrokerConfiguration } from '../../process/broker-configuration.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { acceptsConnections } from '../support/accepts-connections.ts'
@@ -31,11 +32,12 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
     .action((path: string, flags: RestoreFlags) => (flags.check === true ? check : restore)(path, flags, io))
 }
 
-const describe = ({ broker, index, createdMs }: VerifiedBackup): string =>
-  `${broker} at commit index ${index}, taken ${new Date(createdMs).toISOString()}`
+const describe = ({ broker, index, featureLevel, createdMs }: VerifiedBackup): string =>
+  `${broker} at commit index ${index} and feature level ${featureLevel}, taken ${new Date(createdMs).toISOString()}`
 
 async function check(path: string, flags: RestoreFlags, io: ClientIo): Promise<void> {
   const backup = await verifyBackup({ path, passphrase: await passphraseOf(flags, io) }, byteProgress(io)('verifying'))
+  checkSupported(path, backup, machineOverrides())
   const line = `${path} is a valid backup of ${describe(backup)}`
   await reportChange(io, flags, line, { command: 'backup restore --check', file: path, ...backup })
 }
@@ -44,7 +46,8 @@ async function restore(path: string, flags: RestoreFlags, io: ClientIo): Promise
   const { options } = await loadBrokerConfiguration({ configFile: flags.configFile })
   const passphrase = await passphraseOf(flags, io)
   await checkPeersStopped(options, io)
-  const parts = { log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
+  const { moreFeatures } = machineOverrides()
+  const parts = { moreFeatures, log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
   const backup = await restoreBackup({
     path,
     passphrase,

@@ -2,8 +2,9 @@ import type { Command } from 'commander'
 import type { Operation, ResultOf } from '../../broker/api/operation.ts'
 import { upgradeOperations } from '../../broker/upgrade/operations.ts'
 import type { Admin } from '../../client/admin/admin.ts'
-import { clientErrors } from '../../client/core/errors.ts'
+import { clientErrors, responseCodeOf } from '../../client/core/errors.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { ResponseCode } from '../../remoting/codes.ts'
 import { integerArgument } from '../support/arguments.ts'
 import {
   clientCommand,
@@ -43,7 +44,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((flags: ClientFlags & { readonly broker: string; readonly level?: number }) =>
       withAdmin(flags, io, async (admin) => {
         const { broker } = flags
-        const result = await call(admin, broker, upgradeOperations.finalizeUpgrade, { level: flags.level })
+        const result = await call(admin, broker, upgradeOperations.finalizeUpgrade, { level: flags.level }).catch(
+          (error: unknown) => {
+            if (
+              responseCodeOf(error) === ResponseCode.ILLEGAL_OPERATION ||
+              responseCodeOf(error) === ResponseCode.NO_PERMISSION
+            )
+              throw error
+            const advice =
+              'the upgrade may have been finalized: run "raftmq upgrade status" before rolling back any node'
+            throw new Error(`${errorMessage(error)}; ${advice}`, { cause: error })
+          },
+        )
         const line =
           result.level === result.previousLevel
             ? `${broker} is already at feature level ${result.level}`

@@ -3,6 +3,7 @@ import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
 import { invalidRequest, type Operation } from '../../broker/api/operation.ts'
 import { brokerError } from '../../broker/common/errors.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { describe, type Description } from '../../lib/guards.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
 import { name, required } from '../../net/shape.ts'
 import { defineHeader } from '../../remoting/header.ts'
@@ -33,6 +34,13 @@ export function publicOperationsRoute({ api, operations }: PublicOperationsDeps)
       }
       const request = parseRequest(call.body)
       if (!operation.request(request)) throw invalidRequest(operation, request)
+      // A misspelled optional field must not silently select its default.
+      const unknown = unknownField(describe(operation.request), request)
+      if (unknown !== undefined)
+        throw brokerError(
+          'BROKER_INVALID_PARAMETER',
+          `${operation.name} has no field ${JSON.stringify(unknown.slice(0, 100))}`,
+        )
       const context = {
         principal: { username: usernameOf(call) },
         session: sessionOf(call.connection),
@@ -41,6 +49,22 @@ export function publicOperationsRoute({ api, operations }: PublicOperationsDeps)
       return withBody(Buffer.from(JSON.stringify((await callAsync(api, operation, context, request)) ?? null)))
     },
   })
+}
+
+/** The name of a field, at any depth of the valid `value`, that `description` does not declare. */
+function unknownField(description: Description, value: unknown): string | undefined {
+  if (description.kind === 'optional') return unknownField(description.value, value)
+  if (typeof value !== 'object' || value === null) return undefined
+  for (const [key, item] of Object.entries(value)) {
+    let unknown: string | undefined
+    if (description.kind === 'list' || description.kind === 'record') unknown = unknownField(description.item, item)
+    else if (description.kind === 'struct') {
+      const field = Object.hasOwn(description.fields, key) ? description.fields[key] : undefined
+      unknown = field === undefined ? key : unknownField(field, item)
+    }
+    if (unknown !== undefined) return unknown
+  }
+  return undefined
 }
 
 function parseRequest(body: Buffer): unknown {

@@ -5,6 +5,7 @@ import { defineHeader } from '../header.ts'
 export const OpenBackupResponseHeader = defineHeader({
   id: required(name),
   broker: required(name),
+  featureLevel: required(integer),
   startIndex: required(integer),
   startTerm: required(integer),
   index: required(integer),

@@ -32,6 +32,8 @@ const count = between(0, Number.MAX_SAFE_INTEGER)
 export const BackupHeader = shape({
   broker: isString,
   createdMs: between(0, 8.64e15),
+  /** The group's feature level, which a build must support to restore the backup. */
+  featureLevel: count,
   /** The entry before the first one of the log. */
   startIndex: count,
   startTerm: count,
@@ -196,8 +198,8 @@ export function verifyBackup(file: BackupFile, onProgress?: OnProgress): Promise
 function contentError(frame: Buffer, index: number): string | undefined {
   if (frameIndex(frame, 0) !== index) return `index ${frameIndex(frame, 0)}`
   try {
-    // Membership entries are not checked, because a restore discards them. Every table is accepted here; a node refuses those
-    // of a later feature level when it starts.
+    // Membership entries are not checked, because a restore discards them. Every table is accepted, because
+    // the header has the feature level.
     if (frameKind(frame, 0) !== FrameKind.membership) checkReceived([frame], [], { has: () => true })
     return undefined
   } catch (error) {

@@ -2,7 +2,7 @@ import { defineErrors } from '../../lib/errors.ts'
 
 export const backupErrors = defineErrors({
   BACKUP_DAMAGED: {
-    doc: 'The file is not a complete, unmodified backup, or a newer version wrote it. Nothing was restored.',
+    doc: 'The file is not a complete, unmodified backup, or a development build wrote it. Nothing was restored.',
     retriable: false,
   },
   BACKUP_PASSPHRASE: {
@@ -10,7 +10,7 @@ export const backupErrors = defineErrors({
     retriable: false,
   },
   BACKUP_REFUSED: {
-    doc: 'The backup file already exists, or the destination of a restore is not empty, belongs to another group or has running peers. Nothing was overwritten.',
+    doc: 'The backup file already exists, or the destination of a restore is not empty, belongs to another group or has running peers, or this build does not support the backup’s feature level. Nothing was overwritten.',
     retriable: false,
   },
 })

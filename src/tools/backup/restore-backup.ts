@@ -11,12 +11,13 @@ import { existsSync, readdirSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type { BrokerOptions } from '../../broker/config/options.ts'
+import { supportedLevelOf } from '../../broker/node/replicated-state.ts'
 import { frameIndex, FrameKind, frameKind, frameTerm, rechainFrame } from '../../message/entry-frame.ts'
 import { withoutEmpty } from '../../raft/membership/memberships.ts'
 import type { Membership } from '../../raft/protocol/types.ts'
 import { configuredMembership } from '../../server/core-options.ts'
 import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
-import type { BrokerParts } from '../../server/running-broker.ts'
+import { type BrokerParts, featuresOf } from '../../server/running-broker.ts'
 import { untouchedTables } from '../../server/single-node-recovery.ts'
 import { type CommitLog, type DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../../store/index.ts'
 import { type BackupFile, BackupReader, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
@@ -50,6 +51,7 @@ export async function restoreBackup(deps: RestoreDeps): Promise<VerifiedBackup> 
     await rejectRocketMqStore(nodeFileSystem, directory)
   checkEmpty(options)
   const backup = await verifyBackup(deps, progress('verifying'))
+  checkSupported(path, backup, parts)
   if (backup.broker !== options.brokerName) {
     throw refused(`${path} is a backup of ${backup.broker}, but this node's brokerName is ${options.brokerName}`)
   }
@@ -67,6 +69,20 @@ export async function restoreBackup(deps: RestoreDeps): Promise<VerifiedBackup> 
   }
   await directory.close()
   return backup
+}
+
+/** Throws `BACKUP_REFUSED` if this build could not run the restored node. */
+export function checkSupported(
+  path: string,
+  { featureLevel }: VerifiedBackup,
+  parts: Pick<BrokerParts, 'moreFeatures'>,
+): void {
+  const supported = supportedLevelOf(featuresOf(parts))
+  if (featureLevel <= supported) return
+  throw refused(
+    `${path} is at feature level ${featureLevel}, but this build supports only level ${supported}; use the newer build, or a ` +
+      'backup from before the upgrade was finalized',
+  )
 }
 
 function checkEmpty(options: BrokerOptions): void {

@@ -155,7 +155,9 @@ function* replication(observation: Observation): Iterable<Finding> {
       for (const { peer, reason } of PeerRejections.decode(Buffer.from(row(node, 'peerRejections') || '[]'))) {
         yield error(
           `${nameOf(node)} failed the handshake with peer ${peer}: ${reason}`,
-          'Use the same dLegerGroup, cluster secret and certificate authority on all members.',
+          reason.includes('feature level')
+            ? 'Upgrade the node with the older build: a finalized upgrade cannot be rolled back.'
+            : 'Use the same dLegerGroup, cluster secret and certificate authority on all members.',
         )
       }
       if (row(node, 'isSynced') === 'false' || row(node, 'trusted') === 'false') {
