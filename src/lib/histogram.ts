@@ -8,7 +8,7 @@ export const BOUNDS_MS: readonly number[] = [
 
 export class Histogram {
   /** Observations per bucket since start-up; not cumulative over buckets. */
-  readonly counts = new Float64Array(BOUNDS_MS.length + 1)
+  readonly counts: Float64Array = new Float64Array(BOUNDS_MS.length + 1)
   sumMs = 0
   maxMs = 0
 

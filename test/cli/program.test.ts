@@ -77,7 +77,7 @@ test('directory options reject an empty string', async () => {
 })
 
 /** Commands that run servers, or that read or write raw data. */
-const withoutJson = ['namesrv', 'broker', 'proxy', 'produce', 'config kv get', 'metadata export']
+const withoutJson = ['namesrv', 'broker', 'proxy', 'produce', 'config kv get', 'call', 'metadata export']
 
 test('all other commands support --json', async () => {
   const missing: string[] = []

@@ -21,7 +21,7 @@ async function install() {
   const home = temporaryDirectory()
   const root = join(home, 'raft mq')
   const { files }: { files: string[] } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'))
-  for (const name of ['package.json', ...files.filter((file) => !file.startsWith('docs'))])
+  for (const name of ['package.json', ...files.filter((file) => !/^(docs|!)/.test(file))])
     cpSync(join(checkout, name), join(root, name), { recursive: true })
   symlinkSync(join(checkout, 'node_modules'), join(root, 'node_modules'))
   const first = await freePorts(9)

@@ -1,9 +1,10 @@
 import fc from 'fast-check'
-import { pack } from 'msgpackr'
 import { connect } from 'node:net'
 import { expect, test } from 'vitest'
-import type { SignedCredentials } from '../../src/broker/api/context.ts'
+import { ForwardedSession, type SignedCredentials } from '../../src/broker/api/context.ts'
+import { encodeCall } from '../../src/broker/forwarding/call-codec.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { isObject } from '../../src/lib/guards.ts'
 import { callAsync, operations } from '../../testkit/operations.ts'
 import { Access, Admin, AdminConnection } from '../../src/client/index.ts'
 import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
@@ -20,6 +21,7 @@ import { RelayCode, RequestCode, ResponseCode } from '../../src/remoting/codes.t
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
 import { requestSigner } from '../../src/remoting/signature.ts'
 import { startBroker } from '../../src/server/main.ts'
+import { outcomeOf } from '../gateway/amqp/raw-client.ts'
 import { certificatePath, tlsProperties } from '../support/certificates.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -42,7 +44,11 @@ const accessControl = {
   authorizationEnabled: 'true',
   initAuthenticationUser: '{"username":"root","password":"root-secret"}',
 }
-const relayed = { principal: { username: '' }, sessionId: 1, remoteHost: '10.0.0.1', remotePort: 1, timeoutMs: 0 }
+/** The body of a `RelayCode.CALL`. `name` need not be that of an operation. */
+function relayed(name: string, request: unknown): Buffer {
+  const context = { principal: { username: '' }, session: new ForwardedSession('10.0.0.1', 1) }
+  return Buffer.concat(encodeCall({ ...operations.ping, name }, context, request, 0, 1))
+}
 
 const sample = <T>(arbitrary: fc.Arbitrary<T>, numRuns: number): T[] => fc.sample(arbitrary, { seed: 38, numRuns })
 
@@ -63,9 +69,9 @@ test('a node refuses a proxy without the cluster secret, and one that expects ac
   ] as const
   for (const [{ proxy }, reason] of refusals) await until(reason, () => proxy.notReadyReason?.includes(reason))
 
-  const request = { code: RelayCode.CALL, body: pack({ ...relayed, operation: 'ping', request: {} }) }
+  const request = { code: RelayCode.CALL, body: relayed('ping', {}) }
   const response = await opened(new RemotingClient(local)).invoke(leaderOf(cluster).address, request, PATIENT_MS)
-  expect(response.remark).toContain('has not identified itself')
+  expect(outcomeOf(isObject, response)[0]?.message).toContain('has not identified itself')
 })
 
 test('a proxy does not decode the body of a client without credentials', async () => {
@@ -194,7 +200,7 @@ test('fuzzing: the proxy and the relay respond to arbitrary requests and survive
   })
   const body = fc.oneof(
     bytes,
-    call.map((one) => Buffer.from(pack({ ...relayed, ...one }))),
+    call.map(({ operation, request }) => relayed(operation, request)),
   )
   const frames = sample(
     fc.record({ code: fc.constantFrom(RelayCode.CALL, RelayCode.CALL, RelayCode.CLOSE), body }),

@@ -28,7 +28,7 @@ async function received({ ordered = true, autoRenew = true, failedRenewals = 0, 
   const calls: string[] = []
   let waitMs: number | undefined
   const call = (
-    name: string,
+    { name }: { name: string },
     _context: unknown,
     request: { invisibleMs?: number; waitMs?: number },
     done: (...outcome: unknown[]) => void,
