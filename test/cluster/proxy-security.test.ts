@@ -21,7 +21,7 @@ import { RelayCode, RequestCode, ResponseCode } from '../../src/remoting/codes.t
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
 import { requestSigner } from '../../src/remoting/signature.ts'
 import { startBroker } from '../../src/server/main.ts'
-import { outcomeOf } from '../gateway/amqp/raw-client.ts'
+import { outcomeOf } from '../../src/gateway/routing/relay-protocol.ts'
 import { certificatePath, tlsProperties } from '../support/certificates.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
