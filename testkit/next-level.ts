@@ -14,14 +14,14 @@ import { isCount } from '../src/lib/guards.ts'
 
 export const NEXT_LEVEL = supportedLevelOf(features) + 1
 
-const TABLE = 'stamps'
-const STAMP: Command = { table: TABLE, op: 'add', args: [] }
+export const STAMPS = 'stamps'
+const STAMP: Command = { table: STAMPS, op: 'add', args: [] }
 const STAMP_PERIOD_MS = 500
 
 const EXEMPTION = { exempt: 'it has one row' }
 
 class Stamps extends RowTable<number> implements ReplicatedTable {
-  readonly name = TABLE
+  readonly name = STAMPS
   readonly budget = EXEMPTION
 
   constructor() {

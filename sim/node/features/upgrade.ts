@@ -1,16 +1,20 @@
 /**
  * Upgrade workload: an operator moves random nodes between this build and the next one, and keeps trying to finalize. Checks that:
  * - a node of this build starts, follows and leads until the upgrade may be finalized. Otherwise it exits, or the group stalls;
- * - the upgrade is not finalized, and the next level's operation is refused, while a member has this build;
+ * - the upgrade is not finalized, and nothing of the next level is accepted or committed, while a member has this build;
  * - a finalized upgrade stays so, unless the run can lose acknowledged entries.
  */
+import { defineFeature } from '../../../src/broker/api/feature.ts'
+import type { Command } from '../../../src/broker/common/ports.ts'
 import { isObject } from '../../../src/lib/guards.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
-import { NEXT_LEVEL, nextLevelFeature } from '../../../testkit/next-level.ts'
+import { NEXT_LEVEL, nextLevelFeature, STAMPS } from '../../../testkit/next-level.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 
 const BROKER = 'broker-a'
+/** The first half allows for an election, and the second for the leader's survey of the members. */
+const ABSENCE_MS = 3_000
 
 export class UpgradeWorkload implements Feature {
   readonly fixture = { prepare: () => Promise.resolve(), close: () => Promise.resolve(this.#deps.host.close()) }
@@ -23,7 +27,12 @@ export class UpgradeWorkload implements Feature {
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     this.#old = new Set(deps.cluster.machines.map(({ id }) => id))
-    deps.cluster.moreFeaturesOf = ({ id }) => (this.#old.has(id) ? [] : [nextLevelFeature])
+    const applied = ({ table }: Command): void => {
+      if (table === STAMPS && this.#state === 'pending')
+        deps.cluster.fail(new Violation('upgrade', 'a command of the next level was committed before the finalization'))
+    }
+    const observer = defineFeature({ featureLevel: 1, services: ({ listen }) => ({ observer: listen({ applied }) }) })
+    deps.cluster.moreFeaturesOf = ({ id }) => (this.#old.has(id) ? [] : [nextLevelFeature, observer])
   }
 
   start(): void {
@@ -52,13 +61,15 @@ export class UpgradeWorkload implements Feature {
     const { host, cluster } = this.#deps
     const { random } = host
     while (this.#state !== 'finalized') {
-      await host.sleep(random.next() * 700)
+      await host.sleep(random.next() * 400)
       if (this.#isStopped) return
-      const isRollback = this.#state === 'pending' && random.next() < 0.25
+      const isRollback = this.#state === 'pending' && random.next() < 0.2
       const candidates = cluster.machines.filter(({ id }) => this.#old.has(id) !== isRollback)
       const machine = candidates[random.integer(0, Math.max(0, candidates.length - 1))]
       if (machine !== undefined) this.#install(machine, isRollback)
-      if (random.next() < 0.5) await this.#finalize()
+      const [last, ...others] = cluster.machines.filter(({ id, isRemoved }) => this.#old.has(id) && !isRemoved)
+      if (last?.process !== undefined && others.length === 0 && random.next() < 0.7) await this.#finalizeWithout(last)
+      else if (last === undefined || random.next() < 0.3) await this.#finalize()
     }
   }
 
@@ -71,6 +82,16 @@ export class UpgradeWorkload implements Feature {
     if (machine.process === undefined) return
     cluster.kill(machine)
     cluster.boot(machine)
+  }
+
+  /** Tries to finalize while the only machine with this build is down. */
+  async #finalizeWithout(machine: Machine): Promise<void> {
+    const { host, cluster } = this.#deps
+    cluster.kill(machine)
+    await Promise.all([
+      host.sleep(ABSENCE_MS / 2).then(() => this.#finalize()),
+      host.sleep(ABSENCE_MS).then(() => !machine.isRemoved && machine.missing === undefined && cluster.boot(machine)),
+    ])
   }
 
   async #finalize(): Promise<void> {
