@@ -32,6 +32,7 @@ const REQUEST_DRAIN_MS = 5_000
 /** Maximum queue count. Equals that of a topic auto-created by a send between deletion and recreation. */
 const QUEUES = 4
 const PRODUCERS = 2
+const BURST_MESSAGES = 40
 const BODY_BYTES = 100
 const RETRY_DELAY_LEVEL = 1
 /** Error codes that mean the deletion request was never sent. */
@@ -149,9 +150,17 @@ export class TopicRecreationWorkload implements Feature {
     const { host } = this.#deps
     while (!this.#isStopped) {
       await host.sleep(400 + host.random.next() * 1200)
-      if (!this.#isStopped) await this.#recreate()
+      for (const consumer of this.#consumers) consumer.resume()
+      if (this.#isStopped) break
+      // A paused consumer keeps its old offsets while a burst makes the new queues grow beyond them.
+      const isPaused = host.random.next() < 0.4
+      if (isPaused) for (const consumer of this.#consumers) consumer.pause()
+      await this.#recreate()
+      for (let sent = 0; isPaused && sent < BURST_MESSAGES && !this.#isStopped; sent++)
+        await this.#send(idFor('g', ++this.#count, BODY_BYTES))
     }
     await host.sleep(REQUEST_DRAIN_MS)
+    for (const consumer of this.#consumers) consumer.resume()
     // Restore the full queue count so that messages in removed queues are readable again.
     for (const topic of this.#names) await this.#create(topic, QUEUES)
     this.#isSettled = true
