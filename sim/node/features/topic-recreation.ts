@@ -156,7 +156,8 @@ export class TopicRecreationWorkload implements Feature {
       const isPaused = host.random.next() < 0.4
       if (isPaused) for (const consumer of this.#consumers) consumer.pause()
       await this.#recreate()
-      for (let sent = 0; isPaused && sent < BURST_MESSAGES && !this.#isStopped; sent++)
+      if (!isPaused) continue
+      for (let sent = 0; sent < BURST_MESSAGES && !this.#isStopped; sent++)
         await this.#send(idFor('g', ++this.#count, BODY_BYTES))
     }
     await host.sleep(REQUEST_DRAIN_MS)
