@@ -14,7 +14,7 @@ import { Clients } from './consumers/clients.ts'
 import { cpuUtilization } from './cpu-load.ts'
 import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
-import { type FeatureNeeds, featureNeeds } from './features/index.ts'
+import { type FeatureRequirements, featureRequirements } from './features/index.ts'
 import { Proxies } from './proxies.ts'
 import { toxiproxySkipReason } from './toxiproxy-server.ts'
 import { lossBound, type RoundBoundary } from './round-losses.ts'
@@ -176,9 +176,9 @@ async function runIn(
   }
 }
 
-function gatewayOf({ features: names = [], usesStockConsumers }: Scenario): FeatureNeeds['gateway'] {
+function gatewayOf({ features: names = [], usesStockConsumers }: Scenario): FeatureRequirements['gateway'] {
   if (usesStockConsumers === true) return { enableOption: 'enableProxy', portOption: 'grpcServerPort' }
-  return names.flatMap((name) => featureNeeds[name]?.gateway ?? [])[0]
+  return names.flatMap((name) => featureRequirements[name]?.gateway ?? [])[0]
 }
 
 function startCluster(
@@ -199,7 +199,7 @@ function startCluster(
       ...(proxies === undefined ? [] : proxies.propertiesOf(id, plans)),
       ...(scenario.properties?.(id, plans) ?? []),
       ...(workloads[workload].properties ?? []),
-      ...names.flatMap((name) => featureNeeds[name]?.properties ?? []),
+      ...names.flatMap((name) => featureRequirements[name]?.properties ?? []),
       ...gatewayPorts
         .filter((_, at) => plans[at]?.id === id)
         .flatMap((port) =>

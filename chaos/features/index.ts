@@ -8,7 +8,7 @@ import { mqttClients } from './mqtt.ts'
 
 export type FeatureName = WorkloadName | 'mqttQos1' | 'mqttQos2' | 'amqp'
 
-export interface FeatureNeeds {
+export interface FeatureRequirements {
   /** Broker settings that enable the feature or shorten its timers. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
   /** Needs a fixed set of nodes with this gateway, so only scenarios that name it run it. One per scenario. */
@@ -17,7 +17,7 @@ export interface FeatureNeeds {
 
 const MQTT = { enableOption: 'enableMqtt', portOption: 'mqttPort' }
 
-export const featureNeeds: Readonly<Partial<Record<FeatureName, FeatureNeeds>>> = {
+export const featureRequirements: Readonly<Partial<Record<FeatureName, FeatureRequirements>>> = {
   transactions: {
     properties: [
       ['transactionTimeOut', '300'],

@@ -50,7 +50,7 @@ export async function lockDirectory(fileSystem: FileSystem, directory: string): 
   }
 }
 
-/** Fsyncs all ancestors, because whoever created the directory, such as `mkdir -p`, may not have made its path durable. */
+/** Fsyncs all parent directories, because `mkdir -p` and similar tools do not make the path durable. */
 async function syncAncestors(fileSystem: FileSystem, directory: string): Promise<void> {
   for (let path = await realpath(directory); path !== dirname(path); path = dirname(path)) {
     await fileSystem.fsyncDirectory(dirname(path)).catch((error: unknown) => {
