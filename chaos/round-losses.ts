@@ -3,8 +3,8 @@
  * *tail*: the unreplicated end of a leader's log. A round that kills several leaders may lose several tails, each up to
  * the bound.
  */
-import { durability } from '../src/broker/config/options-durability.ts'
-import type { LossStatus } from '../src/client/admin/loss-status.ts'
+import { durability } from '../src/broker/foundation/config/options-durability.ts'
+import type { LossStatus } from '../src/client/admin/brokers/loss-status.ts'
 import type { HistoryEvent, MessageId } from '../src/tools/history/events.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import type { Mode } from './scenario.ts'

@@ -1,5 +1,5 @@
 /** A scenario's plain load: recorded sends, a consumer, and checks that offsets and topics are never rolled back. */
-import { parseLosses, type LossStatus } from '../src/client/admin/loss-status.ts'
+import { parseLosses, type LossStatus } from '../src/client/admin/brokers/loss-status.ts'
 import { Admin } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'

@@ -1,5 +1,5 @@
 /** Verifies a run from its history, the final read and the nodes' logs. */
-import type { LossStatus } from '../src/client/admin/loss-status.ts'
+import type { LossStatus } from '../src/client/admin/brokers/loss-status.ts'
 import type { ProcessCluster } from '../src/local-cluster/process-cluster.ts'
 import { checkHistory, type Report } from '../src/tools/history/checker.ts'
 import type { HistoryEvent } from '../src/tools/history/events.ts'

@@ -1,6 +1,6 @@
 /** The available client workloads. */
-import { AdminConnection } from '../src/client/admin/connection.ts'
-import { GroupSettings } from '../src/client/admin/group-settings.ts'
+import { AdminConnection } from '../src/client/admin/base/connection.ts'
+import { GroupSettings } from '../src/client/admin/consumer-groups/group-settings.ts'
 import { Admin } from '../src/client/index.ts'
 import { systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'

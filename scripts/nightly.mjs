@@ -10,7 +10,7 @@ const tests = [
   { name: 'seaweedfs', args: [] },
   { name: 'test', args: ['--coverage'], env: { PROPERTY_SEED: 'random' } },
   { name: 'test', args: ['test/sim/ten-minutes'], env: { TEN_MINUTES_SEEDS: '1000' } },
-  { name: 'test', args: ['test/cluster/damaged-files'], env: { DAMAGE_ROUNDS: '16' } },
+  { name: 'test', args: ['test/cluster/foundation/storage/damaged-files'], env: { DAMAGE_ROUNDS: '16' } },
   { name: 'test-interop', args: [] },
   // It checks every survivor of a million keys.
   { name: 'bench', args: ['--only', 'compaction'] },

@@ -75,7 +75,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
     [
       'src/net/',
       'src/http-api/http/',
-      'src/broker/auth/',
+      'src/broker/foundation/auth/',
       'src/gateway/grpc/transport.ts',
       'src/gateway/mqtt/websocket.ts',
     ],

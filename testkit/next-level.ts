@@ -2,14 +2,14 @@
  * A feature of the next feature level, which makes this build act as the next version in tests of upgrades. It is as careless as a
  * feature can be: a leader keeps proposing its commands, and relies on the feature level to refuse them.
  */
-import { defineFeature } from '../src/broker/api/feature.ts'
-import { defineOperations, operation } from '../src/broker/api/operation.ts'
-import { onCluster } from '../src/broker/api/permissions.ts'
-import { noFields } from '../src/broker/api/shapes.ts'
-import type { Command, ReplicatedTable } from '../src/broker/common/ports.ts'
+import { defineFeature } from '../src/broker/foundation/api/feature.ts'
+import { defineOperations, operation } from '../src/broker/foundation/api/operation.ts'
+import { onCluster } from '../src/broker/foundation/api/permissions.ts'
+import { noFields } from '../src/broker/foundation/api/shapes.ts'
+import type { Command, ReplicatedTable } from '../src/broker/foundation/common/ports.ts'
 import { features } from '../src/broker/features.ts'
-import { RowTable } from '../src/broker/metadata/table-rows.ts'
-import { supportedLevelOf } from '../src/broker/node/replicated-state.ts'
+import { RowTable } from '../src/broker/foundation/metadata/table-rows.ts'
+import { supportedLevelOf } from '../src/broker/foundation/node/replicated-state.ts'
 import { isCount } from '../src/lib/guards.ts'
 
 export const NEXT_LEVEL = supportedLevelOf(features) + 1

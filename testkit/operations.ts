@@ -1,10 +1,10 @@
 /** The operations of all features by name, for tests that call or enumerate them. */
-import { type BrokerApi, callAsync as callOperation } from '../src/broker/api/broker-api.ts'
-import type { RequestContext } from '../src/broker/api/context.ts'
-import { type AnyFeature, wired } from '../src/broker/api/feature.ts'
-import type * as api from '../src/broker/api/operation.ts'
+import { type BrokerApi, callAsync as callOperation } from '../src/broker/foundation/api/broker-api.ts'
+import type { RequestContext } from '../src/broker/foundation/api/context.ts'
+import { type AnyFeature, wired } from '../src/broker/foundation/api/feature.ts'
+import type * as api from '../src/broker/foundation/api/operation.ts'
 import { features, type Operations } from '../src/broker/features.ts'
-import { operationsOf } from '../src/broker/node/running-features.ts'
+import { operationsOf } from '../src/broker/foundation/node/running-features.ts'
 
 export type OperationName = keyof Operations
 export type RequestOf<Name extends OperationName> = api.RequestOf<Operations[Name]>

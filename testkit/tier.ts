@@ -1,5 +1,5 @@
 /** What the tests, the simulator, the chaos suite and the benchmarks of tiered storage share. */
-import { TierReport } from '../src/broker/tier/report.ts'
+import { TierReport } from '../src/broker/extensions/tier/report.ts'
 import { type Invoke, succeeded } from '../src/client/core/broker-client.ts'
 import { RequestCode } from '../src/remoting/codes.ts'
 

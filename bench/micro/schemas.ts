@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import * as fullZod from 'zod'
 import * as z from 'zod/mini'
-import { SendRequest } from '../../src/broker/api/shapes.ts'
+import { SendRequest } from '../../src/broker/foundation/api/shapes.ts'
 import { present } from '../../src/lib/assert.ts'
 import { boundsCheck } from '../../src/lib/bounds.ts'
 import { describe, type Description } from '../../src/lib/guards.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { Admin, AdminConnection, Messages, Producer } from '../../src/client/index.ts'
-import { leaderAddress } from '../../src/client/admin/connection.ts'
+import { leaderAddress } from '../../src/client/admin/base/connection.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { raftmqUp, type UpCluster } from '../../testkit/raftmq-up.ts'

@@ -1,6 +1,6 @@
 /** Compares consuming a lite topic of 100,000 keys with ordinary POP, through the same requests and acknowledged in batches. */
 import assert from 'node:assert/strict'
-import { leaderAddress } from '../../src/client/admin/connection.ts'
+import { leaderAddress } from '../../src/client/admin/base/connection.ts'
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
 import { Admin, AdminConnection, GroupSettings } from '../../src/client/index.ts'
 import { acknowledgeLiteBatch, popLite } from '../../src/client/pop/lite-requests.ts'

@@ -1,7 +1,7 @@
 /** Measures the memory and the restart of a node as the keys of a lite topic grow to a million, and checks a sample of them. */
 import assert from 'node:assert/strict'
 import { AdminConnection } from '../../src/client/index.ts'
-import { leaderAddress } from '../../src/client/admin/connection.ts'
+import { leaderAddress } from '../../src/client/admin/base/connection.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { encodeBatch } from '../../src/message/batch.ts'

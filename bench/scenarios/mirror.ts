@@ -1,5 +1,5 @@
 /** The lag of a mirror under load, and the pause of a promotion. Both clusters run on this machine. */
-import { MirrorAdmin } from '../../src/client/admin/mirrors.ts'
+import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, Producer } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'

@@ -1,5 +1,5 @@
 /** A real name server process with 200 simulated broker groups of three nodes, each on its own connection. */
-import { topicConfig } from '../../src/broker/metadata/topics.ts'
+import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { parseTopicRoute } from '../../src/client/core/topic-route.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { silentLog as log } from '../../src/lib/log.ts'

@@ -1,7 +1,7 @@
 /** Measures how long a static queue takes to move, and for how long its sends pause, as the queue and the cluster grow. */
 import { join } from 'node:path'
 import { Admin, AdminConnection, Producer } from '../../src/client/index.ts'
-import { leaderAddress } from '../../src/client/admin/connection.ts'
+import { leaderAddress } from '../../src/client/admin/base/connection.ts'
 import { updateOffset } from '../../src/client/core/broker-client.ts'
 import { systemClock as clock, sleep } from '../../src/lib/clock.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'

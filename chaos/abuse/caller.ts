@@ -3,9 +3,9 @@
  * node verifies the user's credentials as it does for a proxy's clients.
  */
 import { readFileSync } from 'node:fs'
-import { type ClientSession, ForwardedSession, type Principal } from '../../src/broker/api/context.ts'
+import { type ClientSession, ForwardedSession, type Principal } from '../../src/broker/foundation/api/context.ts'
 import { type OperationName, operations, type RequestOf, type ResultOf } from '../../testkit/operations.ts'
-import { standaloneBudgets } from '../../src/broker/limits/registries.ts'
+import { standaloneBudgets } from '../../src/broker/foundation/limits/registries.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { RemoteBroker } from '../../src/gateway/routing/remote-broker.ts'
 import { systemClock } from '../../src/lib/clock.ts'

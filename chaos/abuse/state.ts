@@ -2,7 +2,7 @@
 import { encodeBatch } from '../../src/message/batch.ts'
 import { PropertyName } from '../../src/message/properties.ts'
 import { type OperationName, operations, type ResultOf, tableBudgets } from '../../testkit/operations.ts'
-import { topicConfig } from '../../src/broker/metadata/topics.ts'
+import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { describe } from '../../src/lib/guards.ts'

@@ -1,13 +1,13 @@
 /** Fills each replicated table as a hostile user would. The type requires an entry for every budget of a table. */
-import { CLIENT_ID_LENGTH_MAX } from '../../src/broker/api/fields.ts'
+import { CLIENT_ID_LENGTH_MAX } from '../../src/broker/foundation/api/fields.ts'
 import type { TableBudgetName } from '../../src/broker/features.ts'
-import type { MqttAction } from '../../src/broker/mqtt/shapes.ts'
+import type { MqttAction } from '../../src/broker/extensions/mqtt/shapes.ts'
 import type { RequestOf } from '../../testkit/operations.ts'
-import type { Exemption } from '../../src/broker/common/budgets.ts'
-import { brokerError } from '../../src/broker/common/errors.ts'
-import { TEMPORARY_PREFIX } from '../../src/broker/jms/names.ts'
-import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'
-import { topicConfig } from '../../src/broker/metadata/topics.ts'
+import type { Exemption } from '../../src/broker/foundation/common/budgets.ts'
+import { brokerError } from '../../src/broker/foundation/common/errors.ts'
+import { TEMPORARY_PREFIX } from '../../src/broker/extensions/jms/names.ts'
+import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
+import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { DEDUPLICATION_WINDOW, LiteAttribute } from '../../src/lib/topic-flags.ts'
 import { encodeBatch } from '../../src/message/batch.ts'
 import { PropertyName } from '../../src/message/properties.ts'
@@ -140,7 +140,7 @@ const subscribe = (filter: string): MqttAction => ({
   subscription: { filter, qos: 1, noLocal: false, retainAsPublished: false, id: 0 },
 })
 
-/** A table that the abuse suite's tenants may not fill. `test/cluster/budgets.test.ts` still checks who is charged for its rows. */
+/** A table that the abuse suite's tenants may not fill. `test/cluster/foundation/security/budgets.test.ts` still checks who is charged for its rows. */
 const forAdministrators = (fill: Filler): Exemption & { readonly fill: Filler } => ({
   exempt: 'only administrators add rows',
   fill,

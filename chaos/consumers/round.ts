@@ -5,7 +5,7 @@
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { AdminConnection } from '../../src/client/admin/connection.ts'
+import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { queryOffset } from '../../src/client/core/broker-client.ts'
 import { queueKey } from '../../src/client/core/message-queue.ts'
 import { leaderOf } from '../../src/client/core/topic-route.ts'

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { MirrorAdmin } from '../../src/client/admin/mirrors.ts'
+import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { type Random, seededRandom } from '../../src/lib/prng.ts'

@@ -1,8 +1,8 @@
 /** Hostile peer traffic: a handshake in a member's name, then Raft messages and forwarded requests. */
-import { ForwardedSession } from '../../src/broker/api/context.ts'
-import { encodeCall } from '../../src/broker/forwarding/call-codec.ts'
-import { FORWARD_METHOD } from '../../src/broker/forwarding/forwarder.ts'
-import { encodePeerFrame, PEER_FORMAT_VERSION, PeerFrameKind } from '../../src/broker/peers/peer-wire.ts'
+import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
+import { encodeCall } from '../../src/broker/foundation/forwarding/call-codec.ts'
+import { FORWARD_METHOD } from '../../src/broker/foundation/forwarding/forwarder.ts'
+import { encodePeerFrame, PEER_FORMAT_VERSION, PeerFrameKind } from '../../src/broker/foundation/peers/peer-wire.ts'
 import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import { chance, edgeNumbers, mutateBytes, mutateValue, pick } from './mutations.ts'

@@ -1,6 +1,6 @@
 /** A scenario in which a topic moves to a second cluster through a mirror. */
 import { join } from 'node:path'
-import { MirrorAdmin } from '../../src/client/admin/mirrors.ts'
+import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, Producer, PushConsumer } from '../../src/client/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'

@@ -1,6 +1,6 @@
 /** The cluster-wide rows that a run changes, each reduced to a name and a small number. */
-import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'
-import { topicConfig } from '../../src/broker/metadata/topics.ts'
+import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
+import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { type Invoke, type Request, succeeded } from '../../src/client/core/broker-client.ts'
 import { AclInfo, AclInfoList, UserInfo, UserInfoList } from '../../src/remoting/bodies/auth.ts'
 import { SubscriptionGroupWrapper } from '../../src/remoting/bodies/group.ts'

@@ -1,7 +1,7 @@
 /** The two clusters of a mirror-scope run, and the operator who moves the applications between them. */
 import { call } from '../cluster/row-kinds.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
-import { checkedResult } from '../../src/client/admin/cluster.ts'
+import { checkedResult } from '../../src/client/admin/base/cluster.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
 import { present } from '../../src/lib/assert.ts'
 import { arrayOf, shape } from '../../src/lib/guards.ts'

@@ -1,8 +1,8 @@
 /** An MQTT gateway without sockets. Its connections use the real code that routes updates, reads the shards and merges them. */
-import type { RequestContext } from '../../src/broker/api/context.ts'
-import { mqttOperations } from '../../src/broker/mqtt/operations.ts'
-import { NEVER } from '../../src/broker/mqtt/table.ts'
-import { placementOperations } from '../../src/broker/placement/operations.ts'
+import type { RequestContext } from '../../src/broker/foundation/api/context.ts'
+import { mqttOperations } from '../../src/broker/extensions/mqtt/operations.ts'
+import { NEVER } from '../../src/broker/extensions/mqtt/table.ts'
+import { placementOperations } from '../../src/broker/extensions/state-moves/operations.ts'
 import { type BrokerLink, Updates } from '../../src/gateway/mqtt/broker-link.ts'
 import { MqttStats } from '../../src/gateway/mqtt/metrics.ts'
 import { OutgoingMessages } from '../../src/gateway/mqtt/outbox.ts'

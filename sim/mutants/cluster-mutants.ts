@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const clusterMutants: readonly Mutant[] = [
   {
     name: 'a group that catches up skips the intermediate metadata changes',
-    file: 'broker/cluster/change-journal',
+    file: 'broker/foundation/cluster/change-journal',
     find: 'ids.add(id)',
     replace: 'void id',
     scope: 'cluster',
@@ -12,7 +12,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without its consumer offsets',
-    file: 'broker/static-topics/queue-state',
+    file: 'broker/extensions/static-topics/queue-state',
     find: 'yield* this.offsetRows({ topic, queueId })',
     replace: 'void 0',
     scope: 'cluster',
@@ -20,7 +20,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without the results of recent sends',
-    file: 'broker/static-topics/queue-state',
+    file: 'broker/extensions/static-topics/queue-state',
     find: 'sends.sessions.latestTo(queueId, SENDS_MAX)',
     replace: '[]',
     scope: 'cluster',
@@ -28,7 +28,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a new leader reopens a queue that was released',
-    file: 'broker/static-topics/reconciler',
+    file: 'broker/extensions/static-topics/reconciler',
     find: "if (state === 'sealed')",
     replace: "if (state === 'sealed' || state === 'released')",
     scope: 'cluster',
@@ -36,7 +36,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a promotion leaves the scheduled messages behind',
-    file: 'broker/mirror/fenced-source',
+    file: 'broker/extensions/mirror/fenced-source',
     find: 'yield* this.#messages(isFenced)',
     replace: 'void 0',
     scope: 'mirror',
@@ -52,7 +52,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a closing MQTT shard does not wait for sessions',
-    file: 'broker/mqtt/shard-watcher',
+    file: 'broker/extensions/mqtt/shard-watcher',
     find: 'next < this.end &&',
     replace: 'false &&',
     scope: 'mqtt',

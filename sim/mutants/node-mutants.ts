@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const nodeMutants: readonly Mutant[] = [
   {
     name: 'a leader serves requests before applying an entry of its term',
-    file: 'broker/replication/leadership',
+    file: 'broker/foundation/replication/leadership',
     find: '&& this.#appliedTerm === this.#view.term',
     replace: '',
     scope: 'node',
@@ -20,7 +20,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumer offset commits do not wait for replication',
-    file: 'broker/consume/offset-commits',
+    file: 'broker/messaging/consume/offset-commits',
     find: 'await this.#deps.proposals.command(',
     replace: 'void (',
     scope: 'node',
@@ -69,7 +69,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'an election with untrusted logs declares no loss',
-    file: 'broker/group/loss-report',
+    file: 'broker/foundation/group/loss-report',
     find: '|| this.#declaredTerm === term)',
     replace: '|| term > 0)',
     scope: 'node',
@@ -93,7 +93,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'saved lost messages are not reported',
-    file: 'broker/group/loss-report',
+    file: 'broker/foundation/group/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
     scope: 'node',
@@ -110,20 +110,24 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'loss reports are not synced in async flush',
-    file: 'broker/replication/flush-changes',
+    file: 'broker/foundation/replication/flush-changes',
     find: 'return isEarlyAckCommand(command) ||',
     replace: 'return',
-    and: { file: 'broker/replication/flush-changes', find: ' || isEarlyAckCommand(command)', replace: '' },
+    and: { file: 'broker/foundation/replication/flush-changes', find: ' || isEarlyAckCommand(command)', replace: '' },
     scope: 'node',
     modes: { flush: 'async', replication: 'async' },
     reference: 'KIP-966: unreported data loss',
   },
   {
     name: 'early acknowledgements start without being recorded in the log',
-    file: 'broker/replication/early-gate',
+    file: 'broker/foundation/replication/early-gate',
     find: ' && earlyTerm === term)',
     replace: ')',
-    and: { file: 'broker/replication/early-gate', find: 'await succeeds(group.announce(term))', replace: 'true' },
+    and: {
+      file: 'broker/foundation/replication/early-gate',
+      find: 'await succeeds(group.announce(term))',
+      replace: 'true',
+    },
     scope: 'node',
     reference: "Kafka, RocketMQ: leader-only acknowledgements are silently lost with the leader's disk",
   },
@@ -137,7 +141,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'retention deletes pending delayed and half messages',
-    file: 'broker/maintenance/retention-service',
+    file: 'broker/foundation/maintenance/retention-service',
     find: 'await this.#rewriteBefore(offset, freeBytes)',
     replace: 'Infinity',
     scope: 'node',
@@ -145,7 +149,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'followers ignore the replicated log start',
-    file: 'broker/maintenance/log-start-mover',
+    file: 'broker/foundation/maintenance/log-start-mover',
     find: 'if (offset > state.store.endOffset)',
     replace: 'if (!this.#deps.leadership.isReady)',
     scope: 'node',
@@ -161,7 +165,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledged but unreplicated bytes are unbounded',
-    file: 'broker/replication/early-acks',
+    file: 'broker/foundation/replication/early-acks',
     find: 'this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || ',
     replace: '',
     scope: 'node',
@@ -169,7 +173,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'in-flight proposal bytes are unbounded',
-    file: 'broker/replication/proposals',
+    file: 'broker/foundation/replication/proposals',
     find: '!shares.fits(owner, bytes, options.maxInFlightBytes)',
     replace: 'bytes < 0',
     scope: 'node',
@@ -177,7 +181,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the send queue is unbounded',
-    file: 'broker/replication/admission',
+    file: 'broker/foundation/replication/admission',
     find: '!this.#shares.fits(owner, 1, this.#max)',
     replace: 'this.#max < 0',
     scope: 'node',
@@ -185,7 +189,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'held pull requests are unbounded',
-    file: 'broker/consume/pull',
+    file: 'broker/messaging/consume/pull',
     find: 'polls.readerCount < options.maxHeldPulls &&',
     replace: '',
     scope: 'node',
@@ -209,7 +213,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'delayed messages are delivered immediately',
-    file: 'broker/schedule/delay-schedule',
+    file: 'broker/messaging/schedule/delay-schedule',
     find: 'if (dueMs > clock.monotonicMs()) {',
     replace: 'if (dueMs < 0) {',
     scope: 'node',
@@ -217,7 +221,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a POP acknowledgement succeeds before it is committed',
-    file: 'broker/pop/ack',
+    file: 'broker/messaging/pop/ack',
     find: 'await change(key, left, popChanges.ack(key, left))',
     replace: 'change(key, left, popChanges.ack(key, left)).catch(() => undefined)',
     scope: 'node',
@@ -225,7 +229,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'an ordered POP ignores unacknowledged messages',
-    file: 'broker/pop/ordered-pops',
+    file: 'broker/messaging/pop/ordered-pops',
     find: 'return this.unblocksAtMs(queue) > nowMs',
     replace: 'return this.unblocksAtMs(queue) > nowMs + Infinity',
     scope: 'node',
@@ -233,7 +237,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a recall succeeds before it is committed',
-    file: 'broker/schedule/timer-schedule',
+    file: 'broker/messaging/schedule/timer-schedule',
     find: 'await this.#propose(found, [], receipt?.(found.length > 0), owner)',
     replace: 'this.#propose(found, []).catch(() => undefined); return true',
     scope: 'node',
@@ -241,7 +245,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'timers are skipped after a forward clock jump',
-    file: 'broker/schedule/timer-schedule',
+    file: 'broker/messaging/schedule/timer-schedule',
     find: 'const due = await timers.due(clock.nowMs(), LIST_TIMERS)',
     replace:
       'const due = (await timers.due(clock.nowMs(), LIST_TIMERS)).filter((timer) => timer.dueMs > clock.nowMs() - 600_000)',
@@ -250,7 +254,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumers keep their offsets when a topic is recreated',
-    file: 'broker/consume/pull-resets',
+    file: 'broker/messaging/consume/pull-resets',
     find: 'this.#add({ topic, group, queueId, to: 0, from: undefined, isRestart: true }, owner)',
     replace: 'void 0',
     scope: 'node',
@@ -266,7 +270,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "sends are accepted after their topic's deletion is proposed",
-    file: 'broker/replication/proposals',
+    file: 'broker/foundation/replication/proposals',
     find: 'if (closing !== undefined)',
     replace: 'if (closing === null)',
     scope: 'node',
@@ -274,7 +278,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a retried send is not looked up in the producer session',
-    file: 'broker/deduplication/deduplicator',
+    file: 'broker/messaging/deduplication/deduplicator',
     find: 'if (stored !== undefined)',
     replace: 'if (stored === null)',
     scope: 'node',
@@ -282,7 +286,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a retried send does not wait for its uncommitted original',
-    file: 'broker/deduplication/deduplicator',
+    file: 'broker/messaging/deduplication/deduplicator',
     find: 'sequence >= pending.end',
     replace: 'sequence >= 0',
     scope: 'node',
@@ -290,7 +294,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the deduplication window ignores stored messages',
-    file: 'broker/deduplication/deduplicator',
+    file: 'broker/messaging/deduplication/deduplicator',
     find: 'nowMs - entry[1] < windowMs',
     replace: 'nowMs - entry[1] < -Infinity',
     scope: 'node',
@@ -298,7 +302,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a repeated QoS 2 publish is stored again',
-    file: 'broker/mqtt/sessions',
+    file: 'broker/extensions/mqtt/sessions',
     find: 'session.unreleased.has(packetId)',
     replace: 'false',
     scope: 'node',
@@ -306,7 +310,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a JMS transaction commits its sends without its acknowledgements',
-    file: 'broker/jms/destinations-table',
+    file: 'broker/extensions/jms/destinations-table',
     find: 'this.#changes.settle({ settlements })',
     replace: 'void settlements',
     scope: 'node',
@@ -314,7 +318,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a JMS take does not bind its message groups',
-    file: 'broker/jms/destinations-table',
+    file: 'broker/extensions/jms/destinations-table',
     find: 'this.messageGroups.bind(consumer.group, keys, id)',
     replace: 'void 0',
     scope: 'node',
@@ -322,7 +326,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the release of an ordered POP leaves its queue blocked',
-    file: 'broker/pop/ordered-pops',
+    file: 'broker/messaging/pop/ordered-pops',
     find: 'Math.min(last, row?.releasedMs ?? Infinity)',
     replace: 'last',
     scope: 'node',
@@ -338,7 +342,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a backlog limit ignores the messages that are stored',
-    file: 'broker/retention/gates',
+    file: 'broker/extensions/topic-limits/gates',
     find: 'base[part] + arrived[part] + held[part]',
     replace: 'held[part]',
     scope: 'node',
@@ -363,7 +367,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a member that does not respond counts as upgraded',
-    file: 'broker/upgrade/feature',
+    file: 'broker/foundation/upgrade/feature',
     find: 'response.meta > 0 ? response.meta : null',
     replace: 'response.meta > 0 ? response.meta : featureLevel.supported',
     scope: 'node',
@@ -371,7 +375,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'compaction keeps the messages that an earlier pass has kept',
-    file: 'broker/compaction/cleaner',
+    file: 'broker/extensions/compaction/cleaner',
     find: 'latest.get(key) > queueOffset',
     replace: 'latest.get(key) > queueOffset && queueOffset >= row.cleaned',
     scope: 'node',
@@ -379,7 +383,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a lite topic continues after a message that is in flight',
-    file: 'broker/lite/keys',
+    file: 'broker/extensions/lite/keys',
     find: 'visibleMs.findIndex((one) => one !== ACKED)',
     replace: '-1',
     scope: 'node',

@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const tierMutants: readonly Mutant[] = [
   {
     name: 'retention deletes segments that are not uploaded',
-    file: 'broker/tier/service',
+    file: 'broker/extensions/tier/service',
     find: 'Math.min(a, b), tieredTopics.uploadedOffset)',
     replace: 'Math.min(a, b), Infinity)',
     scope: 'tier',
@@ -12,7 +12,7 @@ export const tierMutants: readonly Mutant[] = [
   },
   {
     name: 'the collector deletes objects that were uploaded after its claim',
-    file: 'broker/tier/claims',
+    file: 'broker/extensions/tier/claims',
     find: 'name.epoch >= epoch',
     replace: 'name.epoch > epoch',
     scope: 'tier',
@@ -20,7 +20,7 @@ export const tierMutants: readonly Mutant[] = [
   },
   {
     name: 'tiered pages are served without their checksum being verified',
-    file: 'broker/tier/objects',
+    file: 'broker/extensions/tier/objects',
     find: 'checksum(key, page, stored.subarray(at, end)) !== stored.readUInt32BE(end)',
     replace: 'false',
     scope: 'tier',

@@ -2,7 +2,7 @@
  * Runs the production code of broker groups and their name servers in one process, with simulated time, network and
  * disks.
  */
-import type { AnyFeature } from '../../src/broker/api/feature.ts'
+import type { AnyFeature } from '../../src/broker/foundation/api/feature.ts'
 import { startBroker } from '../../src/server/main.ts'
 import { present } from '../../src/lib/assert.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'

@@ -1,6 +1,6 @@
 /** Configuration of a simulated node: a local cluster with short timeouts and small segments. */
-import type { FixedLimits } from '../../src/broker/config/fixed-limits.ts'
-import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
+import type { FixedLimits } from '../../src/broker/foundation/config/fixed-limits.ts'
+import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/foundation/config/options.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import type { Mode } from '../seed-run.ts'
 import type { FlushBounds } from './write-log.ts'

@@ -4,7 +4,7 @@ import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
 import { declaredLossOf, type DeclaredLoss } from './declared-loss.ts'
-import type { GroupChange } from '../../src/client/admin/member-admin.ts'
+import type { GroupChange } from '../../src/client/admin/brokers/member-admin.ts'
 import { addressOf, BROKER, PEER_PORT, type Machine } from './machine.ts'
 import type { Modes } from './node-options.ts'
 

@@ -7,7 +7,7 @@
  * A copy counts even if it was lost later, so a delayed response faces no stricter check. During a mode change the
  * weakest mode applies. Copies on non-voters also count.
  */
-import { IN_OTHER_LOG } from '../../src/broker/deduplication/topic-windows.ts'
+import { IN_OTHER_LOG } from '../../src/broker/messaging/deduplication/topic-windows.ts'
 import { decodeOffsetMessageId } from '../../src/message/message-id.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Scheduler } from '../runtime/scheduler.ts'

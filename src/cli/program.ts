@@ -11,80 +11,116 @@ interface Entry {
 /** The commands by task, in the order of the help text. */
 const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
   'Run servers': {
-    up: { summary: 'start a local cluster', load: () => import('./commands/up.ts') },
-    init: { summary: 'write the configuration of a cluster, group or node', load: () => import('./commands/init.ts') },
-    namesrv: { summary: 'start a name server', load: () => import('./commands/namesrv.ts') },
-    broker: { summary: 'start a broker node', load: () => import('./commands/broker.ts') },
-    proxy: { summary: 'start a proxy for gRPC and remoting clients', load: () => import('./commands/proxy.ts') },
-    console: { summary: 'serve the web console and the HTTP API', load: () => import('./commands/console.ts') },
+    up: { summary: 'start a local cluster', load: () => import('./commands/servers/up.ts') },
+    init: {
+      summary: 'write the configuration of a cluster, group or node',
+      load: () => import('./commands/servers/init.ts'),
+    },
+    namesrv: { summary: 'start a name server', load: () => import('./commands/servers/namesrv.ts') },
+    broker: { summary: 'start a broker node', load: () => import('./commands/servers/broker.ts') },
+    proxy: {
+      summary: 'start a proxy for gRPC and remoting clients',
+      load: () => import('./commands/servers/proxy.ts'),
+    },
+    console: { summary: 'serve the web console and the HTTP API', load: () => import('./commands/servers/console.ts') },
   },
   'Work with messages': {
-    produce: { summary: 'send messages to a topic', load: () => import('./commands/produce.ts') },
-    consume: { summary: 'print messages from a topic', load: () => import('./commands/consume.ts') },
-    message: { summary: 'look up messages by ID, key, tag or offset', load: () => import('./commands/message.ts') },
-    dlq: { summary: 'list or resend dead-letter messages', load: () => import('./commands/dlq.ts') },
-    topic: { summary: 'manage topics, and show their rates and queues', load: () => import('./commands/topic.ts') },
-    group: { summary: 'manage consumer groups, their offsets and filters', load: () => import('./commands/group.ts') },
+    produce: { summary: 'send messages to a topic', load: () => import('./commands/messages/produce.ts') },
+    consume: { summary: 'print messages from a topic', load: () => import('./commands/messages/consume.ts') },
+    message: {
+      summary: 'look up messages by ID, key, tag or offset',
+      load: () => import('./commands/messages/message.ts'),
+    },
+    dlq: { summary: 'list or resend dead-letter messages', load: () => import('./commands/messages/dlq.ts') },
+    topic: {
+      summary: 'manage topics, and show their rates and queues',
+      load: () => import('./commands/messages/topic.ts'),
+    },
+    group: {
+      summary: 'manage consumer groups, their offsets and filters',
+      load: () => import('./commands/messages/group.ts'),
+    },
   },
   'Control access and resources': {
-    user: { summary: 'manage users', load: () => import('./commands/user.ts') },
-    acl: { summary: 'manage access control rules', load: () => import('./commands/acl.ts') },
-    audit: { summary: 'list administrative changes', load: () => import('./commands/audit.ts') },
+    user: { summary: 'manage users', load: () => import('./commands/access/user.ts') },
+    acl: { summary: 'manage access control rules', load: () => import('./commands/access/acl.ts') },
+    audit: { summary: 'list administrative changes', load: () => import('./commands/access/audit.ts') },
     cert: {
       summary: 'issue and renew certificates, and rotate the CA',
-      load: () => import('./commands/cert.ts'),
+      load: () => import('./commands/access/cert.ts'),
     },
     quota: {
       summary: 'manage the quotas of users, topics and consumer groups',
-      load: () => import('./commands/quota.ts'),
+      load: () => import('./commands/access/quota.ts'),
     },
     usage: {
       summary: 'show memory budgets, and list or delete what clients have created',
-      load: () => import('./commands/usage.ts'),
+      load: () => import('./commands/access/usage.ts'),
     },
   },
   'Operate a cluster': {
-    status: { summary: 'show the health of broker groups and nodes', load: () => import('./commands/status.ts') },
-    doctor: { summary: 'check a cluster and suggest fixes', load: () => import('./commands/doctor.ts') },
+    status: {
+      summary: 'show the health of broker groups and nodes',
+      load: () => import('./commands/cluster/status.ts'),
+    },
+    doctor: { summary: 'check a cluster and suggest fixes', load: () => import('./commands/cluster/doctor.ts') },
     cluster: {
       summary: 'list broker groups, and move metadata and data between them',
-      load: () => import('./commands/cluster.ts'),
+      load: () => import('./commands/cluster/cluster.ts'),
     },
-    config: { summary: 'show or change broker and name server settings', load: () => import('./commands/config.ts') },
+    config: {
+      summary: 'show or change broker and name server settings',
+      load: () => import('./commands/cluster/config.ts'),
+    },
     member: {
       summary: 'manage the members and the leader of a broker group',
-      load: () => import('./commands/member.ts'),
+      load: () => import('./commands/cluster/member.ts'),
     },
-    mode: { summary: 'show or change the flush and replication modes', load: () => import('./commands/mode.ts') },
-    upgrade: { summary: 'show or finalize a rolling upgrade', load: () => import('./commands/upgrade.ts') },
-    tier: { summary: 'show the state of tiered storage', load: () => import('./commands/tier.ts') },
-    clean: { summary: 'delete expired data now', load: () => import('./commands/clean.ts') },
-    call: { summary: 'call a broker operation by name', load: () => import('./commands/call.ts') },
+    mode: {
+      summary: 'show or change the flush and replication modes',
+      load: () => import('./commands/cluster/mode.ts'),
+    },
+    upgrade: { summary: 'show or finalize a rolling upgrade', load: () => import('./commands/cluster/upgrade.ts') },
+    tier: { summary: 'show the state of tiered storage', load: () => import('./commands/cluster/tier.ts') },
+    clean: { summary: 'delete expired data now', load: () => import('./commands/cluster/clean.ts') },
+    call: { summary: 'call a broker operation by name', load: () => import('./commands/cluster/call.ts') },
   },
   'Back up, migrate and recover': {
     backup: {
       summary: 'back up broker groups, and restore them to a chosen time',
-      load: () => import('./commands/backup.ts'),
+      load: () => import('./commands/recovery/backup.ts'),
     },
-    migrate: { summary: 'convert the store of a stopped RocketMQ broker', load: () => import('./commands/migrate.ts') },
+    migrate: {
+      summary: 'convert the store of a stopped RocketMQ broker',
+      load: () => import('./commands/recovery/migrate.ts'),
+    },
     metadata: {
       summary: 'export or import topics, groups and offsets as RocketMQ files',
-      load: () => import('./commands/metadata.ts'),
+      load: () => import('./commands/recovery/metadata.ts'),
     },
     mirror: {
       summary: 'copy topics from another cluster, and promote the copy',
-      load: () => import('./commands/mirror.ts'),
+      load: () => import('./commands/recovery/mirror.ts'),
     },
-    lost: { summary: 'list or resend messages lost in a failover', load: () => import('./commands/lost.ts') },
-    recover: { summary: 'recover a group after permanent node loss', load: () => import('./commands/recover.ts') },
+    lost: { summary: 'list or resend messages lost in a failover', load: () => import('./commands/recovery/lost.ts') },
+    recover: {
+      summary: 'recover a group after permanent node loss',
+      load: () => import('./commands/recovery/recover.ts'),
+    },
   },
   'Measure and test': {
-    probe: { summary: 'send test messages and report their latency', load: () => import('./commands/probe.ts') },
-    bench: { summary: 'benchmark sending or consuming', load: () => import('./commands/bench.ts') },
-    compare: { summary: 'compare the speed and durability of all modes', load: () => import('./commands/compare.ts') },
+    probe: {
+      summary: 'send test messages and report their latency',
+      load: () => import('./commands/measure/probe.ts'),
+    },
+    bench: { summary: 'benchmark sending or consuming', load: () => import('./commands/measure/bench.ts') },
+    compare: {
+      summary: 'compare the speed and durability of all modes',
+      load: () => import('./commands/measure/compare.ts'),
+    },
     verify: {
       summary: 'check a cluster for message loss while you inject faults',
-      load: () => import('./commands/verify.ts'),
+      load: () => import('./commands/measure/verify.ts'),
     },
   },
 }

@@ -1,7 +1,7 @@
 /** The TLS settings and credentials for admin requests to a local cluster. */
 import { readFileSync } from 'node:fs'
 import type { ClientTls } from '../client/core/client-tls.ts'
-import { accessOptions } from '../broker/config/options-access.ts'
+import { accessOptions } from '../broker/foundation/config/options-access.ts'
 import type { EnvironmentCredentials } from '../process/environment-credentials.ts'
 import { planErrors } from './cluster-plan.ts'
 

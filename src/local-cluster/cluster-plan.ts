@@ -1,6 +1,6 @@
 /** Computes the layout of a local cluster: its nodes, ports and data directories. */
 import { inspect } from 'node:util'
-import { parseSyncMode } from '../broker/metadata/group-mode.ts'
+import { parseSyncMode } from '../broker/foundation/metadata/group-mode.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { optionalProtocols, type ProtocolName, type ProtocolPorts, protocolPortsOf } from './optional-protocols.ts'
 

@@ -1,6 +1,6 @@
 /** The lines with which RocketMQ's servers report their start. Tutorials and scripts wait for these exact words. */
-import type { BrokerOptions } from '../broker/config/options.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import { systemClock, type Timer } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
 import { STANDARD_OUTPUT, writeOut } from './safe-output.ts'

@@ -5,8 +5,8 @@
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { formatAddress } from '../broker/config/options-values.ts'
-import type { BrokerConfiguration, BrokerOptions } from '../broker/config/options.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
+import type { BrokerConfiguration, BrokerOptions } from '../broker/foundation/config/options.ts'
 import { canonicalIp, isDialable, isLoopback, isWildcard } from '../lib/hosts.ts'
 import { invalidOptions } from '../lib/options.ts'
 

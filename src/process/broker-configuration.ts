@@ -1,7 +1,7 @@
 /** Loads a broker's configuration from its file, environment, command line, host and data directory. */
 import { storedGroup } from '../server/stored-group.ts'
-import { type BrokerConfiguration, brokerKeys, readBrokerOptions } from '../broker/config/options.ts'
-import { brokerOptionTable } from '../broker/config/options-table.ts'
+import { type BrokerConfiguration, brokerKeys, readBrokerOptions } from '../broker/foundation/config/options.ts'
+import { brokerOptionTable } from '../broker/foundation/config/options-table.ts'
 import { override, type Properties, type PropertyEntry } from '../lib/properties.ts'
 import { withEnvironment } from './environment-settings.ts'
 import { withAddressServer } from './java-properties.ts'

@@ -1,6 +1,6 @@
 /** Runs a broker node as a process: startup, status reports to the supervisor, and shutdown. */
-import { formatAddress } from '../broker/config/options-values.ts'
-import type { BrokerConfiguration } from '../broker/config/options.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
+import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
 import { startBroker } from '../server/main.ts'
 import type { RunningBroker } from '../server/running-broker.ts'
 import { systemClock } from '../lib/clock.ts'

@@ -2,7 +2,7 @@
  * The IPC protocol between a node process and its supervisor. The channel also signals liveness: the node shuts down
  * gracefully when it disconnects.
  */
-import { parseSyncMode } from '../broker/metadata/group-mode.ts'
+import { parseSyncMode } from '../broker/foundation/metadata/group-mode.ts'
 import type { BrokerStatus } from '../server/running-broker.ts'
 import { notifySupervisor } from './notify-supervisor.ts'
 

@@ -1,6 +1,6 @@
 /** Host information from which default option values are derived. */
 import { homedir, hostname, networkInterfaces, totalmem } from 'node:os'
-import type { Machine } from '../broker/config/options.ts'
+import type { Machine } from '../broker/foundation/config/options.ts'
 import { javaProperties } from './java-properties.ts'
 
 export function thisMachine(): Machine {

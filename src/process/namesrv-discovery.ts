@@ -1,6 +1,6 @@
 /** Finds name servers through DNS or an HTTP address server (RocketMQ BrokerOuterAPI, DefaultTopAddressing). */
-import { type Address, formatAddress, parseAddresses } from '../broker/config/options-values.ts'
-import type { discoveryOptions } from '../broker/config/options-discovery.ts'
+import { type Address, formatAddress, parseAddresses } from '../broker/foundation/config/options-values.ts'
+import type { discoveryOptions } from '../broker/foundation/config/options-discovery.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'

@@ -1,5 +1,5 @@
 /** Start-up warnings about ports that are open to the network and credentials that travel in plain text. */
-import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { isLoopback } from '../lib/hosts.ts'
 import { type NamesrvOptions, verifiesNodeCertificates } from '../namesrv/options.ts'
 

@@ -1,5 +1,5 @@
 /** Finds this machine in `dLegerPeers`, so that all nodes of a group can share one configuration. */
-import type { PeerAddress } from '../broker/config/options-values.ts'
+import type { PeerAddress } from '../broker/foundation/config/options-values.ts'
 import { canonicalIp } from '../lib/hosts.ts'
 import { type AddressDeps, systemAddresses } from './broker-addresses.ts'
 

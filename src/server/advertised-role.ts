@@ -1,5 +1,5 @@
 /** The leadership state that this node advertises to name servers. */
-import type { Leadership } from '../broker/replication/leadership.ts'
+import type { Leadership } from '../broker/foundation/replication/leadership.ts'
 
 /**
  * A leader is advertised once the system topics and the cluster-wide metadata exist (`isInitialized`), or if it is read-only and cannot create them.

@@ -1,10 +1,10 @@
 /** Derives the configuration of Raft and the proposal pipeline from the broker options. */
 import { type RaftConfig, raftConfig, deriveTickTimes } from '../raft/protocol/config.ts'
 import type { Membership } from '../raft/protocol/types.ts'
-import type { ProposalOptions } from '../broker/replication/proposals.ts'
-import type { SlaveAcksDeps } from '../broker/replication/slave-acks.ts'
-import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
-import { configuredPeerAddresses } from '../broker/peers/peer-addresses.ts'
+import type { ProposalOptions } from '../broker/foundation/replication/proposals.ts'
+import type { SlaveAcksDeps } from '../broker/foundation/replication/slave-acks.ts'
+import { MASTER_NODE_ID, type BrokerOptions } from '../broker/foundation/config/options.ts'
+import { configuredPeerAddresses } from '../broker/foundation/peers/peer-addresses.ts'
 
 /**
  * Under load, AppendEntries messages carry the commit index. With the Raft default of 1 ms, moderate load would add two

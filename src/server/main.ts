@@ -7,8 +7,8 @@ import { configuredNodeNames } from '../net/tls/options.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
 import { childLog } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
-import { controlsAccess } from '../broker/config/options-access.ts'
-import { usesOutboundTls, type BrokerConfiguration, type BrokerOptions } from '../broker/config/options.ts'
+import { controlsAccess } from '../broker/foundation/config/options-access.ts'
+import { usesOutboundTls, type BrokerConfiguration, type BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { BrokerParts, RunningBroker } from './running-broker.ts'
 import { nodeFileSystem } from '../store/index.ts'
 
@@ -39,7 +39,7 @@ export async function startBroker(configuration: BrokerConfiguration, parts: Bro
 }
 
 export async function openPlainAcl(options: BrokerOptions, { fileSystem = nodeFileSystem, clock, log }: BrokerParts) {
-  const { PlainAclFiles } = await import('../broker/auth/plain-acl-files.ts')
+  const { PlainAclFiles } = await import('../broker/foundation/auth/plain-acl-files.ts')
   const innerCredentials = options.innerClientAuthenticationCredentials
   return PlainAclFiles.open({ paths: options.aclPaths, innerCredentials, fileSystem, clock, log })
 }

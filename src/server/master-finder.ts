@@ -8,8 +8,8 @@ import type { RemotingCommand } from '../remoting/command.ts'
 import type { Request } from '../remoting/connection.ts'
 import { JoinMasterResponseHeader } from '../remoting/headers/members.ts'
 import { RegisterBrokerResponseHeader } from '../remoting/headers/namesrv.ts'
-import { brokerError } from '../broker/common/errors.ts'
-import { parseAddress, type Address } from '../broker/config/options-values.ts'
+import { brokerError } from '../broker/foundation/common/errors.ts'
+import { parseAddress, type Address } from '../broker/foundation/config/options-values.ts'
 import { registerRequest, type RegisteredSelf } from './register-request.ts'
 
 export interface MasterFinderDeps {

@@ -3,16 +3,16 @@
  * upgrades and configuration changes.
  */
 import type { Tables } from '../broker/features.ts'
-import { featureLevelCommand } from '../broker/metadata/feature-level.ts'
+import { featureLevelCommand } from '../broker/foundation/metadata/feature-level.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { SystemTopic } from '../message/topic-name.ts'
-import type { Leadership } from '../broker/replication/leadership.ts'
-import type { Command, Proposals } from '../broker/common/ports.ts'
-import type { BrokerOptions } from '../broker/config/options.ts'
-import { systemTopics, type TopicConfig } from '../broker/metadata/topics.ts'
-import { type User, userCommands } from '../broker/auth/users.ts'
+import type { Leadership } from '../broker/foundation/replication/leadership.ts'
+import type { Command, Proposals } from '../broker/foundation/common/ports.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { systemTopics, type TopicConfig } from '../broker/foundation/metadata/topics.ts'
+import { type User, userCommands } from '../broker/foundation/auth/users.ts'
 
 export interface MetadataInitDeps {
   readonly tables: Pick<Tables, 'topics' | 'users' | 'featureLevel'>

@@ -18,7 +18,7 @@ import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
 import { RequestCode, ResponseCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/connection.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
-import type { TopicConfig } from '../broker/metadata/topics.ts'
+import type { TopicConfig } from '../broker/foundation/metadata/topics.ts'
 import { type QueueMapping, type RegisteredSelf, registerRequest, type Registration } from './register-request.ts'
 import { Perm } from '../lib/topic-flags.ts'
 

@@ -1,6 +1,6 @@
 /** Opens a node's CommitLog and records any data loss that the last shutdown may have caused. */
 import { type CommitLog, type DataDirectory, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../store/index.ts'
-import type { SlowDisk } from '../broker/group/slow-disk.ts'
+import type { SlowDisk } from '../broker/foundation/group/slow-disk.ts'
 import { LogTrust } from './log-trust.ts'
 import type { NodeStateDeps, StateFiles } from './node-state.ts'
 

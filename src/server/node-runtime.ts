@@ -2,16 +2,16 @@
 import type { Tables } from '../broker/features.ts'
 import { frameTimestampMs } from '../message/entry-frame.ts'
 import type { Role } from '../raft/protocol/types.ts'
-import type { TruncatedQueues } from '../broker/consume/truncated-queues.ts'
-import type { Leadership } from '../broker/replication/leadership.ts'
+import type { TruncatedQueues } from '../broker/messaging/consume/truncated-queues.ts'
+import type { Leadership } from '../broker/foundation/replication/leadership.ts'
 import type { NamesrvRejections, PeerRejections } from '../remoting/bodies/namesrv.ts'
 import type { NodeCore } from './node-core.ts'
-import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
-import type { FollowerRuntime, NodeRuntime } from '../broker/metrics/runtime-table.ts'
-import type { BrokerStats } from '../broker/stats/broker-stats.ts'
+import type { FollowerRuntime, NodeRuntime } from '../broker/management/metrics/runtime-table.ts'
+import type { BrokerStats } from '../broker/foundation/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
-import { type Ledger, pressureOf } from '../broker/limits/ledger.ts'
+import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
 
 export interface NodeRuntimeDeps {
   readonly options: BrokerOptions

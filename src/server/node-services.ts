@@ -1,10 +1,10 @@
 /** Builds the features of an open node from its parts, and serves their metrics. */
-import type { Declared } from '../broker/api/feature.ts'
+import type { Declared } from '../broker/foundation/api/feature.ts'
 import type { NodeContext, Services, Tables } from '../broker/features.ts'
-import { isOnlyCopy } from '../broker/maintenance/sole-replica.ts'
-import { metricsText } from '../broker/metrics/broker-metrics.ts'
-import type { ReplicatedState } from '../broker/node/replicated-state.ts'
-import { RunningFeatures } from '../broker/node/running-features.ts'
+import { isOnlyCopy } from '../broker/foundation/maintenance/sole-replica.ts'
+import { metricsText } from '../broker/management/metrics/broker-metrics.ts'
+import type { ReplicatedState } from '../broker/foundation/node/replicated-state.ts'
+import { RunningFeatures } from '../broker/foundation/node/running-features.ts'
 import { ThreadSandbox } from '../filter/script/thread-sandbox.ts'
 import { RemotingSource } from '../gateway/mirror/remoting-source.ts'
 import {

@@ -2,7 +2,7 @@
  * A node's persistent state: the data directory, log, hard state, derived indexes and replicated tables. They are
  * opened in this order and closed in reverse.
  */
-import { type ReplicatedState, supportedLevelOf } from '../broker/node/replicated-state.ts'
+import { type ReplicatedState, supportedLevelOf } from '../broker/foundation/node/replicated-state.ts'
 import { type HardState, emptyHardState } from '../raft/protocol/types.ts'
 import type { SnapshotMeta, SnapshotSource, StableStore } from '../raft/protocol/ports.ts'
 import { errorCode } from '../lib/errors.ts'
@@ -41,10 +41,10 @@ import { DiskRetry } from './disk-retry.ts'
 import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { saveDiverged } from './save-uncommitted.ts'
-import type { BackupDeps } from '../broker/maintenance/backups.ts'
-import { SLOW_WINDOW_MS, SlowDisk } from '../broker/group/slow-disk.ts'
-import { FlushSwitch } from '../broker/replication/flush-switch.ts'
-import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BackupDeps } from '../broker/foundation/maintenance/backups.ts'
+import { SLOW_WINDOW_MS, SlowDisk } from '../broker/foundation/group/slow-disk.ts'
+import { FlushSwitch } from '../broker/foundation/replication/flush-switch.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { type BrokerParts, featuresOf } from './running-broker.ts'
 
 export interface NodeStateDeps {

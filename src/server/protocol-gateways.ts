@@ -1,5 +1,5 @@
 /** The optional listeners of a broker node or a proxy. Each is loaded only if it is enabled. */
-import type { GatewayConnection } from '../broker/api/shapes.ts'
+import type { GatewayConnection } from '../broker/foundation/api/shapes.ts'
 import type { ClusterApi } from '../gateway/routing/cluster-api.ts'
 import type { ProtocolGateway, ProtocolGatewayDeps } from '../gateway/routing/protocol-gateway.ts'
 import { grpcMetrics } from '../gateway/grpc/metrics.ts'
@@ -7,7 +7,7 @@ import type { Listeners } from '../net/listeners.ts'
 import type { Metric } from '../net/metrics/exposition.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { descriptorShare, maxConnectionsFor } from '../remoting/server.ts'
-import type { RegistryBudgets } from '../broker/limits/registries.ts'
+import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import type { ProxyPortsDeps } from './proxy-ports.ts'
 import type { BrokerParts } from './running-broker.ts'
 

@@ -1,6 +1,6 @@
 /** The client ports of RocketMQ's proxy, in a proxy process (cluster mode) or a broker node (local mode). */
-import { formatAddress } from '../broker/config/options-values.ts'
-import type { BrokerOptions } from '../broker/config/options.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { GrpcGateway, type GrpcGatewayDeps } from '../gateway/grpc/gateway.ts'
 import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
 import { errorMessage } from '../lib/errors.ts'

@@ -3,9 +3,9 @@ import { crc32 } from 'node:zlib'
 import { STATIC_SCOPE } from '../message/topic-name.ts'
 import { RequestCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/connection.ts'
-import type { BrokerOptions } from '../broker/config/options.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
-import type { TopicConfig } from '../broker/metadata/topics.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
+import type { TopicConfig } from '../broker/foundation/metadata/topics.ts'
 
 export interface RegisteredSelf {
   readonly clusterName: string

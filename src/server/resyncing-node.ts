@@ -4,11 +4,11 @@
  */
 import { deferred } from '../lib/deferred.ts'
 import { errorCode, toError } from '../lib/errors.ts'
-import { LiveConfiguration } from '../broker/config/live-configuration.ts'
-import type { BrokerConfiguration } from '../broker/config/options.ts'
+import { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
+import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
 import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
 import { BrokerNode } from './broker-node.ts'
-import type { BrokerApi } from '../broker/api/broker-api.ts'
+import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 
 export class ResyncingNode implements RunningBroker {
   /** Shared across restarts, so that run-time changes are preserved. */

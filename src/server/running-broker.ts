@@ -1,5 +1,5 @@
 /** The interface between a broker node and its host process. */
-import type { AnyFeature } from '../broker/api/feature.ts'
+import type { AnyFeature } from '../broker/foundation/api/feature.ts'
 import { features, type NodeContext } from '../broker/features.ts'
 import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -9,10 +9,10 @@ import type { Random } from '../lib/prng.ts'
 import type { Sockets } from '../net/sockets.ts'
 import type { CertificateFiles } from '../net/tls/certificate-files.ts'
 import type { FileSystem, OpenDatabase } from '../store/index.ts'
-import type { PlainAcl } from '../broker/auth/plain-acl.ts'
-import { type Address, formatAddress } from '../broker/config/options-values.ts'
-import type { Mode } from '../broker/config/mode.ts'
-import type { BrokerApi } from '../broker/api/broker-api.ts'
+import type { PlainAcl } from '../broker/foundation/auth/plain-acl.ts'
+import { type Address, formatAddress } from '../broker/foundation/config/options-values.ts'
+import type { Mode } from '../broker/foundation/config/mode.ts'
+import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 
 export interface NodeSockets {
   readonly sockets: Sockets

@@ -24,10 +24,10 @@ import {
   saveQueueStarts,
   storeErrors,
 } from '../store/index.ts'
-import { brokerError } from '../broker/common/errors.ts'
-import { decodeMembership, encodeMembership } from '../broker/replication/raft-log.ts'
-import type { BrokerOptions } from '../broker/config/options.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
+import { brokerError } from '../broker/foundation/common/errors.ts'
+import { decodeMembership, encodeMembership } from '../broker/foundation/replication/raft-log.ts'
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { BrokerParts } from './running-broker.ts'
 import {
   areTablesLost,

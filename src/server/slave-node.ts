@@ -13,14 +13,14 @@ import { RemotingClient } from '../remoting/client.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
-import { LiveConfiguration } from '../broker/config/live-configuration.ts'
-import type { BrokerConfiguration, BrokerOptions } from '../broker/config/options.ts'
+import { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
+import type { BrokerConfiguration, BrokerOptions } from '../broker/foundation/config/options.ts'
 import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
 import { BrokerNode } from './broker-node.ts'
 import { MasterFinder } from './master-finder.ts'
 import { selfOf } from './register-request.ts'
-import type { BrokerApi } from '../broker/api/broker-api.ts'
-import { brokerError } from '../broker/common/errors.ts'
+import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
+import { brokerError } from '../broker/foundation/common/errors.ts'
 
 const DISCOVERY_PERIOD_MS = 1_000
 const REQUEST_TIMEOUT_MS = 3_000

@@ -15,9 +15,9 @@ import {
   type SnapshotHeader,
   type WriteRetry,
 } from '../store/index.ts'
-import type { BackupRequest, BackupSource } from '../broker/maintenance/backups.ts'
-import { brokerError } from '../broker/common/errors.ts'
-import { encodeMembership, membershipEntry } from '../broker/replication/raft-log.ts'
+import type { BackupRequest, BackupSource } from '../broker/foundation/maintenance/backups.ts'
+import { brokerError } from '../broker/foundation/common/errors.ts'
+import { encodeMembership, membershipEntry } from '../broker/foundation/replication/raft-log.ts'
 import type { StateFiles } from './node-state.ts'
 import { saveUncommitted } from './save-uncommitted.ts'
 import { stageReceivedSnapshot } from './staged-snapshot.ts'

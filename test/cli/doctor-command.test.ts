@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { register } from '../../src/cli/commands/doctor.ts'
+import { register } from '../../src/cli/commands/cluster/doctor.ts'
 import { startCluster } from '../../src/index.ts'
 import { diagnose } from '../../src/tools/doctor/diagnose.ts'
 import type { ObservedNamesrv, ObservedNode } from '../../src/tools/doctor/observe.ts'

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { register as config } from '../../src/cli/commands/config.ts'
-import { register as group } from '../../src/cli/commands/group.ts'
-import { register as mode } from '../../src/cli/commands/mode.ts'
-import { register as topic } from '../../src/cli/commands/topic.ts'
+import { register as config } from '../../src/cli/commands/cluster/config.ts'
+import { register as group } from '../../src/cli/commands/messages/group.ts'
+import { register as mode } from '../../src/cli/commands/cluster/mode.ts'
+import { register as topic } from '../../src/cli/commands/messages/topic.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { runWith } from '../support/terminal.ts'
 

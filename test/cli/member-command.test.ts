@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream'
 import { Command } from 'commander'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { register } from '../../src/cli/commands/member.ts'
+import { register } from '../../src/cli/commands/cluster/member.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 

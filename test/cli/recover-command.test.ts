@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { register as recover } from '../../src/cli/commands/recover.ts'
+import { register as recover } from '../../src/cli/commands/recovery/recover.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { FakeCluster, type FakeNode } from '../support/fake-broker.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { describeNodes } from '../../src/cli/commands/status.ts'
+import { describeNodes } from '../../src/cli/commands/cluster/status.ts'
 import type { BrokerNode } from '../../src/client/admin/admin.ts'
 
 function node(brokerId: number, rows?: Readonly<Record<string, string>>): BrokerNode {

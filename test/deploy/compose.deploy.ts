@@ -1,7 +1,7 @@
 /** Runs the services that `docker-compose config` renders, and uses them from the "host" through the published ports. */
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { AdminConnection } from '../../src/client/admin/connection.ts'
+import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { Load } from './load.ts'

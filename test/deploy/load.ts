@@ -1,7 +1,7 @@
 /** Sends and consumes continuously, then checks that every acknowledged message was delivered. */
 import { randomUUID } from 'node:crypto'
 import { expect } from 'vitest'
-import { AdminConnection } from '../../src/client/admin/connection.ts'
+import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { succeeded } from '../../src/client/core/broker-client.ts'
 import { Admin, type ClientOptions, Producer, PushConsumer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'

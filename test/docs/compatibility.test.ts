@@ -4,7 +4,7 @@ import { bindings } from '../../src/gateway/remoting/routes.ts'
 import { unsupportedReason } from '../../src/gateway/remoting/unsupported-requests.ts'
 import { startCluster } from '../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
-import { withRemoting } from '../cluster/admin-calls.ts'
+import { withRemoting } from '../cluster/support/admin-calls.ts'
 import { expectReferencePage, readPage } from './pages.ts'
 
 const sentToClients = new Set<number>([

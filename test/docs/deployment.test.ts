@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
+import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/foundation/config/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { codeBlocks, readPage } from './pages.ts'
 

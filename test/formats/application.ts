@@ -1,7 +1,7 @@
 /** What applications leave in the node of the fixtures, and what they must find there with any later build. */
 import { expect } from 'vitest'
-import { ForwardedSession } from '../../src/broker/api/context.ts'
-import { MirrorAdmin } from '../../src/client/admin/mirrors.ts'
+import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
+import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import {
   Access,
   Admin,

@@ -1,7 +1,7 @@
 /** Lists the formats that this build has, and those that fixtures contain, under the same names. */
 import { parseSync, Visitor } from 'oxc-parser'
-import { decodeCommand } from '../../src/broker/metadata/command-codec.ts'
-import { PeerFrameKind } from '../../src/broker/peers/peer-wire.ts'
+import { decodeCommand } from '../../src/broker/foundation/metadata/command-codec.ts'
+import { PeerFrameKind } from '../../src/broker/foundation/peers/peer-wire.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { isObject, isString } from '../../src/lib/guards.ts'
 import { frameCommand, FrameKind, frameKind } from '../../src/message/entry-frame.ts'

@@ -1,6 +1,6 @@
 /** Reads log frames as a replica does, and describes what each of them means. */
-import { entryReader, StateMachine } from '../../src/broker/replication/state-machine.ts'
-import { decodeMembership } from '../../src/broker/replication/raft-log.ts'
+import { entryReader, StateMachine } from '../../src/broker/foundation/replication/state-machine.ts'
+import { decodeMembership } from '../../src/broker/foundation/replication/raft-log.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'

@@ -1,7 +1,7 @@
 /** The node that writes the fixtures, and those that read them. */
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../src/lib/log.ts'

@@ -1,14 +1,24 @@
 /** The frames between the nodes of a group, and the calls that nodes and proxies forward. */
 import { connect } from 'node:net'
 import { expect } from 'vitest'
-import { ForwardedSession } from '../../src/broker/api/context.ts'
-import type { Operation } from '../../src/broker/api/operation.ts'
-import { decodeCall, decodeOutcome, encodeCall, encodeOutcome } from '../../src/broker/forwarding/call-codec.ts'
-import { proposeCommand } from '../../src/broker/forwarding/forwarded-commands.ts'
-import { NONCE_BYTES, PeerProofs } from '../../src/broker/peers/peer-auth.ts'
-import { helloOf, readHello, readRejection, removalOf } from '../../src/broker/peers/peer-handshake.ts'
-import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from '../../src/broker/peers/peer-wire.ts'
-import { decodeFixed, encodeFixed } from '../../src/broker/peers/raft-layout.ts'
+import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
+import type { Operation } from '../../src/broker/foundation/api/operation.ts'
+import {
+  decodeCall,
+  decodeOutcome,
+  encodeCall,
+  encodeOutcome,
+} from '../../src/broker/foundation/forwarding/call-codec.ts'
+import { proposeCommand } from '../../src/broker/foundation/forwarding/forwarded-commands.ts'
+import { NONCE_BYTES, PeerProofs } from '../../src/broker/foundation/peers/peer-auth.ts'
+import { helloOf, readHello, readRejection, removalOf } from '../../src/broker/foundation/peers/peer-handshake.ts'
+import {
+  encodePeerFrame,
+  type PeerFrame,
+  PeerFrameKind,
+  PeerFrameSplitter,
+} from '../../src/broker/foundation/peers/peer-wire.ts'
+import { decodeFixed, encodeFixed } from '../../src/broker/foundation/peers/raft-layout.ts'
 import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import { present } from '../../src/lib/assert.ts'
 import { describe, type Description, isObject } from '../../src/lib/guards.ts'

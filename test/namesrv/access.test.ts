@@ -1,7 +1,7 @@
 /** Access control of a secured name server, over real sockets. */
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { brokerOptionTable } from '../../src/broker/config/options-table.ts'
+import { brokerOptionTable } from '../../src/broker/foundation/config/options-table.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'

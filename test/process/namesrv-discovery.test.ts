@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { expect, onTestFinished, test } from 'vitest'
-import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { thisMachine } from '../../src/process/machine.ts'
 import { discoverNamesrvs } from '../../src/process/namesrv-discovery.ts'
 import { deferred } from '../../src/lib/deferred.ts'

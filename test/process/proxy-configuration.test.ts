@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { withLongFlags } from '../../src/cli/program.ts'
 import { loadBrokerConfiguration } from '../../src/process/broker-configuration.ts'
 import { thisMachine } from '../../src/process/machine.ts'

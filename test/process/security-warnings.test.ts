@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { brokerSecurityWarnings, namesrvSecurityWarnings } from '../../src/process/security-warnings.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { readNamesrvOptions } from '../../src/namesrv/options.ts'

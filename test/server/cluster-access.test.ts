@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { consumeOperations } from '../../src/broker/consume/operations.ts'
+import { consumeOperations } from '../../src/broker/messaging/consume/operations.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { raftConfigOf } from '../../src/server/core-options.ts'
-import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { machine } from '../support/machine.ts'
 

@@ -1,6 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { identityOf } from '../../src/server/node-identity.ts'
-import { type BrokerConfiguration, brokerFilePolicy, readBrokerOptions } from '../../src/broker/config/options.ts'
+import {
+  type BrokerConfiguration,
+  brokerFilePolicy,
+  readBrokerOptions,
+} from '../../src/broker/foundation/config/options.ts'
 import { checkAddresses } from '../../src/process/broker-addresses.ts'
 import { reviewArguments } from '../../src/lib/file-policy.ts'
 import { parseProperties } from '../../src/lib/properties.ts'

@@ -1,6 +1,6 @@
 /** A simulated machine with one node, whose disk persists across process restarts. */
 import type { Tables } from '../../src/broker/features.ts'
-import type { ReplicatedState } from '../../src/broker/node/replicated-state.ts'
+import type { ReplicatedState } from '../../src/broker/foundation/node/replicated-state.ts'
 import { openDataDirectory, openNodeState, type NodeState } from '../../src/server/node-state.ts'
 import type { BrokerParts } from '../../src/server/running-broker.ts'
 import { silentLog } from '../../src/lib/log.ts'

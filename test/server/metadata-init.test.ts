@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { MetadataInit } from '../../src/server/metadata-init.ts'
-import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { createHarness } from '../gateway/remoting/bindings/harness.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { NamesrvRegistration } from '../../src/server/namesrv-registration.ts'
-import { type TopicConfig, topicConfig } from '../../src/broker/metadata/topics.ts'
+import { type TopicConfig, topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { RequestCode, ResponseCode, SerializeType } from '../../src/remoting/codes.ts'
 import { RemotingCommand } from '../../src/remoting/command.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { encodeMembership } from '../../src/broker/replication/raft-log.ts'
+import { encodeMembership } from '../../src/broker/foundation/replication/raft-log.ts'
 import type { SnapshotSource } from '../../src/raft/protocol/ports.ts'
 import { archiveDamaged, openDataDirectory } from '../../src/server/node-state.ts'
 import { isDamage } from '../../src/store/index.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { limitOptions } from '../../src/broker/config/options-limits.ts'
-import { createTopics, topicConfig } from '../../src/broker/metadata/topics.ts'
+import { limitOptions } from '../../src/broker/foundation/config/options-limits.ts'
+import { createTopics, topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { Admin } from '../../src/client/index.ts'
 import { localNamesrvOptions } from '../../src/local-cluster/cluster-directory.ts'
 import { startNamesrv } from '../../src/process/start-namesrv.ts'

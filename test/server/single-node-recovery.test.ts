@@ -1,7 +1,7 @@
 /** Recovery from the last surviving replica: preconditions and crash safety. */
 import { describe, expect, test } from 'vitest'
 import { Lease } from '../../src/lib/buffer-pool.ts'
-import { decodeMembership, encodeMembership } from '../../src/broker/replication/raft-log.ts'
+import { decodeMembership, encodeMembership } from '../../src/broker/foundation/replication/raft-log.ts'
 import { SingleNodeRecovery } from '../../src/server/single-node-recovery.ts'
 import type { NodeState } from '../../src/server/node-state.ts'
 import { isRemoved } from '../../src/raft/membership/memberships.ts'
@@ -9,7 +9,7 @@ import { emptyHardState, type HardState, type Membership } from '../../src/raft/
 import type { PullResult } from '../../src/store/consumequeue/consume-queue-pull.ts'
 import { draftOf, withClockRunning } from '../store/commitlog/log-support.ts'
 import { Machine, options } from './machine.ts'
-import { entryReader, skippingUnrecoverable } from '../../src/broker/replication/state-machine.ts'
+import { entryReader, skippingUnrecoverable } from '../../src/broker/foundation/replication/state-machine.ts'
 
 const SEGMENT = '/store/commitlog/00000000000000000000'
 const ENTRIES = 6

@@ -1,17 +1,17 @@
 /** The forwarding of node n0, without sockets. */
-import { ForwardedSession } from '../../src/broker/api/context.ts'
-import type { CallOutcome, LeadershipState, Operation } from '../../src/broker/api/operation.ts'
+import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
+import type { CallOutcome, LeadershipState, Operation } from '../../src/broker/foundation/api/operation.ts'
 import {
   decodeCall,
   type DecodedCall,
   decodeOutcome,
   encodeCall,
   encodeOutcome,
-} from '../../src/broker/forwarding/call-codec.ts'
-import { Forwarder } from '../../src/broker/forwarding/forwarder.ts'
-import { Retrier } from '../../src/broker/forwarding/retrier.ts'
-import { LeaderLocator } from '../../src/broker/group/leader-locator.ts'
-import type { ServiceHandler } from '../../src/broker/peers/service-handlers.ts'
+} from '../../src/broker/foundation/forwarding/call-codec.ts'
+import { Forwarder } from '../../src/broker/foundation/forwarding/forwarder.ts'
+import { Retrier } from '../../src/broker/foundation/forwarding/retrier.ts'
+import { LeaderLocator } from '../../src/broker/foundation/group/leader-locator.ts'
+import type { ServiceHandler } from '../../src/broker/foundation/peers/service-handlers.ts'
 import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import { RequestDispatcher } from '../../src/gateway/remoting/request-dispatcher.ts'
 import type { Clock } from '../../src/lib/clock.ts'

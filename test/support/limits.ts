@@ -1,5 +1,5 @@
-import { limitOptions } from '../../src/broker/config/options-limits.ts'
-import { mqttOptions } from '../../src/broker/config/options-mqtt.ts'
+import { limitOptions } from '../../src/broker/foundation/config/options-limits.ts'
+import { mqttOptions } from '../../src/broker/foundation/config/options-mqtt.ts'
 
 /** The default limits, for tests that build tables without a node. */
 export const defaultLimits = {

@@ -1,5 +1,5 @@
 /** The default host environment for reading options in tests. */
-import type { Machine } from '../../src/broker/config/options.ts'
+import type { Machine } from '../../src/broker/foundation/config/options.ts'
 
 export const machine: Machine = {
   hostName: 'host',

@@ -1,5 +1,5 @@
 /** A leader's registration of a table of topics with a real name server, without a broker. */
-import { createTopics, topicConfig } from '../../src/broker/metadata/topics.ts'
+import { createTopics, topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { TopicRouteData } from '../../src/remoting/bodies/route.ts'

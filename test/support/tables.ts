@@ -1,5 +1,5 @@
 import { createTables, type Tables } from '../../src/broker/features.ts'
-import type { ReplicatedState } from '../../src/broker/node/replicated-state.ts'
+import type { ReplicatedState } from '../../src/broker/foundation/node/replicated-state.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { defaultLimits } from './limits.ts'
 

@@ -3,7 +3,7 @@
  * consumer, in the order of its key where that is promised, and not before it is due. No other message may reach it. The history
  * checker then compares the sends and deliveries with each read of the topic.
  */
-import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'
+import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import {
   Admin,
   AdminConnection,

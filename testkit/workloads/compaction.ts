@@ -2,8 +2,8 @@
  * Overwrites and deletes keys of a compacted topic while it is compacted. Checks that the latest message of each key outlives the
  * retention of the log at its queue offset and reaches a consumer, that a deleted key does not return, and that the rest is removed.
  */
-import { AdminConnection } from '../../src/client/admin/connection.ts'
-import { Messages, pullStored } from '../../src/client/admin/messages.ts'
+import { AdminConnection } from '../../src/client/admin/base/connection.ts'
+import { Messages, pullStored } from '../../src/client/admin/messages/messages.ts'
 import type { ReceivedMessage } from '../../src/client/core/received-message.ts'
 import { Violation } from '../checkers/violation.ts'
 import { bodyOf, idOf } from './bodies.ts'

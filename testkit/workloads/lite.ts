@@ -3,7 +3,7 @@
  * acknowledge early, late or never. Checks that a key is delivered in order, that a popped message stays invisible, and that a timely
  * acknowledgement is final.
  */
-import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'
+import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
 import { popLite } from '../../src/client/pop/lite-requests.ts'
 import { acknowledge, type Popped } from '../../src/client/pop/pop-requests.ts'

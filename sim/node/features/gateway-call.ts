@@ -1,7 +1,7 @@
 /** Calls a node's broker API as a protocol gateway in its process would. */
-import { type BrokerApi, callAsync as callOperation } from '../../../src/broker/api/broker-api.ts'
-import { ForwardedSession } from '../../../src/broker/api/context.ts'
-import type { Operation } from '../../../src/broker/api/operation.ts'
+import { type BrokerApi, callAsync as callOperation } from '../../../src/broker/foundation/api/broker-api.ts'
+import { ForwardedSession } from '../../../src/broker/foundation/api/context.ts'
+import type { Operation } from '../../../src/broker/foundation/api/operation.ts'
 import { callAsync, type OperationName, type RequestOf, type ResultOf } from '../../../testkit/operations.ts'
 import type { ClientHost } from '../client-host.ts'
 import { CLIENT_HOST, type Machine } from '../machine.ts'

@@ -3,7 +3,7 @@
  * one queue and moves the messages to another, repeating commits and losing responses. The audit compares the
  * `destinations` table between replicas.
  */
-import type { Settlement, TransactionRequest } from '../../../src/broker/jms/shapes.ts'
+import type { Settlement, TransactionRequest } from '../../../src/broker/extensions/jms/shapes.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../../testkit/operations.ts'
 import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import { toError } from '../../../src/lib/errors.ts'

@@ -3,8 +3,8 @@
  * QoS 2 publishes whose acknowledgement it has not seen. Retained messages, wills and a shared subscription fill the rest
  * of the table, which the audit compares between replicas.
  */
-import type { MqttAction } from '../../../src/broker/mqtt/shapes.ts'
-import { NEVER } from '../../../src/broker/mqtt/table.ts'
+import type { MqttAction } from '../../../src/broker/extensions/mqtt/shapes.ts'
+import { NEVER } from '../../../src/broker/extensions/mqtt/table.ts'
 import { bodyOf, idFor } from '../../../testkit/workloads/bodies.ts'
 import {
   type GatewayConnection,

@@ -4,8 +4,8 @@
  * - the upgrade is not finalized, and nothing of the next level is accepted or committed, while a member has this build;
  * - a finalized upgrade stays so, unless the run can lose acknowledged entries.
  */
-import { defineFeature } from '../../../src/broker/api/feature.ts'
-import type { Command } from '../../../src/broker/common/ports.ts'
+import { defineFeature } from '../../../src/broker/foundation/api/feature.ts'
+import type { Command } from '../../../src/broker/foundation/common/ports.ts'
 import { isObject } from '../../../src/lib/guards.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
 import { NEXT_LEVEL, nextLevelFeature, STAMPS } from '../../../testkit/next-level.ts'

@@ -1,5 +1,5 @@
-import type { BrokerOptions } from '../../broker/config/options.ts'
-import { formatAddress } from '../../broker/config/options-values.ts'
+import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
+import { formatAddress } from '../../broker/foundation/config/options-values.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { type HostPort, nodeSockets } from '../../net/sockets.ts'
 

@@ -3,7 +3,7 @@ import { endpointsOf, HOST, type NodePlan } from '../../local-cluster/cluster-pl
 import { withUserSettings } from '../../local-cluster/cluster-directory.ts'
 import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import { optionalProtocols, protocolNames, type ProtocolName } from '../../local-cluster/optional-protocols.ts'
-import type { Mode } from '../../broker/config/mode.ts'
+import type { Mode } from '../../broker/foundation/config/mode.ts'
 
 type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology' | 'namesrvMetricsPort'>
 

@@ -5,9 +5,9 @@ import { KvTable } from '../../remoting/bodies/broker.ts'
 import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
 import { TopicList } from '../../remoting/bodies/route.ts'
 import { decodeResponse } from '../core/responses.ts'
-import { compactTopic } from './compaction.ts'
-import { groupProgress } from './group-progress.ts'
-import { allGroupConfigs } from './config-tables.ts'
+import { compactTopic } from './topics/compaction.ts'
+import { groupProgress } from './consumer-groups/group-progress.ts'
+import { allGroupConfigs } from './base/config-tables.ts'
 import {
   CLEANUP_POLICIES,
   CLEANUP_POLICY,
@@ -36,7 +36,7 @@ import {
   withDefault,
   type Fields,
 } from '../core/validation.ts'
-import { AdminConnection, type BrokerSelector, selectorFields } from './connection.ts'
+import { AdminConnection, type BrokerSelector, selectorFields } from './base/connection.ts'
 import {
   changeMembers,
   checkChange,
@@ -44,8 +44,8 @@ import {
   type GroupChange,
   type GroupMembers,
   type MemberAdminDeps,
-} from './member-admin.ts'
-import { changeSettings } from './node-settings.ts'
+} from './brokers/member-admin.ts'
+import { changeSettings } from './brokers/node-settings.ts'
 import {
   listStaticTopics,
   type MoveProgress,
@@ -54,18 +54,18 @@ import {
   type QueueMove,
   type StaticTopic,
   updateStaticTopic,
-} from './static-topics.ts'
-import { groupsThatDefine, topicSettings } from './topic-configs.ts'
-import { callOperation, type ClusterDescription, describeClusters } from './cluster.ts'
-import { define, withLeaders } from './change-clusters.ts'
-import { defaultGroupConfig, defineGroup } from './group-settings.ts'
+} from './topics/static-topics.ts'
+import { groupsThatDefine, topicSettings } from './topics/topic-configs.ts'
+import { callOperation, type ClusterDescription, describeClusters } from './base/cluster.ts'
+import { define, withLeaders } from './base/change-clusters.ts'
+import { defaultGroupConfig, defineGroup } from './consumer-groups/group-settings.ts'
 import { leaderOf } from '../core/topic-route.ts'
-import { type DrainOptions, Drains, type DrainStatus, type Remainder, type RemoveOptions } from './drain.ts'
+import { type DrainOptions, Drains, type DrainStatus, type Remainder, type RemoveOptions } from './brokers/drain.ts'
 import { type ClusterHealth, clusterHealth, leaderlessIn } from './cluster-health.ts'
-import { OrderedTopics } from './ordered-topics.ts'
+import { OrderedTopics } from './topics/ordered-topics.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import type { QuotaLimitChanges } from '../../lib/quota.ts'
-import { deleteQuota, listQuotas, type Quota, type QuotaTarget, setQuota } from './quotas.ts'
+import { deleteQuota, listQuotas, type Quota, type QuotaTarget, setQuota } from './access/quotas.ts'
 import {
   limitAttributes,
   type PurgeOptions,
@@ -74,8 +74,8 @@ import {
   type TopicLimits,
   topicStorage,
   type TopicStorage,
-} from './topic-limits.ts'
-import { limitsSchema } from './limits-schema.ts'
+} from './topics/topic-limits.ts'
+import { limitsSchema } from './topics/limits-schema.ts'
 
 const permissions = { r: Perm.read, w: Perm.write, rw: Perm.read | Perm.write } as const
 const queueCount = integer(0, INT32_MAX)

@@ -8,8 +8,15 @@ import { noNamesrv, responseCodeOf } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
 import { type BrokerGroup, LEADER_ID, leaderOf, parseBrokerGroups } from '../core/topic-route.ts'
 import type { BrokerNode } from './admin.ts'
-import { askAnyNode, type ClusterDescription, type ClusterGroup, clustersOf, type NodeView, viewOf } from './cluster.ts'
-import type { AdminConnection } from './connection.ts'
+import {
+  askAnyNode,
+  type ClusterDescription,
+  type ClusterGroup,
+  clustersOf,
+  type NodeView,
+  viewOf,
+} from './base/cluster.ts'
+import type { AdminConnection } from './base/connection.ts'
 import { type HealthProblem, problemsOf } from './health-problems.ts'
 
 /** A broker group that is registered with a name server, or that its cluster expects. */

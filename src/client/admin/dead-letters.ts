@@ -11,12 +11,12 @@ import { checkGroupName } from '../core/names.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { checkFunction, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { Admin } from './admin.ts'
-import type { AdminConnection } from './connection.ts'
-import { GroupOffsets } from './group-offsets.ts'
-import { GroupSettings } from './group-settings.ts'
-import { liteBindingOf } from './lite-groups.ts'
-import { Messages } from './messages.ts'
-import { withProgress } from './apply-to-each.ts'
+import type { AdminConnection } from './base/connection.ts'
+import { GroupOffsets } from './consumer-groups/group-offsets.ts'
+import { GroupSettings } from './consumer-groups/group-settings.ts'
+import { liteBindingOf } from './consumer-groups/lite-groups.ts'
+import { Messages } from './messages/messages.ts'
+import { withProgress } from './base/apply-to-each.ts'
 
 /** A message that exhausted its retries. */
 export interface DeadLetter {

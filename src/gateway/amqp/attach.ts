@@ -1,5 +1,5 @@
 /** Opens the link that an `attach` frame asks for. */
-import { jmsOperations } from '../../broker/jms/operations.ts'
+import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
 import {
   type Address,
   parseAddress,

@@ -1,14 +1,18 @@
 /** One connection's use of the cluster: where its destinations are, its leases and its calls. */
 import { randomInt } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
-import type { ClientSession, Principal, ProtocolRequest, RequestContext } from '../../broker/api/context.ts'
-import type { Operation, ResultOf } from '../../broker/api/operation.ts'
-import { jmsOperations } from '../../broker/jms/operations.ts'
-import { type Settlement, TRANSACTION_MESSAGES_MAX, type TransactionRequest } from '../../broker/jms/shapes.ts'
-import type { SendRequest } from '../../broker/api/shapes.ts'
-import { homeOfSend, isTemporaryTopic } from '../../broker/jms/names.ts'
-import { produceOperations } from '../../broker/produce/operations.ts'
+import { type BrokerApi, callAsync } from '../../broker/foundation/api/broker-api.ts'
+import type { ClientSession, Principal, ProtocolRequest, RequestContext } from '../../broker/foundation/api/context.ts'
+import type { Operation, ResultOf } from '../../broker/foundation/api/operation.ts'
+import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
+import {
+  type Settlement,
+  TRANSACTION_MESSAGES_MAX,
+  type TransactionRequest,
+} from '../../broker/extensions/jms/shapes.ts'
+import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
+import { homeOfSend, isTemporaryTopic } from '../../broker/extensions/jms/names.ts'
+import { produceOperations } from '../../broker/messaging/produce/operations.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'

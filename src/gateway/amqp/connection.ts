@@ -6,9 +6,9 @@
  * range, and merge a rejection into the acceptance before it.
  */
 import { hash } from 'node:crypto'
-import type { Principal, SignedCredentials } from '../../broker/api/context.ts'
-import { scopedName } from '../../broker/auth/scoped-name.ts'
-import type { GatewayConnection } from '../../broker/api/shapes.ts'
+import type { Principal, SignedCredentials } from '../../broker/foundation/api/context.ts'
+import { scopedName } from '../../broker/foundation/auth/scoped-name.ts'
+import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, formatErrorForLog } from '../../lib/errors.ts'

@@ -1,6 +1,6 @@
 /** The supply of one consumer link from one broker group. */
-import { jmsOperations } from '../../broker/jms/operations.ts'
-import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/jms/shapes.ts'
+import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
+import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/extensions/jms/shapes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'

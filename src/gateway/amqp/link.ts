@@ -1,5 +1,5 @@
 /** What links, their session and their connection need from one another. */
-import type { Outcome } from '../../broker/jms/shapes.ts'
+import type { Outcome } from '../../broker/extensions/jms/shapes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
 import type { BrokerClient } from './broker-client.ts'

@@ -1,5 +1,5 @@
 /** A link on which the client receives: a consumer or a browser. It fetches only as much as it has credit for. */
-import { jmsOperations } from '../../broker/jms/operations.ts'
+import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
 import { compileSelector } from '../../filter/jms-selector.ts'
 import { nextTurn, sleep } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
@@ -10,7 +10,7 @@ import { BrowserFeed, ConsumerFeed, type Feed, type Fetched } from './feeds.ts'
 import type { Ending, Link, Port } from './link.ts'
 import { isCompressed, toAmqp } from './messages.ts'
 import { HOLDER } from './broker-client.ts'
-import { TAKE_MAX } from '../../broker/jms/shapes.ts'
+import { TAKE_MAX } from '../../broker/extensions/jms/shapes.ts'
 
 interface Supply {
   readonly feed: Feed

@@ -1,6 +1,6 @@
 /** Stores the messages of a producer link, or adds them to their transaction. */
-import type { SendRequest } from '../../broker/api/shapes.ts'
-import { isTemporaryTopic } from '../../broker/jms/names.ts'
+import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
+import { isTemporaryTopic } from '../../broker/extensions/jms/names.ts'
 import { JmsProperty, priorityOf } from '../../message/jms-properties.ts'
 import { encodeProperties, PropertyName } from '../../message/properties.ts'
 import { javaHashCode } from '../../message/tags-code.ts'

@@ -2,7 +2,7 @@
  * An AMQP session: its links, its transfer window and its unsettled deliveries (AMQP 1.0 §2.5). Channels and handles
  * have the same numbers in both directions.
  */
-import type { Outcome } from '../../broker/jms/shapes.ts'
+import type { Outcome } from '../../broker/extensions/jms/shapes.ts'
 import { type Attached, attachIncoming, attachOutgoing } from './attach.ts'
 import { type Composite, composite, errorValue, type Field, type Name, types } from './codec.ts'
 import { AmqpError } from './errors.ts'

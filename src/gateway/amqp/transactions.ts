@@ -2,8 +2,8 @@
  * Local transactions (AMQP 1.0 part 4). Their sends and acknowledgements are collected here, and committed as one log
  * entry of one broker group, which hands over the sends that belong in another.
  */
-import { TRANSACTION_BYTES_MAX, TRANSACTION_MESSAGES_MAX } from '../../broker/jms/shapes.ts'
-import type { SendRequest } from '../../broker/api/shapes.ts'
+import { TRANSACTION_BYTES_MAX, TRANSACTION_MESSAGES_MAX } from '../../broker/extensions/jms/shapes.ts'
+import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { Composite, composite, innerOf } from './codec.ts'
 import { AmqpError, toAmqpError } from './errors.ts'

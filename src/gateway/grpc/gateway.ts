@@ -2,7 +2,7 @@
  * The gRPC gateway: `apache.rocketmq.v2.MessagingService` over a `ClusterApi` (RocketMQ GrpcMessagingApplication).
  * Importing this module loads protobufjs and `node:http2`, so import it dynamically.
  */
-import type { SignedCredentials } from '../../broker/api/context.ts'
+import type { SignedCredentials } from '../../broker/foundation/api/context.ts'
 import { errorCode, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'

@@ -1,7 +1,7 @@
 /** Receipt handles and transaction ids. They hold everything that the broker needs, so any gateway accepts them. */
-import type { RequestOf } from '../../broker/api/operation.ts'
-import type { Receipt } from '../../broker/api/shapes.ts'
-import type { popOperations } from '../../broker/pop/operations.ts'
+import type { RequestOf } from '../../broker/foundation/api/operation.ts'
+import type { Receipt } from '../../broker/foundation/api/shapes.ts'
+import type { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { popRetryTopic } from '../../message/pop-retries.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { StatusError } from './status.ts'

@@ -1,11 +1,11 @@
 /**
  * Reports to the broker groups which FIFO push consumers this gateway serves, and which responses are on their way to them. A group
- * releases the messages of those that no gateway reports (`broker/pop/holders.ts`).
+ * releases the messages of those that no gateway reports (`broker/messaging/pop/holders.ts`).
  */
 import { hash, randomUUID } from 'node:crypto'
-import { ROWS_MAX } from '../../broker/api/fields.ts'
-import type { PopHolder } from '../../broker/api/shapes.ts'
-import { popOperations } from '../../broker/pop/operations.ts'
+import { ROWS_MAX } from '../../broker/foundation/api/fields.ts'
+import type { PopHolder } from '../../broker/foundation/api/shapes.ts'
+import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { sleep, type Timer } from '../../lib/clock.ts'
 import { gatewayContext } from '../routing/holder-client.ts'
 import type { Client } from './clients.ts'

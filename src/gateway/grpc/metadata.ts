@@ -1,9 +1,9 @@
 /** Routes, topic types and group settings. Asking a broker for them also checks the client's permissions. */
 import { LRUCache } from 'lru-cache'
-import { adminOperations } from '../../broker/admin/operations.ts'
-import type { RequestContext } from '../../broker/api/context.ts'
-import type { Operation, RequestOf } from '../../broker/api/operation.ts'
-import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
+import { adminOperations } from '../../broker/management/admin/operations.ts'
+import type { RequestContext } from '../../broker/foundation/api/context.ts'
+import type { Operation, RequestOf } from '../../broker/foundation/api/operation.ts'
+import type { SubscriptionGroup } from '../../broker/foundation/metadata/subscription-groups.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 import { staticRouteOf } from '../../remoting/static-routes.ts'

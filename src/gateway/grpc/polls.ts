@@ -1,7 +1,7 @@
 /** What `ReceiveMessage` and `PullMessage` share: long polling and filtering. */
-import type { RequestContext } from '../../broker/api/context.ts'
-import type { MessageFilter } from '../../broker/api/shapes.ts'
-import { compileFilter, isTagExpression, parseSubscription } from '../../broker/sessions/subscription.ts'
+import type { RequestContext } from '../../broker/foundation/api/context.ts'
+import type { MessageFilter } from '../../broker/foundation/api/shapes.ts'
+import { compileFilter, isTagExpression, parseSubscription } from '../../broker/foundation/sessions/subscription.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { type Properties, PropertyName } from '../../message/properties.ts'
 import type { CallContext } from './context.ts'

@@ -1,8 +1,8 @@
 /** `SendMessage`, `EndTransaction` and `RecallMessage` (RocketMQ ProducerProcessor, TransactionProcessor). */
-import type { SendResult } from '../../broker/api/shapes.ts'
-import { produceOperations } from '../../broker/produce/operations.ts'
-import { decodeRecallHandle } from '../../broker/schedule/recall-handle.ts'
-import { transactionOperations } from '../../broker/transaction/operations.ts'
+import type { SendResult } from '../../broker/foundation/api/shapes.ts'
+import { produceOperations } from '../../broker/messaging/produce/operations.ts'
+import { decodeRecallHandle } from '../../broker/messaging/schedule/recall-handle.ts'
+import { transactionOperations } from '../../broker/messaging/transaction/operations.ts'
 import { sleep } from '../../lib/clock.ts'
 import { consistentHash } from '../../lib/consistent-hash.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'

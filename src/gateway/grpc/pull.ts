@@ -1,6 +1,6 @@
 /** `PullMessage` and the offset requests. RocketMQ's proxy does not implement them, so they follow the protocol's comments. */
-import type { RequestContext } from '../../broker/api/context.ts'
-import { consumeOperations } from '../../broker/consume/operations.ts'
+import type { RequestContext } from '../../broker/foundation/api/context.ts'
+import { consumeOperations } from '../../broker/messaging/consume/operations.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
 import { callBroker, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'

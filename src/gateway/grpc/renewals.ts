@@ -2,13 +2,13 @@
  * Keeps the messages of push consumers invisible while they are processed (RocketMQ DefaultReceiptHandleManager). A
  * renewal replaces the receipt, but the consumer keeps using the one that it was given.
  */
-import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
-import { liteOperations } from '../../broker/lite/operations.ts'
-import { popOperations } from '../../broker/pop/operations.ts'
-import { sessionOperations } from '../../broker/sessions/operations.ts'
+import type { ClientSession, RequestContext } from '../../broker/foundation/api/context.ts'
+import { liteOperations } from '../../broker/extensions/lite/operations.ts'
+import { popOperations } from '../../broker/messaging/pop/operations.ts'
+import { sessionOperations } from '../../broker/foundation/sessions/operations.ts'
 import type { Timer } from '../../lib/clock.ts'
-import { BudgetedMap } from '../../broker/limits/budgeted-map.ts'
-import { ownerOf } from '../../broker/limits/owner.ts'
+import { BudgetedMap } from '../../broker/foundation/limits/budgeted-map.ts'
+import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import { callBroker, type CallContext, type HandlerDeps } from './context.ts'
 import { ackRequest, type InFlight, liteReceiptOf, type ReceiptHandle } from './handles.ts'
 import { isUnavailable } from './metadata.ts'

@@ -1,5 +1,5 @@
 /** `QueryRoute` and `QueryAssignment` (RocketMQ RouteActivity). Every queue is reached through a gateway. */
-import type { Address } from '../../broker/config/options-values.ts'
+import type { Address } from '../../broker/foundation/config/options-values.ts'
 import { canonicalIp } from '../../lib/hosts.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { STATIC_BROKER_NAME } from '../../message/topic-name.ts'

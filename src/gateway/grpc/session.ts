@@ -1,5 +1,5 @@
-import type { ClientEvent, ClientQuery, ClientReply, ClientSession } from '../../broker/api/context.ts'
-import { brokerError } from '../../broker/common/errors.ts'
+import type { ClientEvent, ClientQuery, ClientReply, ClientSession } from '../../broker/foundation/api/context.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
 
 /** A client's address and a lifetime: that of a connection, a long poll or a registered client. */
 export class Session implements ClientSession {

@@ -1,5 +1,5 @@
 /** `Telemetry`, `Heartbeat` and `NotifyClientTermination` (RocketMQ ClientActivity, GrpcClientSettingsManager). */
-import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
+import type { SubscriptionGroup } from '../../broker/foundation/metadata/subscription-groups.ts'
 import { sleep } from '../../lib/clock.ts'
 import { isObject } from '../../lib/guards.ts'
 import { LITE_CLIENT_QUOTA, LiteAttribute } from '../../lib/topic-flags.ts'

@@ -1,10 +1,10 @@
 /** The source of a mirror, as a client of the remoting protocol. It works with RocketMQ 4.9, 5.x and RaftMQ. */
 import type { Request } from '../../remoting/connection.ts'
-import type { Operation } from '../../broker/api/operation.ts'
-import { brokerError, type BrokerErrorCode } from '../../broker/common/errors.ts'
-import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
-import type { TopicConfig } from '../../broker/metadata/topics.ts'
-import { mirrorOperations } from '../../broker/mirror/operations.ts'
+import type { Operation } from '../../broker/foundation/api/operation.ts'
+import { brokerError, type BrokerErrorCode } from '../../broker/foundation/common/errors.ts'
+import type { SubscriptionGroup } from '../../broker/foundation/metadata/subscription-groups.ts'
+import type { TopicConfig } from '../../broker/foundation/metadata/topics.ts'
+import { mirrorOperations } from '../../broker/extensions/mirror/operations.ts'
 import {
   MIRROR_GROUP,
   type MirrorSource,
@@ -12,9 +12,9 @@ import {
   type SourcePage,
   type SourceTopics,
   type StockBroker,
-} from '../../broker/mirror/source.ts'
-import { busy } from '../../broker/replication/proposal-outcomes.ts'
-import type { Queue } from '../../broker/replication/queue-copier.ts'
+} from '../../broker/extensions/mirror/source.ts'
+import { busy } from '../../broker/foundation/replication/proposal-outcomes.ts'
+import type { Queue } from '../../broker/foundation/replication/queue-copier.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'

@@ -1,10 +1,10 @@
 /** Calls to the broker group that holds the MQTT state. Every MQTT operation is safe to repeat. */
-import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
-import type { RequestContext } from '../../broker/api/context.ts'
-import type { Operation, ResultOf } from '../../broker/api/operation.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import type { mqttOperations } from '../../broker/mqtt/operations.ts'
-import type { MqttAction, MqttRejection, MqttStart } from '../../broker/mqtt/shapes.ts'
+import { type BrokerApi, callAsync } from '../../broker/foundation/api/broker-api.ts'
+import type { RequestContext } from '../../broker/foundation/api/context.ts'
+import type { Operation, ResultOf } from '../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import type { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
+import type { MqttAction, MqttRejection, MqttStart } from '../../broker/extensions/mqtt/shapes.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 

@@ -1,6 +1,6 @@
 /** Framing, decoding and encoding of MQTT packets, on top of mqtt-packet. */
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import type { MqttDelivery, MqttMessage } from '../../broker/mqtt/shapes.ts'
+import type { MqttDelivery, MqttMessage } from '../../broker/extensions/mqtt/shapes.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { malformed, ProtocolError } from './protocol-error.ts'
 import { PacketType, USER_PROPERTY, type UserProperties, validate } from './validation.ts'

@@ -2,10 +2,10 @@
  * Reads the MQTT queue for the subscribers of this node. One reader follows the end of the queue for all of them. A subscriber
  * that is behind, because it was offline or is slow, reads its own messages until it has caught up, so its backlog stays on disk.
  */
-import { mqttOperations } from '../../broker/mqtt/operations.ts'
-import type { MqttSubscription } from '../../broker/mqtt/shapes.ts'
-import { MqttRecord, recordsIn } from '../../broker/mqtt/records.ts'
-import { FilterTree } from '../../broker/mqtt/topics.ts'
+import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
+import type { MqttSubscription } from '../../broker/extensions/mqtt/shapes.ts'
+import { MqttRecord, recordsIn } from '../../broker/extensions/mqtt/records.ts'
+import { FilterTree } from '../../broker/extensions/mqtt/topics.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import { pace, UNITS_PER_TURN } from '../../lib/pacing.ts'

@@ -1,12 +1,12 @@
 /**
  * The MQTT gateway: a listener for TCP, TLS and WebSocket clients, over the MQTT operations of the broker group that
- * holds the MQTT state (`broker/mqtt`). Importing this module loads mqtt-packet, so import it dynamically.
+ * holds the MQTT state (`broker/extensions/mqtt`). Importing this module loads mqtt-packet, so import it dynamically.
  */
 import { randomBytes } from 'node:crypto'
-import type { RequestOf } from '../../broker/api/operation.ts'
-import { mqttOperations } from '../../broker/mqtt/operations.ts'
-import type { MqttEvents } from '../../broker/mqtt/shapes.ts'
-import type { GatewayConnection } from '../../broker/api/shapes.ts'
+import type { RequestOf } from '../../broker/foundation/api/operation.ts'
+import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
+import type { MqttEvents } from '../../broker/extensions/mqtt/shapes.ts'
+import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'

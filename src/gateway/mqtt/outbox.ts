@@ -2,12 +2,25 @@
  * The messages to one client (MQTT 5 §4.3, §4.4, §4.9). If its session outlives the connection, each step of a QoS 1 or 2
  * delivery is stored before the packet is sent, so that any node can resume it with the same packet id.
  */
-import { mqttOperations } from '../../broker/mqtt/operations.ts'
-import type { MqttAssignment, MqttDelivery, MqttSessionState, MqttSubscription, Qos } from '../../broker/mqtt/shapes.ts'
-import { cursorIn, positionOf, type Positions, queueOffsetOf, shardOf, startIn } from '../../broker/mqtt/positions.ts'
-import { MqttRecord } from '../../broker/mqtt/records.ts'
-import { deliveryBytes } from '../../broker/mqtt/table.ts'
-import { isShared } from '../../broker/mqtt/topics.ts'
+import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
+import type {
+  MqttAssignment,
+  MqttDelivery,
+  MqttSessionState,
+  MqttSubscription,
+  Qos,
+} from '../../broker/extensions/mqtt/shapes.ts'
+import {
+  cursorIn,
+  positionOf,
+  type Positions,
+  queueOffsetOf,
+  shardOf,
+  startIn,
+} from '../../broker/extensions/mqtt/positions.ts'
+import { MqttRecord } from '../../broker/extensions/mqtt/records.ts'
+import { deliveryBytes } from '../../broker/extensions/mqtt/table.ts'
+import { isShared } from '../../broker/extensions/mqtt/topics.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { Updates } from './broker-link.ts'

@@ -2,9 +2,9 @@
  * One connection's position in one shard. A message whose publisher had earlier stored another in a different shard is held back
  * until the connection has passed that one, which keeps the order of each publisher.
  */
-import { awaitedQueueOffset, queueOffsetOf, shardOf, startIn } from '../../broker/mqtt/positions.ts'
-import type { MqttRecord } from '../../broker/mqtt/records.ts'
-import type { MqttDelivery, MqttSubscription } from '../../broker/mqtt/shapes.ts'
+import { awaitedQueueOffset, queueOffsetOf, shardOf, startIn } from '../../broker/extensions/mqtt/positions.ts'
+import type { MqttRecord } from '../../broker/extensions/mqtt/records.ts'
+import type { MqttDelivery, MqttSubscription } from '../../broker/extensions/mqtt/shapes.ts'
 import type { OutgoingMessage } from './codec.ts'
 import type { Route, Subscriber } from './feed.ts'
 import type { Shard, Shards } from './shards.ts'

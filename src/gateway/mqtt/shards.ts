@@ -1,6 +1,6 @@
 /** The queues that hold MQTT messages, as the holder has last reported them, each with its reader on this node. */
 import { crc32 } from 'node:zlib'
-import type { MqttShards } from '../../broker/mqtt/shapes.ts'
+import type { MqttShards } from '../../broker/extensions/mqtt/shapes.ts'
 import type { BrokerLink } from './broker-link.ts'
 import { Feed, type FeedDeps } from './feed.ts'
 

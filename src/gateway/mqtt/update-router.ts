@@ -2,10 +2,10 @@
  * Sends the updates of one connection. Its plain publishes go to its shard, and all else to the holder of its session. Each publish
  * names the ends of the other shards that the client has written to, so that subscribers get its messages in order.
  */
-import type { RequestContext } from '../../broker/api/context.ts'
-import { mqttOperations } from '../../broker/mqtt/operations.ts'
-import { advanced, positionOf, type Positions, shardOf } from '../../broker/mqtt/positions.ts'
-import { isSpreadable, type MqttAction, type MqttSessionState } from '../../broker/mqtt/shapes.ts'
+import type { RequestContext } from '../../broker/foundation/api/context.ts'
+import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
+import { advanced, positionOf, type Positions, shardOf } from '../../broker/extensions/mqtt/positions.ts'
+import { isSpreadable, type MqttAction, type MqttSessionState } from '../../broker/extensions/mqtt/shapes.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { UpdateResult } from './broker-link.ts'
 import type { Shard, Shards } from './shards.ts'

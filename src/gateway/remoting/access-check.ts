@@ -3,11 +3,11 @@
  * the accounts of ACL 1.0. If both are enabled, both must accept it. Authorization is the broker's (`Authorizer`).
  */
 import { randomBytes } from 'node:crypto'
-import type { Principal, RequestContext } from '../../broker/api/context.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import type { Authorizer } from '../../broker/auth/authorizer.ts'
-import type { PlainAcl } from '../../broker/auth/plain-acl.ts'
-import type { Users, User } from '../../broker/auth/users.ts'
+import type { Principal, RequestContext } from '../../broker/foundation/api/context.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import type { Authorizer } from '../../broker/foundation/auth/authorizer.ts'
+import type { PlainAcl } from '../../broker/foundation/auth/plain-acl.ts'
+import type { Users, User } from '../../broker/foundation/auth/users.ts'
 import { Version } from '../../lib/client-versions.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { type AuthThrottle, type AuthRejection, WRONG_SIGNATURE, THROTTLED } from '../../net/auth-throttle.ts'

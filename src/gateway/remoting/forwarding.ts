@@ -8,12 +8,12 @@ import {
   operationOf,
   type OperationPolicy,
   type RequestOf,
-} from '../../broker/api/operation.ts'
-import { noPermissions } from '../../broker/api/permissions.ts'
-import { bytes } from '../../broker/api/shapes.ts'
-import type { Forwarder } from '../../broker/forwarding/forwarder.ts'
-import type { Retrier } from '../../broker/forwarding/retrier.ts'
-import { notLeader } from '../../broker/replication/proposal-outcomes.ts'
+} from '../../broker/foundation/api/operation.ts'
+import { noPermissions } from '../../broker/foundation/api/permissions.ts'
+import { bytes } from '../../broker/foundation/api/shapes.ts'
+import type { Forwarder } from '../../broker/foundation/forwarding/forwarder.ts'
+import type { Retrier } from '../../broker/foundation/forwarding/retrier.ts'
+import { notLeader } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import { present } from '../../lib/assert.ts'
 import { arrayOf, either, isBoolean, isInteger, isNumber, isString, maybe, recordOf, shape } from '../../lib/guards.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'

@@ -2,13 +2,13 @@
  * The remoting gateway of a proxy (RocketMQ RemotingProtocolServer). Clients use the proxy as their name server. Its routes
  * name the proxy as the leader of every group, so each request says which group it is for (`bname`).
  */
-import type { BrokerApi } from '../../broker/api/broker-api.ts'
-import type { Principal } from '../../broker/api/context.ts'
-import type { Callback, Operation } from '../../broker/api/operation.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import { consumeOperations } from '../../broker/consume/operations.ts'
-import { produceOperations } from '../../broker/produce/operations.ts'
-import { sessionOperations } from '../../broker/sessions/operations.ts'
+import type { BrokerApi } from '../../broker/foundation/api/broker-api.ts'
+import type { Principal } from '../../broker/foundation/api/context.ts'
+import type { Callback, Operation } from '../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { consumeOperations } from '../../broker/messaging/consume/operations.ts'
+import { produceOperations } from '../../broker/messaging/produce/operations.ts'
+import { sessionOperations } from '../../broker/foundation/sessions/operations.ts'
 import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'

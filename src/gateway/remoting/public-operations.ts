@@ -1,7 +1,7 @@
 /** Serves the operations that features declare as `isPublic`, so that they need no request code or binding of their own. */
-import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
-import { invalidRequest, type Operation } from '../../broker/api/operation.ts'
-import { brokerError } from '../../broker/common/errors.ts'
+import { type BrokerApi, callAsync } from '../../broker/foundation/api/broker-api.ts'
+import { invalidRequest, type Operation } from '../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { describe, type Description } from '../../lib/guards.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'

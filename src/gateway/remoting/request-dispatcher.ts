@@ -7,8 +7,8 @@ import {
   isForwardedDuringRecovery,
   needsLeader,
   type LeadershipState,
-} from '../../broker/api/operation.ts'
-import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
+} from '../../broker/foundation/api/operation.ts'
+import { diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'

@@ -1,9 +1,9 @@
 /** Name server lookups: a topic's queues and broker groups, and the hosts of all groups. */
 import type { Request } from '../../remoting/connection.ts'
-import type { GroupListing } from '../../broker/cluster/cluster-membership.ts'
-import type { LeaderBalancerDeps } from '../../broker/group/leader-balancer.ts'
-import type { OffsetInheritanceDeps } from '../../broker/consume/offset-inheritance.ts'
-import type { TopicQueuesDeps } from '../../broker/consume/topic-queues.ts'
+import type { GroupListing } from '../../broker/foundation/cluster/cluster-membership.ts'
+import type { LeaderBalancerDeps } from '../../broker/foundation/group/leader-balancer.ts'
+import type { OffsetInheritanceDeps } from '../../broker/messaging/consume/offset-inheritance.ts'
+import type { TopicQueuesDeps } from '../../broker/messaging/consume/topic-queues.ts'
 import { ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'

@@ -1,5 +1,5 @@
 /** All request codes that a broker serves. */
-import type { OperationPolicy } from '../../broker/api/operation.ts'
+import type { OperationPolicy } from '../../broker/foundation/api/operation.ts'
 import type { Route } from '../../remoting/route.ts'
 import { adminBindings } from './bindings/admin.ts'
 import type { Binding, RouteDeps } from './bindings/binding.ts'

@@ -2,7 +2,7 @@
  * Requests that are deliberately unsupported. The reason is returned in the response remark and listed in the
  * compatibility documentation.
  */
-import { CLASS_FILTER_REASON } from '../../broker/sessions/subscription.ts'
+import { CLASS_FILTER_REASON } from '../../broker/foundation/sessions/subscription.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 
 type Name = keyof typeof RequestCode

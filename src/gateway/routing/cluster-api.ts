@@ -1,14 +1,14 @@
 /** The whole cluster, as seen by a gateway that serves any topic. It runs in a broker node or in a stateless proxy. */
-import type { BrokerApi } from '../../broker/api/broker-api.ts'
+import type { BrokerApi } from '../../broker/foundation/api/broker-api.ts'
 import type {
   ClientSession,
   Principal,
   ProtocolRequest,
   RequestContext,
   SignedCredentials,
-} from '../../broker/api/context.ts'
+} from '../../broker/foundation/api/context.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
-import type { PlacementName } from '../../broker/holders/shapes.ts'
+import type { PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
 
 export interface ClusterApi {
   /**

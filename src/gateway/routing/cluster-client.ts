@@ -1,29 +1,29 @@
 /** The implementation of `ClusterApi`, for broker nodes and proxies alike. */
-import { type BrokerApi, callAsync, fail, promised } from '../../broker/api/broker-api.ts'
+import { type BrokerApi, callAsync, fail, promised } from '../../broker/foundation/api/broker-api.ts'
 import type {
   ClientSession,
   Principal,
   ProtocolRequest,
   RequestContext,
   SignedCredentials,
-} from '../../broker/api/context.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import { Retrier } from '../../broker/forwarding/retrier.ts'
-import { notLeader } from '../../broker/replication/proposal-outcomes.ts'
-import { sessionOperations } from '../../broker/sessions/operations.ts'
+} from '../../broker/foundation/api/context.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { Retrier } from '../../broker/foundation/forwarding/retrier.ts'
+import { notLeader } from '../../broker/foundation/replication/proposal-outcomes.ts'
+import { sessionOperations } from '../../broker/foundation/sessions/operations.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Random } from '../../lib/prng.ts'
 import type { BrokerData, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RemotingClient } from '../../remoting/client.ts'
-import type { RegistryBudgets } from '../../broker/limits/registries.ts'
+import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
 import type { ClusterApi } from './cluster-api.ts'
 import type { LinkDeps } from './member-link.ts'
 import { RemoteBroker } from './remote-broker.ts'
 import { RouteDirectory } from './route-directory.ts'
-import type { PlacementName } from '../../broker/holders/shapes.ts'
+import type { PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
 import { gatewayContext, HolderClient } from './holder-client.ts'
-import { placementOperations } from '../../broker/placement/operations.ts'
+import { placementOperations } from '../../broker/extensions/state-moves/operations.ts'
 
 export interface ClusterClientDeps extends LinkDeps {
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>

@@ -1,9 +1,9 @@
 /** The implementation of `OtherGroups`, on the relay protocol. */
 
-import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
-import { type ClientSession, ForwardedSession } from '../../broker/api/context.ts'
-import type { Operation } from '../../broker/api/operation.ts'
-import type { OtherGroups } from '../../broker/api/other-groups.ts'
+import { type BrokerApi, callAsync } from '../../broker/foundation/api/broker-api.ts'
+import { type ClientSession, ForwardedSession } from '../../broker/foundation/api/context.ts'
+import type { Operation } from '../../broker/foundation/api/operation.ts'
+import type { OtherGroups } from '../../broker/foundation/api/other-groups.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { ClusterClient } from './cluster-client.ts'
 

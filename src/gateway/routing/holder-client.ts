@@ -1,10 +1,10 @@
 /** The `BrokerApi` of whichever group holds a placement. A call waits through a move as it does through an election. */
-import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
-import { ForwardedSession, type RequestContext } from '../../broker/api/context.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import type { Retrier } from '../../broker/forwarding/retrier.ts'
-import { placementOperations } from '../../broker/placement/operations.ts'
-import type { Holder, PlacementName } from '../../broker/holders/shapes.ts'
+import { type BrokerApi, callAsync } from '../../broker/foundation/api/broker-api.ts'
+import { ForwardedSession, type RequestContext } from '../../broker/foundation/api/context.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import type { Retrier } from '../../broker/foundation/forwarding/retrier.ts'
+import { placementOperations } from '../../broker/extensions/state-moves/operations.ts'
+import type { Holder, PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 

@@ -1,14 +1,14 @@
 /** What a broker node or a proxy needs from the gateway of an optional protocol, and what it provides (`server/protocol-gateways.ts`). */
-import type { GatewayConnection } from '../../broker/api/shapes.ts'
-import type { amqpOptions } from '../../broker/config/options-amqp.ts'
-import type { mqttGatewayOptions } from '../../broker/config/options-mqtt.ts'
-import type { BrokerOptions } from '../../broker/config/options.ts'
+import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
+import type { amqpOptions } from '../../broker/foundation/config/options-amqp.ts'
+import type { mqttGatewayOptions } from '../../broker/foundation/config/options-mqtt.ts'
+import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Listeners } from '../../net/listeners.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
 import type { Sockets } from '../../net/sockets.ts'
-import type { RegistryBudgets } from '../../broker/limits/registries.ts'
+import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
 import type { ClusterApi } from './cluster-api.ts'
 
 export interface ProtocolGatewayDeps {

@@ -3,17 +3,17 @@
  * msgpack bodies on the client port, and one connection carries the sessions of all clients.
  *
  *     proxy → node   HELLO   proves the node identity; repeated as a keep-alive
- *                    CALL    an operation (`broker/forwarding/call-codec.ts`). The node verifies the credentials of its principal
+ *                    CALL    an operation (`broker/foundation/forwarding/call-codec.ts`). The node verifies the credentials of its principal
  *                    CLOSE   a client has disconnected
  *     node → proxy   STATUS  whether the node is the leader: before each response to HELLO, and on every change
  *                    EVENT   `ClientSession.notify`
  *                    QUERY   `ClientSession.query`
  */
 import { pack } from 'msgpackr'
-import { ClientEvent, ClientQuery } from '../../broker/api/context.ts'
-import type { CallOutcome } from '../../broker/api/operation.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import { decodeOutcome, encodeOutcome, unpacked } from '../../broker/forwarding/call-codec.ts'
+import { ClientEvent, ClientQuery } from '../../broker/foundation/api/context.ts'
+import type { CallOutcome } from '../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { decodeOutcome, encodeOutcome, unpacked } from '../../broker/foundation/forwarding/call-codec.ts'
 import { type Guard, type Guarded, isCount, isNumber, maybe, shape } from '../../lib/guards.ts'
 import { ResponseCode, SerializeType } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'

@@ -5,13 +5,18 @@
  *
  * Relayed operations are never forwarded, because the proxy is connected to every member and follows the leader itself.
  */
-import type { BrokerApi } from '../../broker/api/broker-api.ts'
-import { type ClientEvent, type ClientQuery, ClientReply, type ClientSession } from '../../broker/api/context.ts'
-import { afterDelivery, dispositionOf, type Operation } from '../../broker/api/operation.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import { decodeCall, type DecodedCall } from '../../broker/forwarding/call-codec.ts'
-import type { Leadership } from '../../broker/replication/leadership.ts'
-import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
+import type { BrokerApi } from '../../broker/foundation/api/broker-api.ts'
+import {
+  type ClientEvent,
+  type ClientQuery,
+  ClientReply,
+  type ClientSession,
+} from '../../broker/foundation/api/context.ts'
+import { afterDelivery, dispositionOf, type Operation } from '../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { decodeCall, type DecodedCall } from '../../broker/foundation/forwarding/call-codec.ts'
+import type { Leadership } from '../../broker/foundation/replication/leadership.ts'
+import { diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { ClusterSecret } from '../../lib/cluster-secret.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -21,7 +26,7 @@ import { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProofVerifier } from '../../remoting/node-proof.ts'
 import { type Call, type Origin, type Reply, type Route, route } from '../../remoting/route.ts'
-import { isPoll } from '../../broker/forwarding/retrier.ts'
+import { isPoll } from '../../broker/foundation/forwarding/retrier.ts'
 import {
   type AccessControl,
   messageOf,

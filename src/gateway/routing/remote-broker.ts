@@ -3,20 +3,20 @@
  * leader announces itself, so failover depends on neither name servers nor timeouts. Calls to the previous leader are then
  * abandoned. Each call is attempted once: `Retrier` repeats it.
  */
-import type { BrokerApi } from '../../broker/api/broker-api.ts'
-import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
-import type { Callback, Operation } from '../../broker/api/operation.ts'
-import { brokerError } from '../../broker/common/errors.ts'
-import { encodeCall } from '../../broker/forwarding/call-codec.ts'
+import type { BrokerApi } from '../../broker/foundation/api/broker-api.ts'
+import type { ClientSession, RequestContext } from '../../broker/foundation/api/context.ts'
+import type { Callback, Operation } from '../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { encodeCall } from '../../broker/foundation/forwarding/call-codec.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { defaultConnectionLimits } from '../../remoting/limits.ts'
 import { type Route, route } from '../../remoting/route.ts'
-import { BudgetedMap } from '../../broker/limits/budgeted-map.ts'
-import { ownerOf } from '../../broker/limits/owner.ts'
-import type { RegistryBudgets } from '../../broker/limits/registries.ts'
+import { BudgetedMap } from '../../broker/foundation/limits/budgeted-map.ts'
+import { ownerOf } from '../../broker/foundation/limits/owner.ts'
+import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
 import { type LinkDeps, MemberLink } from './member-link.ts'
 import { messageOf, outcomeOf, relayReply, relayRequest, SessionEvent, SessionQuery } from './relay-protocol.ts'
 

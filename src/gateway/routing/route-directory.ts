@@ -1,5 +1,5 @@
 /** A cache of what the name servers know: the routes of the topics in use, and the members of all broker groups. */
-import { brokerError } from '../../broker/common/errors.ts'
+import { brokerError } from '../../broker/foundation/common/errors.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { RemotingClient } from '../../remoting/client.ts'

@@ -1,6 +1,6 @@
 /** A `BrokerApi` for principals that are only claimed: it verifies their credentials against this node's users. */
-import { type BrokerApi, fail } from '../../broker/api/broker-api.ts'
-import type { Principal, RequestContext } from '../../broker/api/context.ts'
+import { type BrokerApi, fail } from '../../broker/foundation/api/broker-api.ts'
+import type { Principal, RequestContext } from '../../broker/foundation/api/context.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 

@@ -168,14 +168,19 @@ const brokers = {
   ),
   getUsage: route(['GET', '/brokers/:broker/usage'], "Get the leader's memory budgets", { broker }, list(s.Budget)),
   getRetention: route(
-    ['GET', '/brokers/:broker/retention'],
+    ['GET', '/brokers/:broker/extensions/topic-limits'],
     'Get the topics that are full or lose unconsumed messages; each list has its 100 most urgent entries',
     { broker },
     s.RetentionReport,
   ),
-  getConfig: route(['GET', '/brokers/:broker/config'], "Get the leader's settings", { broker }, list(s.ConfigEntry)),
+  getConfig: route(
+    ['GET', '/brokers/:broker/foundation/config'],
+    "Get the leader's settings",
+    { broker },
+    list(s.ConfigEntry),
+  ),
   updateConfig: route(
-    ['PATCH', '/brokers/:broker/config', 'destructive'],
+    ['PATCH', '/brokers/:broker/foundation/config', 'destructive'],
     'Change settings on every node',
     { broker, settings: z.record(z.string().regex(/^[\w.]{1,255}$/), z.string().regex(/^.{0,4096}$/)) },
     done,
@@ -479,13 +484,13 @@ const force = z.boolean().default(false)
 
 const drains = {
   getDrain: route(
-    ['GET', '/brokers/:broker/drain'],
+    ['GET', '/brokers/:broker/extensions/drain'],
     'Get what the removal of a broker group would lose now',
     { broker },
     z.object({ state: z.string(), remains: z.array(s.Remainder), notes: z.array(z.string()) }),
   ),
   startDrain: route(
-    ['POST', '/brokers/:broker/drain', 'destructive'],
+    ['POST', '/brokers/:broker/extensions/drain', 'destructive'],
     'Stop writes to a broker group, and move what can move',
     {
       broker,
@@ -495,7 +500,7 @@ const drains = {
     z.object({ warnings: z.array(z.string()) }),
   ),
   cancelDrain: route(
-    ['DELETE', '/brokers/:broker/drain', 'audited'],
+    ['DELETE', '/brokers/:broker/extensions/drain', 'audited'],
     'Let a draining group accept writes',
     { broker },
     done,

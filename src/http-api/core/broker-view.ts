@@ -1,6 +1,6 @@
 /** Derives the state, chart points and events of a broker group from the runtime information of its nodes. */
-import { TierReport } from '../../broker/tier/report.ts'
-import { parseLosses } from '../../client/admin/loss-status.ts'
+import { TierReport } from '../../broker/extensions/tier/report.ts'
+import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { compareText } from '../../client/core/message-queue.ts'
 import { countsSince, quantileMs } from '../../lib/histogram.ts'
 import { FollowerList, type FollowerStatus } from '../../remoting/bodies/members.ts'

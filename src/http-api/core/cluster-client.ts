@@ -1,6 +1,6 @@
 /** The console's clients for one set of credentials. Every request is signed with them, so brokers enforce permissions. */
 import { Admin } from '../../client/admin/admin.ts'
-import { AdminConnection } from '../../client/admin/connection.ts'
+import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { queryRoute } from '../../client/core/broker-client.ts'
 import { noNamesrv } from '../../client/core/errors.ts'
 import { checkTopicName } from '../../client/core/names.ts'

@@ -1,4 +1,4 @@
-import { readAuditLog } from '../../client/admin/audit.ts'
+import { readAuditLog } from '../../client/admin/access/audit.ts'
 import type { Handlers } from './context.ts'
 
 export const auditHandlers = {

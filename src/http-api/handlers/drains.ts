@@ -1,4 +1,4 @@
-import type { Remainder } from '../../client/admin/drain.ts'
+import type { Remainder } from '../../client/admin/brokers/drain.ts'
 import type { Handlers } from './context.ts'
 
 const remainderOf = ({ kind, name, count, remedy }: Remainder) => ({ kind, name, count, remedy: remedy ?? null })

@@ -1,4 +1,4 @@
-import { MirrorAdmin } from '../../client/admin/mirrors.ts'
+import { MirrorAdmin } from '../../client/admin/migration/mirrors.ts'
 import type { Handlers } from './context.ts'
 
 export const mirrorHandlers = {

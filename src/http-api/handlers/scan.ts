@@ -3,8 +3,8 @@
  * requester cancels a scan by not continuing it.
  */
 import * as z from 'zod'
-import { missingGroups } from '../../client/admin/change-groups.ts'
-import { pullPage } from '../../client/admin/messages.ts'
+import { missingGroups } from '../../client/admin/base/change-groups.ts'
+import { pullPage } from '../../client/admin/messages/messages.ts'
 import { compareText } from '../../client/core/message-queue.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import { syntaxError, tokenize } from '../../filter/lexer.ts'

@@ -1,7 +1,7 @@
 /** Reads the queues of a topic in the order of store time, without consuming. */
 import * as z from 'zod'
-import { readAddress } from '../../client/admin/connection.ts'
-import { pullStored } from '../../client/admin/messages.ts'
+import { readAddress } from '../../client/admin/base/connection.ts'
+import { pullStored } from '../../client/admin/messages/messages.ts'
 import { searchOffset } from '../../client/core/broker-client.ts'
 import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'

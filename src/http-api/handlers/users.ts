@@ -1,4 +1,4 @@
-import { Access, usernameOf } from '../../client/admin/access.ts'
+import { Access, usernameOf } from '../../client/admin/access/access.ts'
 import type { AclRule, User } from '../api/schemas.ts'
 import type { Handlers } from './context.ts'
 

@@ -12,7 +12,7 @@
  */
 import { createHash } from 'node:crypto'
 import { open } from 'node:fs/promises'
-import { checkReceived } from '../../broker/replication/received-entries.ts'
+import { checkReceived } from '../../broker/foundation/replication/received-entries.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { between, type Guarded, isString, maybe, shape } from '../../lib/guards.ts'
 import {

@@ -1,6 +1,6 @@
 /** Backs up a running broker group to an object store, by continuing its chain or by starting one. */
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
-import { leaderAddress } from '../../client/admin/connection.ts'
+import { leaderAddress } from '../../client/admin/base/connection.ts'
 import { Admin } from '../../client/index.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { BackupHeader } from './backup-file.ts'

@@ -1,7 +1,7 @@
 /** Asks the name servers and broker nodes of a cluster which certificates they have loaded. */
 import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
-import { AdminConnection } from '../../client/admin/connection.ts'
-import { NameServers } from '../../client/admin/name-servers.ts'
+import { AdminConnection } from '../../client/admin/base/connection.ts'
+import { NameServers } from '../../client/admin/base/name-servers.ts'
 import type { ClientOptions } from '../../client/core/options.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { type TlsStatus, TlsStatusRow } from '../../net/tls/status.ts'

@@ -8,7 +8,7 @@ import type { Conditions } from './profiles.ts'
 import type { ReportedLoss } from './results.ts'
 import { type Fault, LAG_MS, type Setup } from './setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { parseLosses } from '../../client/admin/loss-status.ts'
+import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { ProcessCluster, type ProcessClusterOptions } from '../../local-cluster/process-cluster.ts'
 
 export interface ComparedGroupsDeps {

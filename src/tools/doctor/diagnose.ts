@@ -1,7 +1,7 @@
 /** The checks of `raftmq doctor`: pure functions from an observation to findings (docs/operations/deployment.md). */
-import { brokerOptionTable } from '../../broker/config/options-table.ts'
-import { parseAddress } from '../../broker/config/options-values.ts'
-import { pendingUpgrade } from '../../client/admin/pending-upgrade.ts'
+import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
+import { parseAddress } from '../../broker/foundation/config/options-values.ts'
+import { pendingUpgrade } from '../../client/admin/brokers/pending-upgrade.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { FollowerList } from '../../remoting/bodies/members.ts'

@@ -1,5 +1,5 @@
 /** The check of `raftmq doctor` for unconsumed messages that were or will be deleted, and for full topics. */
-import type { RetentionReport } from '../../broker/retention/operations.ts'
+import type { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
 import { formatDuration } from '../../lib/durations.ts'
 
 export interface ObservedRetention {

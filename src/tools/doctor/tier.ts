@@ -1,5 +1,5 @@
 /** What `raftmq doctor`, `raftmq status` and `raftmq tier status` say about tiered storage (docs/operations/retention.md). */
-import { type Activity, TierReport } from '../../broker/tier/report.ts'
+import { type Activity, TierReport } from '../../broker/extensions/tier/report.ts'
 import type { BrokerNode } from '../../client/admin/admin.ts'
 
 export interface TierFinding {

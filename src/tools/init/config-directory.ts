@@ -5,7 +5,12 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join, relative } from 'node:path'
-import { formatAddress, parseAddress, type PeerAddress, peerAddresses } from '../../broker/config/options-values.ts'
+import {
+  formatAddress,
+  parseAddress,
+  type PeerAddress,
+  peerAddresses,
+} from '../../broker/foundation/config/options-values.ts'
 import { createPrivateFile } from '../../lib/directories.ts'
 import { defineErrors } from '../../lib/errors.ts'
 import { parseProperties } from '../../lib/properties.ts'

@@ -2,7 +2,7 @@
  * An ordered consumer group that runs beside a load and records its deliveries and committed offsets. A second member
  * joins and leaves repeatedly, so that faults meet rebalances.
  */
-import { AdminConnection } from '../../client/admin/connection.ts'
+import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { queryOffset } from '../../client/core/broker-client.ts'
 import { queueKey } from '../../client/core/message-queue.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'

@@ -1,5 +1,5 @@
 /** Reads the same range of each queue from every node, so that the replicas can be compared. */
-import { AdminConnection } from '../../client/admin/connection.ts'
+import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { pull } from '../../client/core/broker-client.ts'
 import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
 import { type ReceivedMessage, receivedMessages } from '../../client/core/received-message.ts'

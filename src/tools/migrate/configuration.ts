@@ -1,10 +1,10 @@
 /** Derives the configuration that is equivalent to a RocketMQ broker's, and compares the destination's with it. */
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { type BrokerConfiguration, brokerKeys } from '../../broker/config/options.ts'
-import { brokerOptionTable } from '../../broker/config/options-table.ts'
+import { type BrokerConfiguration, brokerKeys } from '../../broker/foundation/config/options.ts'
+import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import type { OptionTable } from '../../lib/options.ts'
-import { isCompacted } from '../../broker/metadata/topics.ts'
+import { isCompacted } from '../../broker/foundation/metadata/topics.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { Definitions } from './definitions.ts'

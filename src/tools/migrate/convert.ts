@@ -3,11 +3,11 @@
  * and every attempt gets the same ones. An entry has the store time of its messages, from which its segment ages.
  */
 import { crc32 } from 'node:zlib'
-import type { Command } from '../../broker/common/ports.ts'
-import { survivorsEntry } from '../../broker/compaction/table.ts'
+import type { Command } from '../../broker/foundation/common/ports.ts'
+import { survivorsEntry } from '../../broker/extensions/compaction/table.ts'
 import type { Tables } from '../../broker/features.ts'
-import type { Queue } from '../../broker/replication/queue-copier.ts'
-import { type QueueStart, restartQueueCommand } from '../../broker/replication/queue-restarts.ts'
+import type { Queue } from '../../broker/foundation/replication/queue-copier.ts'
+import { type QueueStart, restartQueueCommand } from '../../broker/foundation/replication/queue-restarts.ts'
 import { withStockListings } from '../../message/logical-queues.ts'
 import { draftFrom } from '../../message/real-destination.ts'
 import {

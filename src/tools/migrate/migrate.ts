@@ -3,7 +3,11 @@
  * plans, a second one writes the log, and a third one reads it back.
  */
 import { createHash } from 'node:crypto'
-import { type BrokerConfiguration, type BrokerOptions, readBrokerOptions } from '../../broker/config/options.ts'
+import {
+  type BrokerConfiguration,
+  type BrokerOptions,
+  readBrokerOptions,
+} from '../../broker/foundation/config/options.ts'
 import { nextTurn } from '../../lib/clock.ts'
 import { maskedIfSecret } from '../../lib/options.ts'
 import { formatProperties, type Properties, propertiesOf } from '../../lib/properties.ts'

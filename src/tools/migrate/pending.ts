@@ -3,7 +3,7 @@
  * files may be seconds behind, so the rest is checked against the log: what was delivered, rolled, recalled or committed is there.
  */
 import { createHash } from 'node:crypto'
-import type { DelayLevels } from '../../broker/schedule/delay-levels.ts'
+import type { DelayLevels } from '../../broker/messaging/schedule/delay-levels.ts'
 import { findProperty, PropertyName, removeProperty } from '../../message/properties.ts'
 import { type Destination, realDestination } from '../../message/real-destination.ts'
 import {

@@ -1,8 +1,8 @@
 /** The first pass over the source. It verifies every record, and decides what the second pass copies. */
 import { crc32 } from 'node:zlib'
-import type { BrokerOptions } from '../../broker/config/options.ts'
-import { isCompacted } from '../../broker/metadata/topics.ts'
-import { delayLevels } from '../../broker/schedule/delay-levels.ts'
+import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
+import { isCompacted } from '../../broker/foundation/metadata/topics.ts'
+import { delayLevels } from '../../broker/messaging/schedule/delay-levels.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { isLightQueue, isListable, listingsIn, LMQ_PREFIX } from '../../message/logical-queues.ts'
 import {

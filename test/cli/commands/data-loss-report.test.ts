@@ -1,8 +1,16 @@
 import { expect, test } from 'vitest'
-import { truncatedQueuesText, lossText, corruptMessagesText } from '../../../src/cli/commands/data-loss-report.ts'
-import { parseTruncatedQueues, parseLosses, parseCorruptMessages } from '../../../src/client/admin/loss-status.ts'
-import { lossCommands, Losses } from '../../../src/broker/metadata/losses.ts'
-import type { Command } from '../../../src/broker/common/ports.ts'
+import {
+  truncatedQueuesText,
+  lossText,
+  corruptMessagesText,
+} from '../../../src/cli/commands/cluster/data-loss-report.ts'
+import {
+  parseTruncatedQueues,
+  parseLosses,
+  parseCorruptMessages,
+} from '../../../src/client/admin/brokers/loss-status.ts'
+import { lossCommands, Losses } from '../../../src/broker/foundation/metadata/losses.ts'
+import type { Command } from '../../../src/broker/foundation/common/ports.ts'
 
 function textOf(...commands: readonly Command[]): string {
   const table = new Losses()

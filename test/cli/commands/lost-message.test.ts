@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { messageToResend } from '../../../src/cli/commands/lost-message.ts'
+import { messageToResend } from '../../../src/cli/commands/recovery/lost-message.ts'
 import { compressBody, compressionSysFlag } from '../../../src/message/compression.ts'
 import { encodeProperties } from '../../../src/message/properties.ts'
 import type { RecordDraft, StoredMessage } from '../../../src/message/record.ts'
-import { halfDraft } from '../../../src/broker/transaction/half-messages.ts'
-import { delayedDraft } from '../../../src/broker/schedule/delay-levels.ts'
-import { timerDraft } from '../../../src/broker/schedule/timer-messages.ts'
+import { halfDraft } from '../../../src/broker/messaging/transaction/half-messages.ts'
+import { delayedDraft } from '../../../src/broker/messaging/schedule/delay-levels.ts'
+import { timerDraft } from '../../../src/broker/messaging/schedule/timer-messages.ts'
 
 const host = { ip: Buffer.from([127, 0, 0, 1]), port: 1 }
 

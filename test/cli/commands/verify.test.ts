@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { register } from '../../../src/cli/commands/verify.ts'
+import { register } from '../../../src/cli/commands/measure/verify.ts'
 import type { ConnectionOptions } from '../../../src/cli/support/environment.ts'
 import { Admin } from '../../../src/client/index.ts'
 import { startCluster } from '../../../src/index.ts'

@@ -39,7 +39,8 @@ test('rejects an invalid boolean and a missing file', () => {
 
 test('every client created by a command uses the connection settings from the environment', () => {
   const directory = new URL('../../../src/cli/commands/', import.meta.url)
-  const clients = readdirSync(directory).flatMap((file) => {
+  const files = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
+  const clients = files.flatMap((file) => {
     const code = readFileSync(new URL(file, directory), 'utf8')
     return [...code.matchAll(/new (?:Admin|AdminConnection|Producer|PushConsumer)\(\{.*?\}\)/gs)].map(
       ([client]) => client,

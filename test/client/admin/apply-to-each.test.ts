@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { applyToEach } from '../../../src/client/admin/apply-to-each.ts'
+import { applyToEach } from '../../../src/client/admin/base/apply-to-each.ts'
 import { clientErrors } from '../../../src/client/core/errors.ts'
 
 const denied = clientErrors.create('CLIENT_REJECTED', 'denied', { responseCode: 16 })

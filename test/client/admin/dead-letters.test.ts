@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { DeadLetters } from '../../../src/client/admin/dead-letters.ts'
 import { SysFlag } from '../../../src/message/sys-flag.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { planRebalance, type QueueMove, type StaticTopic } from '../../../src/client/admin/static-topics.ts'
+import { planRebalance, type QueueMove, type StaticTopic } from '../../../src/client/admin/topics/static-topics.ts'
 
 const groups = ['a', 'b', 'c', 'd']
 const topicsOf = (homes: readonly (readonly string[])[]): StaticTopic[] =>

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { readTrace } from '../../../src/client/admin/message-traces.ts'
+import { readTrace } from '../../../src/client/admin/messages/message-traces.ts'
 import { MessageTrace, type TraceMessage } from '../../../src/client/core/message-trace.ts'
 import { Producer, PullConsumer, PushConsumer } from '../../../src/client/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'

@@ -1,7 +1,7 @@
 /** What the users of a producer are told when a send is not confirmed or its outcome is unknown. */
 import { expect, test, vi } from 'vitest'
 import { AdminConnection, DeadLetters, TransactionProducer } from '../../../src/client/index.ts'
-import { brokerError } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
 import { errorReply } from '../../../src/gateway/remoting/bindings/response-codes.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { errorMessage } from '../../../src/lib/errors.ts'

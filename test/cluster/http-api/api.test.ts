@@ -8,7 +8,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
-import { leaderOf } from '../cluster-state.ts'
+import { leaderOf } from '../support/cluster-state.ts'
 import { Api, consoleOf } from './harness.ts'
 
 const broker = 'broker-a'

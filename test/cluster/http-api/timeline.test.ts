@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { startCluster } from '../../../src/index.ts'
 import { until } from '../../support/until.ts'
-import { leaderOf } from '../cluster-state.ts'
+import { leaderOf } from '../support/cluster-state.ts'
 import { Api, consoleOf } from './harness.ts'
 
 test('records a declared loss once, and forgets a removed node', async () => {

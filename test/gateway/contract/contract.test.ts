@@ -20,11 +20,11 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { startBroker } from '../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../src/broker/config/options.ts'
+import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { propertiesOf } from '../../../src/lib/properties.ts'
 import { type StoredMessage, decodeRecord } from '../../../src/message/record.ts'
 import { decodeOffsetMessageId } from '../../../src/message/message-id.ts'
-import { topicConfig } from '../../../src/broker/metadata/topics.ts'
+import { topicConfig } from '../../../src/broker/foundation/metadata/topics.ts'
 
 const MAX_MESSAGE_BYTES = 4_096
 let directory: string

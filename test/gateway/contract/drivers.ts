@@ -1,13 +1,18 @@
 /** The ways to reach a broker that the contract suite covers. A new gateway adds a driver here. */
 import type { Request } from '../../../src/remoting/connection.ts'
-import { type BrokerErrorCode, brokerError } from '../../../src/broker/common/errors.ts'
-import type { Receipt, ConsumerInfo } from '../../../src/broker/api/shapes.ts'
+import { type BrokerErrorCode, brokerError } from '../../../src/broker/foundation/common/errors.ts'
+import type { Receipt, ConsumerInfo } from '../../../src/broker/foundation/api/shapes.ts'
 import { type StoredMessage, decodeRecords } from '../../../src/message/record.ts'
-import type { ClientSession, ClientEvent, ClientQuery, ClientReply } from '../../../src/broker/api/context.ts'
+import type {
+  ClientSession,
+  ClientEvent,
+  ClientQuery,
+  ClientReply,
+} from '../../../src/broker/foundation/api/context.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../testkit/operations.ts'
-import { topicConfig } from '../../../src/broker/metadata/topics.ts'
-import { subscriptionGroup } from '../../../src/broker/metadata/subscription-groups.ts'
+import { topicConfig } from '../../../src/broker/foundation/metadata/topics.ts'
+import { subscriptionGroup } from '../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { ResponseCode, RequestCode, PullFlag } from '../../../src/remoting/codes.ts'
 import { route, Router } from '../../../src/remoting/route.ts'
 import { NotifyConsumerIdsChangedRequestHeader } from '../../../src/remoting/headers/client.ts'

@@ -1,6 +1,6 @@
 /** gRPC has no administration or queue locks, and hides CommitLog offsets. Those come from the broker API. */
-import type { Receipt } from '../../../src/broker/api/shapes.ts'
-import { type BrokerErrorCode, brokerError } from '../../../src/broker/common/errors.ts'
+import type { Receipt } from '../../../src/broker/foundation/api/shapes.ts'
+import { type BrokerErrorCode, brokerError } from '../../../src/broker/foundation/common/errors.ts'
 import {
   decodeReceipt,
   decodeTransactionId,

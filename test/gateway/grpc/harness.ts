@@ -1,6 +1,6 @@
 /** An in-process cluster with gRPC ports, and the administration that the tests need. */
 import { Admin } from '../../../src/client/admin/admin.ts'
-import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { type Cluster, startCluster, type StartClusterOptions } from '../../../src/local-cluster/in-process-cluster.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { type Delivered, GrpcClient, type GrpcClientOptions } from '../../../testkit/grpc-client.ts'

@@ -1,16 +1,16 @@
 /** How a gateway keeps the messages of a push consumer invisible, and what it reports about those that block a FIFO queue. */
 import { expect, test } from 'vitest'
-import { grpcOptions } from '../../../src/broker/config/options-grpc.ts'
+import { grpcOptions } from '../../../src/broker/foundation/config/options-grpc.ts'
 import { consumeHandlers } from '../../../src/gateway/grpc/consume.ts'
 import { Renewals } from '../../../src/gateway/grpc/renewals.ts'
-import { brokerError } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
 import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { opened } from '../../support/open.ts'
-import { standaloneBudgets } from '../../../src/broker/limits/registries.ts'
+import { standaloneBudgets } from '../../../src/broker/foundation/limits/registries.ts'
 import { Holders } from '../../../src/gateway/grpc/holders.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
-import type { PopHolder } from '../../../src/broker/api/shapes.ts'
+import type { PopHolder } from '../../../src/broker/foundation/api/shapes.ts'
 
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fakes have only what a receive uses
 const fake = (value: object): never => value as never

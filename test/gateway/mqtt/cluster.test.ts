@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
-import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { Access, Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import type { Cluster, StartClusterOptions } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'

@@ -1,7 +1,7 @@
 /** A subscriber that is behind reads its own messages, and not those of the whole fleet. */
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import { MqttQueue } from '../../../src/broker/mqtt/queue.ts'
-import { recordsIn } from '../../../src/broker/mqtt/records.ts'
+import { MqttQueue } from '../../../src/broker/extensions/mqtt/queue.ts'
+import { recordsIn } from '../../../src/broker/extensions/mqtt/records.ts'
 import { Producer } from '../../../src/client/index.ts'
 import type { Cluster } from '../../../src/index.ts'
 import { deferred } from '../../../src/lib/deferred.ts'

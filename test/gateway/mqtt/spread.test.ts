@@ -1,9 +1,9 @@
 /** MQTT spread over several broker groups (docs/operations/scaling.md). */
 import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { register as clusterCommand } from '../../../src/cli/commands/cluster.ts'
-import { Access } from '../../../src/client/admin/access.ts'
-import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { register as clusterCommand } from '../../../src/cli/commands/cluster/cluster.ts'
+import { Access } from '../../../src/client/admin/access/access.ts'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { Admin, PushConsumer } from '../../../src/client/index.ts'
 import type { StartClusterOptions } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'

@@ -1,7 +1,7 @@
 /** Who may connect, and the isolation of users that choose the same names. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import { Access } from '../../../src/client/admin/access.ts'
-import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { Access } from '../../../src/client/admin/access/access.ts'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import type { Cluster } from '../../../src/index.ts'
 import { addressesOf, Clients, PERSISTENT, startMqttCluster } from './harness.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { Acls, type PolicyEntry } from '../../../src/broker/auth/acls.ts'
-import { Users } from '../../../src/broker/auth/users.ts'
+import { Acls, type PolicyEntry } from '../../../src/broker/foundation/auth/acls.ts'
+import { Users } from '../../../src/broker/foundation/auth/users.ts'
 import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts.ts'
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
@@ -10,7 +10,7 @@ import { AuthThrottle } from '../../../src/net/auth-throttle.ts'
 import { requiredFields } from './bindings/request-headers.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { type AccessCheckDeps, AccessCheck } from '../../../src/gateway/remoting/access-check.ts'
-import { type AuthorizerDeps, Authorizer } from '../../../src/broker/auth/authorizer.ts'
+import { type AuthorizerDeps, Authorizer } from '../../../src/broker/foundation/auth/authorizer.ts'
 
 type Entry = Partial<PolicyEntry> & { readonly resource: string }
 

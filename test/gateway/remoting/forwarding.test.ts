@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { brokerError } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
 import { RequestDispatcher } from '../../../src/gateway/remoting/request-dispatcher.ts'
 import { withClientFallbacks } from '../../../src/gateway/remoting/client-fallbacks.ts'
 import { systemClock } from '../../../src/lib/clock.ts'

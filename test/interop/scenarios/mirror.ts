@@ -1,7 +1,7 @@
 /** An application on the stock Java client moves from a stock cluster to RaftMQ through a mirror. */
 import assert from 'node:assert/strict'
 import { Admin, AdminConnection } from '../../../src/client/index.ts'
-import { MirrorAdmin } from '../../../src/client/admin/mirrors.ts'
+import { MirrorAdmin } from '../../../src/client/admin/migration/mirrors.ts'
 import { decodeRecords } from '../../../src/message/record.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Link } from '../../../testkit/link.ts'

@@ -1,6 +1,6 @@
 /** The messages of batch records behave like ordinary records in every operation of the store. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { checkReceived } from '../../../src/broker/replication/received-entries.ts'
+import { checkReceived } from '../../../src/broker/foundation/replication/received-entries.ts'
 import { ReceivedMessage, receivedMessages } from '../../../src/client/core/received-message.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { present } from '../../../src/lib/assert.ts'

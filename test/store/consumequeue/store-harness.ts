@@ -1,5 +1,5 @@
 /** A `MessageStore` on an in-memory log and a crashable disk, with a naive model of its expected contents. */
-import { QueueCounters } from '../../../src/broker/replication/queue-counters.ts'
+import { QueueCounters } from '../../../src/broker/foundation/replication/queue-counters.ts'
 import { seededRandom, type Random } from '../../../src/lib/prng.ts'
 import { frameIndex, frameOffset, frameRecordsStart } from '../../../src/message/entry-frame.ts'
 import { encodeProperties } from '../../../src/message/properties.ts'

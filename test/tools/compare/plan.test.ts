@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { durability } from '../../../src/broker/config/options-durability.ts'
+import { durability } from '../../../src/broker/foundation/config/options-durability.ts'
 import { FULL, planSteps, QUICK, remaining, sameParameters, stepKey } from '../../../src/tools/compare/plan.ts'
 import {
   acknowledgementCondition,

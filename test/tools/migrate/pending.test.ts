@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { delayLevels } from '../../../src/broker/schedule/delay-levels.ts'
+import { delayLevels } from '../../../src/broker/messaging/schedule/delay-levels.ts'
 import { encodeProperties } from '../../../src/message/properties.ts'
 import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import { decodeRecord } from '../../../src/message/record.ts'

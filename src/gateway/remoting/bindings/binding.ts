@@ -1,16 +1,16 @@
 /** A binding maps a request code to an operation of the broker: it decodes the request and encodes the result. */
-import type { BrokerApi } from '../../../broker/api/broker-api.ts'
+import type { BrokerApi } from '../../../broker/foundation/api/broker-api.ts'
 import type {
   Requester,
   ProtocolRequest,
   RequestContext,
   ClientSession,
   Principal,
-} from '../../../broker/api/context.ts'
-import type { Operation } from '../../../broker/api/operation.ts'
-import type { Authorizer } from '../../../broker/auth/authorizer.ts'
-import type { Propagation } from '../../../broker/cluster/shapes.ts'
-import type { BrokerIdentity } from '../../../broker/common/identity.ts'
+} from '../../../broker/foundation/api/context.ts'
+import type { Operation } from '../../../broker/foundation/api/operation.ts'
+import type { Authorizer } from '../../../broker/foundation/auth/authorizer.ts'
+import type { Propagation } from '../../../broker/foundation/cluster/shapes.ts'
+import type { BrokerIdentity } from '../../../broker/foundation/common/identity.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, formatErrorForLog, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'

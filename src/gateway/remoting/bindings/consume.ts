@@ -1,10 +1,10 @@
 /** Pulls, offsets, locks, assignment and heartbeats. */
-import type { RequestOf } from '../../../broker/api/operation.ts'
-import type { PullResult, Heartbeat } from '../../../broker/api/shapes.ts'
-import { consumeOperations } from '../../../broker/consume/operations.ts'
-import { produceOperations } from '../../../broker/produce/operations.ts'
-import { sessionOperations } from '../../../broker/sessions/operations.ts'
-import { CLASS_FILTER, isTagExpression } from '../../../broker/sessions/subscription.ts'
+import type { RequestOf } from '../../../broker/foundation/api/operation.ts'
+import type { PullResult, Heartbeat } from '../../../broker/foundation/api/shapes.ts'
+import { consumeOperations } from '../../../broker/messaging/consume/operations.ts'
+import { produceOperations } from '../../../broker/messaging/produce/operations.ts'
+import { sessionOperations } from '../../../broker/foundation/sessions/operations.ts'
+import { CLASS_FILTER, isTagExpression } from '../../../broker/foundation/sessions/subscription.ts'
 import { LanguageCode } from '../../../lib/client-versions.ts'
 import {
   HeartbeatData,

@@ -2,9 +2,14 @@
  * Lite topics (RocketMQ PopLiteMessageProcessor, LiteSubscriptionCtlProcessor, LiteManagerProcessor). Single acknowledgements and
  * changes of invisibility are in `pop.ts`.
  */
-import type { RequestOf } from '../../../broker/api/operation.ts'
-import { brokerError } from '../../../broker/common/errors.ts'
-import { type LiteLag, liteOperations, type LitePopResult, type LiteStart } from '../../../broker/lite/operations.ts'
+import type { RequestOf } from '../../../broker/foundation/api/operation.ts'
+import { brokerError } from '../../../broker/foundation/common/errors.ts'
+import {
+  type LiteLag,
+  liteOperations,
+  type LitePopResult,
+  type LiteStart,
+} from '../../../broker/extensions/lite/operations.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'

@@ -7,12 +7,12 @@
  *     msgOffsetInfo     retryFlag queueId offset,offset,…;…
  *     orderCountInfo    retryFlag qo<queueId>%<offset> count;…
  */
-import type { RequestOf } from '../../../broker/api/operation.ts'
-import type { Receipt, PopResult, PoppedQueue } from '../../../broker/api/shapes.ts'
-import { brokerError } from '../../../broker/common/errors.ts'
-import { liteOperations } from '../../../broker/lite/operations.ts'
-import { ACKS_MAX } from '../../../broker/pop/ack.ts'
-import { popOperations } from '../../../broker/pop/operations.ts'
+import type { RequestOf } from '../../../broker/foundation/api/operation.ts'
+import type { Receipt, PopResult, PoppedQueue } from '../../../broker/foundation/api/shapes.ts'
+import { brokerError } from '../../../broker/foundation/common/errors.ts'
+import { liteOperations } from '../../../broker/extensions/lite/operations.ts'
+import { ACKS_MAX } from '../../../broker/messaging/pop/ack.ts'
+import { popOperations } from '../../../broker/messaging/pop/operations.ts'
 import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
 import { BatchAckMessageRequestBody } from '../../../remoting/bodies/queue.ts'

@@ -3,7 +3,7 @@
  * code is a guarantee: SYSTEM_BUSY and SERVICE_NOT_AVAILABLE mean "not stored", and SYSTEM_ERROR with an `UNKNOWN` remark means
  * "possibly stored". A remark describes only this attempt, because stock clients report only the last attempt's error.
  */
-import type { BrokerErrorCode } from '../../../broker/common/errors.ts'
+import type { BrokerErrorCode } from '../../../broker/foundation/common/errors.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode, RaftmqCode } from '../../../remoting/codes.ts'
 import type { ErrorReplies, ErrorReply, Reply } from '../../../remoting/route.ts'

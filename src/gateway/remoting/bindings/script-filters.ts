@@ -1,7 +1,7 @@
 /** Script filters, a RaftMQ extension. The source is the request body, in UTF-8. */
 import { isUtf8 } from 'node:buffer'
-import { brokerError } from '../../../broker/common/errors.ts'
-import { scriptFilterOperations } from '../../../broker/script-filters/operations.ts'
+import { brokerError } from '../../../broker/foundation/common/errors.ts'
+import { scriptFilterOperations } from '../../../broker/messaging/script-filters/operations.ts'
 import { ScriptFilterList } from '../../../remoting/bodies/group.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
 import { GetScriptFiltersRequestHeader, ScriptFilterRequestHeader } from '../../../remoting/headers/group.ts'

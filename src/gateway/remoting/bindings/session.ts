@@ -6,8 +6,8 @@ import {
   type ClientQuery,
   type ClientReply,
   ForwardedSession,
-} from '../../../broker/api/context.ts'
-import { brokerError } from '../../../broker/common/errors.ts'
+} from '../../../broker/foundation/api/context.ts'
+import { brokerError } from '../../../broker/foundation/common/errors.ts'
 import { LanguageCode } from '../../../lib/client-versions.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { GetConsumerStatusBody, ResetOffsetBodyForC, ResetOffsetBody } from '../../../remoting/bodies/queue.ts'

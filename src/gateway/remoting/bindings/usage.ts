@@ -1,5 +1,5 @@
 /** Budgets and the rows that are charged to them, a RaftMQ extension. */
-import { adminOperations } from '../../../broker/admin/operations.ts'
+import { adminOperations } from '../../../broker/management/admin/operations.ts'
 import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../../remoting/bodies/usage.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
 import { EmptyHeader } from '../../../remoting/header.ts'

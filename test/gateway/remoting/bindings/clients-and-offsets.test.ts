@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { anonymous } from '../../../support/registrant.ts'
 import { LockBatchResponseBody } from '../../../../src/remoting/bodies/queue.ts'
-import { brokerError } from '../../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { FakeOrigin, type Harness, sendHeader } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
 import { heartbeatBody } from './request-headers.ts'

@@ -2,8 +2,18 @@
 import type { RemotingCommand } from '../../../../src/remoting/command.ts'
 import type { Request } from '../../../../src/remoting/connection.ts'
 import type { Origin } from '../../../../src/remoting/route.ts'
-import type { ClientReport, Clients, Member, ClientLocation } from '../../../../src/broker/sessions/clients.ts'
-import type { ClientSession, ClientEvent, ClientQuery, ClientReply } from '../../../../src/broker/api/context.ts'
+import type {
+  ClientReport,
+  Clients,
+  Member,
+  ClientLocation,
+} from '../../../../src/broker/foundation/sessions/clients.ts'
+import type {
+  ClientSession,
+  ClientEvent,
+  ClientQuery,
+  ClientReply,
+} from '../../../../src/broker/foundation/api/context.ts'
 
 /** A client connection that records broker-to-client requests in `received`. */
 export class FakeOrigin implements Origin {

@@ -1,7 +1,7 @@
 /** Messages with the largest accepted properties must leave space for the properties that the broker adds later. */
 import { describe, expect, test } from 'vitest'
-import { DelaySchedule } from '../../../../src/broker/schedule/delay-schedule.ts'
-import { TransactionChecks } from '../../../../src/broker/transaction/transaction-checks.ts'
+import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
+import { TransactionChecks } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from './harness.ts'

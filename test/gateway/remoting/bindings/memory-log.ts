@@ -4,7 +4,13 @@ import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../../src/message/record.ts'
 import { recordLength, writeRecord } from '../../../../src/message/record-writer.ts'
 import { takesQueueOffset } from '../../../../src/message/sys-flag.ts'
-import type { AckWhen, Command, Proposals, ReplicatedTable, Stored } from '../../../../src/broker/common/ports.ts'
+import type {
+  AckWhen,
+  Command,
+  Proposals,
+  ReplicatedTable,
+  Stored,
+} from '../../../../src/broker/foundation/common/ports.ts'
 import { recordDrafts } from '../../../message/drafts.ts'
 
 export interface MemoryEntry {

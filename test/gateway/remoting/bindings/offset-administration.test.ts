@@ -3,8 +3,8 @@ import { QueryConsumeQueueResponseBody } from '../../../../src/remoting/bodies/b
 import { QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody } from '../../../../src/remoting/bodies/queue.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { parseJson } from '../../../../src/net/json-dialect.ts'
-import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { decodeRecords } from '../../../../src/message/record.ts'
-import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { emptyResult } from '../../../../src/store/consumequeue/consume-queue-pull.ts'
 import { type Harness, sendHeader, type TestReply } from './harness.ts'
 import { withTopic } from './topic-harness.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { createHarness, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { wait } from './topic-harness.ts'

@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from 'vitest'
-import { brokerError } from '../../../../src/broker/common/errors.ts'
-import type { SlaveAckResult } from '../../../../src/broker/replication/slave-acks.ts'
-import type { Proposals } from '../../../../src/broker/common/ports.ts'
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
+import type { SlaveAckResult } from '../../../../src/broker/foundation/replication/slave-acks.ts'
+import type { Proposals } from '../../../../src/broker/foundation/common/ports.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
 import {
   decodePartResults,

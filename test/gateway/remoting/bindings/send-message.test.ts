@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
-import type { SlaveAckResult } from '../../../../src/broker/replication/slave-acks.ts'
-import { brokerError } from '../../../../src/broker/common/errors.ts'
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import type { SlaveAckResult } from '../../../../src/broker/foundation/replication/slave-acks.ts'
+import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { createHarness, type Harness, sendHeader } from './harness.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { decodeRecords } from '../../../../src/message/record.ts'
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 
 async function withMessages(count: number): Promise<Harness> {

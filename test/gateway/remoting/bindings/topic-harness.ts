@@ -1,5 +1,5 @@
 /** Helpers to create a broker with a topic and to advance its clock. */
-import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, type Harness } from './harness.ts'
 
 /** Creates a harness with topic `T`. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { type Harness, pullHeader, sendHeader } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
 

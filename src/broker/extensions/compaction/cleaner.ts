@@ -1,0 +1,244 @@
+/**
+ * Removes superseded messages and expired deletion markers, on the leader (Kafka LogCleaner). A pass over a queue collects the keys of
+ * the messages that are new since the last pass, as many as fit in `maxOffsetMapSize`, and then rewrites the pages that change.
+ */
+import { type Clock, sleep } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { Random } from '../../../lib/prng.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../lib/topic-flags.ts'
+import { compactionKey, isDeletionMarker } from '../../../message/compaction-keys.ts'
+import { recordBodyLength, recordProperties, recordQueueOffset } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { CompactionBudget } from './budget.ts'
+import { OffsetMap } from './offset-map.ts'
+import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
+import { PAGE_BYTES, QUEUE_UNITS, type Rewrite, type Rewriter } from './rewriter.ts'
+import { type CompactedQueue, compactionCommands, type CompactionTable, keyOf } from './table.ts'
+
+export interface CleanerDeps {
+  readonly compactionTable: CompactionTable
+  readonly rewriter: Rewriter
+  readonly compactionBudget: Pick<CompactionBudget, 'isNearlyFull' | 'maxBytes'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly store: QueueSizes & Pick<MessageStore, 'queueOffsetByTime'>
+  readonly retention: { readonly rejectsSends: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly random: Random
+  readonly clock: Clock
+  readonly log: Log
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly options: { readonly compactionScheduleInternal: number; readonly maxOffsetMapSize: number }
+}
+
+/**
+ * A pass may rewrite all survivors, so it waits until they are at most this many times the size of the new messages. That bounds what
+ * a send can cost. The second ratio applies when the owner's budget is nearly exhausted.
+ */
+const CLEAN_PER_DIRTY = 4
+const CLEAN_PER_DIRTY_NEARLY_FULL = 16
+/** Other queues are cleaned this often, or sooner if their survivors fit in the allowance that all queues share in each round. */
+const MAX_LAG_MS = 86_400_000
+const ALLOWANCE_BYTES = 16 * 1024 * 1024
+const ALLOWANCE_OF_BUDGET = 1 / 256
+/** A pass survives this many consecutive failures to write a page, such as rejections by a busy log. */
+const RETRIES_MAX = 50
+const RETRY_MS = 100
+
+export class Cleaner {
+  passCount = 0
+  failureCount = 0
+  readonly #deps: CleanerDeps
+  /** The queues to look at, in order, with the queue offset up to which each must be cleaned at any cost. */
+  readonly #candidates = new Map<string, { readonly queue: Queue; readonly to: number | undefined }>()
+  #roundMs = -Infinity
+  #allowanceBytes = 0
+  #isRunning = false
+
+  constructor(deps: CleanerDeps) {
+    this.#deps = deps
+  }
+
+  /** Has the queue looked at without waiting for the next round. With `to`, it is cleaned up to there whatever that costs. */
+  consider({ topic, queueId }: Queue, to?: number): void {
+    const queue = { topic, queueId }
+    const earlier = this.#candidates.get(keyOf(queue))?.to
+    this.#candidates.set(keyOf(queue), { queue, to: to === undefined ? earlier : Math.max(to, earlier ?? 0) })
+  }
+
+  /** Whether a pass up to `to` would have anything to do. */
+  hasWork(queue: Queue, to: number): boolean {
+    const row = this.#deps.compactionTable.queue(queue)
+    return to > this.#cleanedOf(queue) || (row !== undefined && this.#isGraceOver(queue, row))
+  }
+
+  /** Starts a round if one is due, and cleans the queues that are worth it. Never rejects, except for a bug. */
+  async run(): Promise<void> {
+    const { leadership, retention, warnings } = this.#deps
+    if (this.#isRunning) return
+    this.#isRunning = true
+    this.#startRoundIfDue()
+    const spend = workMeter(this.#deps.clock)
+    for (const [key, { queue, to }] of this.#candidates) {
+      if (!leadership.isReady || retention.rejectsSends) break
+      this.#startRoundIfDue()
+      this.#candidates.delete(key)
+      try {
+        await this.#cleanIfDue(queue, to)
+      } catch (error) {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        if (!leadership.isReady || !this.#deps.compactionTable.isCompacted(queue.topic)) continue
+        this.failureCount++
+        warnings.warn({ ...queue, reason: errorMessage(error) }, 'failed to compact a queue; will retry')
+      }
+      await spend(QUEUE_UNITS)
+    }
+    this.#isRunning = false
+  }
+
+  /** Called when this node stops leading. */
+  reset(): void {
+    this.#candidates.clear()
+    this.#roundMs = -Infinity
+  }
+
+  #startRoundIfDue(): void {
+    const { clock, options, rewriter, compactionTable, compactionBudget } = this.#deps
+    if (clock.monotonicMs() - this.#roundMs < options.compactionScheduleInternal) return
+    this.#roundMs = clock.monotonicMs()
+    this.#allowanceBytes = Math.min(ALLOWANCE_BYTES, ALLOWANCE_OF_BUDGET * compactionBudget.maxBytes)
+    const cleanedMs = (queue: Queue): number => compactionTable.queue(queue)?.cleanedMs ?? 0
+    for (const queue of rewriter.queues().sort((a, b) => cleanedMs(a) - cleanedMs(b))) this.consider(queue)
+  }
+
+  async #cleanIfDue(queue: Queue, requested: number | undefined): Promise<void> {
+    const { compactionTable, compactionBudget, store, clock, options } = this.#deps
+    const { topic, queueId } = queue
+    await this.#dropHidden(queue)
+    const max = store.queueBounds(topic, queueId)?.max ?? 0
+    if (!compactionTable.isCompacted(topic) || !this.hasWork(queue, max)) return
+    const cleaned = this.#cleanedOf(queue)
+    const isNearlyFull = compactionBudget.isNearlyFull(topic)
+    // Recent messages are left alone, so that a consumer that keeps up receives all of them.
+    const recentMs = clock.nowMs() - options.compactionScheduleInternal
+    const recent = isNearlyFull ? max : await store.queueOffsetByTime(topic, queueId, recentMs, 'lower', cleaned)
+    const row = compactionTable.queue(queue)
+    const to = Math.max(recent, row?.end ?? 0, Math.min(max, requested ?? 0))
+    if (!this.hasWork(queue, to)) return
+
+    const fromCleaned = await bytesFrom(store, queue, cleaned)
+    const cleanBytes = (await bytesFrom(store, queue)) - fromCleaned
+    const dirtyBytes = fromCleaned - (await bytesFrom(store, queue, to))
+    const pages = compactionTable.pages(queue)
+    const isDue =
+      requested !== undefined ||
+      cleanBytes <= dirtyBytes * (isNearlyFull ? CLEAN_PER_DIRTY_NEARLY_FULL : CLEAN_PER_DIRTY) ||
+      Math.abs(clock.nowMs() - (row?.cleanedMs ?? 0)) >= MAX_LAG_MS ||
+      // Copies arrive in pages of any size, and each page takes memory.
+      pages.length > 64 + (8 * sumOf(pages, ({ bytes }) => bytes)) / PAGE_BYTES
+    if (!isDue && cleanBytes > this.#allowanceBytes) return
+    if (!isDue) this.#allowanceBytes -= cleanBytes
+    if ((await this.#pass(queue, to)) < to) this.consider(queue, to)
+  }
+
+  /** Drops the pages that a limit or a purge has hidden. */
+  async #dropHidden(queue: Queue): Promise<void> {
+    const { compactionTable, store, rewriter } = this.#deps
+    const min = store.queueBounds(queue.topic, queue.queueId)?.min ?? 0
+    const hidden = compactionTable.pages(queue).findLast(({ last }) => last < min)
+    if (hidden !== undefined)
+      await rewriter.rewrite(queue, rewriter.rowOf(queue).epoch, { from: 0, to: hidden.last + 1 })
+  }
+
+  /** Resolves with the queue offset up to which the queue is clean. */
+  async #pass(queue: Queue, wanted: number): Promise<number> {
+    const { rewriter, store, clock, log } = this.#deps
+    const startedMs = clock.monotonicMs()
+    let row = await rewriter.open(queue)
+    const { epoch } = row
+    const to = Math.min(wanted, store.queueBounds(queue.topic, queue.queueId)?.max ?? 0)
+    const { latest, cleaned } = await this.#collectKeys(queue, row, to)
+
+    // The grace period started when the keys' earlier messages were removed, so their readers have had time to reach the markers.
+    const isGraceOver = this.#isGraceOver(queue, row)
+    if (isGraceOver) {
+      row = { ...row, markersFrom: Math.max(row.markersFrom, row.graceEnd) }
+      await rewriter.propose(compactionCommands.progress(queue, row))
+    }
+    const { markersFrom } = row
+    let hasMarkers = false
+    const keeps = (record: Buffer): boolean => {
+      const [queueOffset, properties] = [recordQueueOffset(record, 0), recordProperties(record, 0)]
+      const key = compactionKey(properties)
+      // A copy from another broker may have no key.
+      if (key === undefined) return true
+      if (latest.get(key) > queueOffset) return false
+      if (!isDeletionMarker(recordBodyLength(record, 0), properties)) return true
+      hasMarkers ||= queueOffset >= markersFrom
+      return queueOffset >= markersFrom
+    }
+    await this.#rewrite(queue, epoch, { from: row.start, to: cleaned, keeps })
+
+    const cleanedMs = clock.nowMs()
+    const isGraceRunning = row.graceEnd > 0 && !isGraceOver
+    const grace = isGraceRunning && hasMarkers ? {} : { graceEnd: hasMarkers ? cleaned : 0, graceFromMs: cleanedMs }
+    await rewriter.propose(compactionCommands.progress(queue, { ...row, ...grace, cleaned, cleanedMs }))
+    this.passCount++
+    log.debug({ ...queue, cleaned, elapsedMs: Math.round(clock.monotonicMs() - startedMs) }, 'compacted a queue')
+    return cleaned
+  }
+
+  /** The keys of the messages from `row.cleaned` on, and the queue offset before which they are complete. */
+  async #collectKeys(queue: Queue, row: CompactedQueue, to: number): Promise<{ latest: OffsetMap; cleaned: number }> {
+    const { rewriter, options, random } = this.#deps
+    const salt = `${random.next()} ${random.next()} `
+    const latest = new OffsetMap({ maxKeys: to - row.cleaned, maxBytes: options.maxOffsetMapSize, salt })
+    for await (const { records } of rewriter.chunks(queue, row.epoch, row.cleaned, to)) {
+      for (const record of records) {
+        const queueOffset = recordQueueOffset(record, 0)
+        const key = queueOffset >= row.cleaned && queueOffset < to && compactionKey(recordProperties(record, 0))
+        if (key && !latest.set(key, queueOffset)) return { latest, cleaned: queueOffset }
+      }
+    }
+    return { latest, cleaned: Math.max(to, row.cleaned) }
+  }
+
+  /** Continues a rewrite after a failure, which is cheaper than collecting the keys again. */
+  async #rewrite(queue: Queue, epoch: number, rewrite: Rewrite): Promise<void> {
+    const { rewriter, retention, clock } = this.#deps
+    const onWritten = (): void => {
+      // The remaining space is reserved for deleting segments.
+      if (retention.rejectsSends) throw brokerError('BROKER_DISK_FULL', 'the disks are nearly full')
+    }
+    const step = { ...rewrite, onWritten }
+    for (let failures = 0; ; await sleep(clock, RETRY_MS)) {
+      const { from } = step
+      try {
+        return await rewriter.rewrite(queue, epoch, step)
+      } catch (error) {
+        failures = step.from > from ? 1 : failures + 1
+        const isTransient = errorCode(error) === 'BROKER_BUSY' || errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
+        if (!isTransient || failures > RETRIES_MAX) throw error
+        rewriter.rowOf(queue, epoch)
+      }
+    }
+  }
+
+  #cleanedOf(queue: Queue): number {
+    const { compactionTable, store } = this.#deps
+    return Math.max(compactionTable.queue(queue)?.cleaned ?? 0, store.queueBounds(queue.topic, queue.queueId)?.min ?? 0)
+  }
+
+  #isGraceOver({ topic }: Queue, { graceEnd, graceFromMs }: CompactedQueue): boolean {
+    const { topics, clock } = this.#deps
+    const graceMs = Number(topics.get(topic)?.attributes[DELETE_RETENTION] ?? DELETE_RETENTION_DEFAULT_MS)
+    return graceEnd > 0 && clock.nowMs() - graceFromMs >= graceMs
+  }
+}

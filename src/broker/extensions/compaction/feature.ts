@@ -1,0 +1,197 @@
+/** Compacted topics: the latest message of each key outlives the retention of the log (docs/operations/retention.md). */
+import type { Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { CLEANUP_POLICY, DELETE_RETENTION } from '../../../lib/topic-flags.ts'
+import { isDlqTopic, isRetryTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { advancedQueue } from '../../foundation/replication/queue-restarts.ts'
+import { CompactionBudget, type CompactionBudgetDeps } from './budget.ts'
+import { Cleaner, type CleanerDeps } from './cleaner.ts'
+import { CompactedContents } from './contents.ts'
+import { Keeper, type KeeperDeps } from './keeper.ts'
+import { compactionOperations } from './operations.ts'
+import { bytesFrom } from './queue-bytes.ts'
+import { QUEUE_UNITS, Rewriter, type RewriterDeps } from './rewriter.ts'
+import { Survivors, type SurvivorsDeps } from './survivors.ts'
+import { CompactionTable, type CompactionTableDeps } from './table.ts'
+
+export type CompactionDeps = Pick<BasicDeps, 'listen'> &
+  Omit<
+    SurvivorsDeps & RewriterDeps & CompactionBudgetDeps & CleanerDeps & KeeperDeps,
+    'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner'
+  > & {
+    readonly store: Pick<MessageStore, 'addOlderMessages'>
+    readonly topics: Topics
+    readonly retention: Pick<RetentionService, 'addRewritten'>
+    readonly retentionPolicy: Pick<RetentionPolicy, 'extend' | 'addRule'>
+    readonly leadership: Pick<Leadership, 'readBarrier'>
+    readonly polls: Pick<LongPolls, 'arrived'>
+    readonly queueHomes: { isStatic(topic: string): boolean }
+  }
+
+const PERIOD_MS = 1_000
+
+export const compactionFeature = defineFeature({
+  featureLevel: 1,
+  operations: compactionOperations,
+  tables: (deps: CompactionTableDeps) => ({ compactionTable: new CompactionTable(deps) }),
+  services(deps: CompactionDeps) {
+    const survivors = new Survivors(deps)
+    const rewriter = new Rewriter({ ...deps, survivors })
+    const compactionBudget = new CompactionBudget(deps)
+    const cleaner = new Cleaner({ ...deps, rewriter, compactionBudget })
+    const keeper = new Keeper({ ...deps, rewriter, compactionBudget, cleaner })
+    deps.store.addOlderMessages(survivors)
+    deps.retention.addRewritten(keeper)
+    deps.retentionPolicy.extend({ name: 'compaction', keeps: isCompacted, defaultAgeMs: Infinity })
+    deps.retentionPolicy.addRule(attributesProblem)
+    runOnLeader(deps, { rewriter, compactionBudget, cleaner })
+    const compactedContents = new CompactedContents({ ...deps, survivors })
+    return { compactionBudget, compactedContents, compactedCopies: keeper, compaction: { rewriter, cleaner } }
+  },
+  handlers: (deps) => ({
+    async compactTopic({ topic, untilMs = deps.clock.nowMs() }) {
+      const { store, topics, compactionTable, leadership } = deps
+      const { cleaner } = deps.compaction
+      await leadership.readBarrier()
+      if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
+      if (!compactionTable.isCompacted(topic))
+        throw brokerError('BROKER_INVALID_PARAMETER', `topic ${topic} does not have ${CLEANUP_POLICY}=COMPACTION`)
+      if (deps.retention.rejectsSends)
+        throw brokerError('BROKER_DISK_FULL', 'compaction needs disk space before it frees any, and there is none')
+      const spend = workMeter(deps.clock)
+      let [pendingQueues, messages, bytes] = [0, 0, 0]
+      for (const queueId of store.queueIds(topic)) {
+        const queue = { topic, queueId }
+        const to = await store.queueOffsetByTime(topic, queueId, Math.floor(untilMs) + 1, 'lower')
+        if (cleaner.hasWork(queue, to)) {
+          cleaner.consider(queue, to)
+          pendingQueues++
+        }
+        messages += messagesOf(deps, queue)
+        bytes += await bytesFrom(store, queue)
+        await spend(QUEUE_UNITS)
+      }
+      if (pendingQueues > 0) void cleaner.run()
+      return { untilMs, pendingQueues, messages, bytes }
+    },
+  }),
+  remains(deps) {
+    const counts = new Map<string, number>()
+    for (const queue of deps.compaction.rewriter.queues())
+      if (!deps.queueHomes.isStatic(queue.topic))
+        counts.set(queue.topic, (counts.get(queue.topic) ?? 0) + messagesOf(deps, queue))
+    const remedy =
+      'they never expire: make the topic static, so that its queues move (raftmq topic create --static), or delete it'
+    return Array.from(counts, ([name, count]) => ({ kind: 'compacted messages', name, count, remedy }))
+  },
+  metrics: [
+    {
+      name: 'raftmq_compaction_passes_total',
+      type: 'counter',
+      help: 'Passes over compacted queues that this node has completed as the leader',
+      samples: ({ compaction }) => [{ value: compaction.cleaner.passCount }],
+    },
+    {
+      name: 'raftmq_compaction_failures_total',
+      type: 'counter',
+      help: 'Passes over compacted queues that failed and will be repeated',
+      samples: ({ compaction }) => [{ value: compaction.cleaner.failureCount }],
+    },
+    {
+      name: 'raftmq_compaction_removed_messages_total',
+      type: 'counter',
+      help: 'Superseded messages and expired deletion markers that this node has removed as the leader',
+      samples: ({ compaction }) => [{ value: compaction.rewriter.removedCount }],
+    },
+    {
+      name: 'raftmq_compaction_written_bytes_total',
+      type: 'counter',
+      help: 'Bytes of surviving messages that this node has written to the log again as the leader',
+      samples: ({ compaction }) => [{ value: compaction.rewriter.writtenBytes }],
+    },
+  ],
+})
+
+/** Measures and cleans while this node leads. The timer starts with the first compacted queue, so other groups pay nothing. */
+function runOnLeader(
+  deps: CompactionDeps,
+  { rewriter, compactionBudget, cleaner }: { rewriter: Rewriter; compactionBudget: CompactionBudget; cleaner: Cleaner },
+): void {
+  const { leadership, compactionTable, clock, warnings } = deps
+  let timer: Timer | undefined
+  let isMeasuring = false
+
+  async function tick(): Promise<void> {
+    if (isMeasuring) return
+    isMeasuring = true
+    try {
+      for (const queue of await compactionBudget.measure()) cleaner.consider(queue)
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      warnings.warn({ reason: errorMessage(error) }, 'failed to measure the compacted topics; will retry')
+    } finally {
+      isMeasuring = false
+    }
+    if (timer !== undefined) await cleaner.run()
+  }
+
+  function changed(queue: Queue): void {
+    compactionBudget.changed(queue)
+    if (timer !== undefined) return
+    timer = clock.every(PERIOD_MS, () => void tick())
+    clock.endOfTurn(() => void tick())
+  }
+
+  function stop(): void {
+    timer?.cancel()
+    timer = undefined
+    compactionBudget.forget()
+    cleaner.reset()
+  }
+
+  deps.listen({
+    roleChanged: () => (leadership.isReady ? rewriter.queues().forEach(changed) : stop()),
+    arrived(topic, queueId) {
+      if (leadership.isReady && compactionTable.isCompacted(topic)) changed({ topic, queueId })
+    },
+    applied(command) {
+      const queue = advancedQueue(command)
+      if (queue === undefined) return
+      deps.polls.arrived(queue.topic, queue.queueId, queue.queueOffset)
+      if (leadership.isReady) changed(queue)
+    },
+    topicDeleted: (topic) => compactionBudget.forget(topic),
+    close() {
+      stop()
+      rewriter.close()
+    },
+  })
+}
+
+/** The number of messages in a queue, including those of a page that a floor hides in part. */
+function messagesOf({ store, compactionTable }: CompactionDeps, queue: Queue): number {
+  const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
+  const inPages = sumOf(compactionTable.pages(queue), ({ last, count }) => (last < min ? 0 : count))
+  return inPages + Math.max(0, max - Math.max(min, compactionTable.queue(queue)?.end ?? 0))
+}
+
+function attributesProblem(topic: LimitedTopic): string | undefined {
+  const { topicName, attributes } = topic
+  if (!isCompacted(topic)) {
+    const problem = `${DELETE_RETENTION} applies only to compacted topics; create the topic with ${CLEANUP_POLICY}=COMPACTION`
+    return attributes[DELETE_RETENTION] === undefined ? undefined : problem
+  }
+  if (!isRetryTopic(topicName) && !isDlqTopic(topicName) && topicName !== MQTT_TOPIC) return undefined
+  return `the broker writes topic ${topicName} and every message in it must be delivered, so it cannot be compacted`
+}

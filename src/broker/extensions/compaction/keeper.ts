@@ -1,0 +1,131 @@
+/** Keeps compacted queues complete: it moves their messages out of the segments that retention deletes, and takes copies with gaps. */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { RewrittenMessages } from '../../foundation/maintenance/retention-service.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { CompactedCopies, Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
+import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { CompactionBudget } from './budget.ts'
+import type { Cleaner } from './cleaner.ts'
+import { QUEUE_UNITS, type Rewriter } from './rewriter.ts'
+import { type CompactionTable, type Survivor, survivorsEntry } from './table.ts'
+
+export interface KeeperDeps {
+  readonly compactionTable: CompactionTable
+  readonly rewriter: Rewriter
+  readonly cleaner: Pick<Cleaner, 'consider'>
+  readonly compactionBudget: Pick<CompactionBudget, 'admitCopy'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'units'>
+  readonly counters: Pick<QueueCounters, 'peek'>
+  readonly leadership: Pick<Leadership, 'term'>
+  readonly clock: Clock
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+}
+
+/** Queues that are rewritten at a time, because each page waits for its commit. */
+const CONCURRENT_QUEUES = 8
+
+export class Keeper implements RewrittenMessages, CompactedCopies {
+  rewrittenBytes = 0
+  readonly #deps: KeeperDeps
+
+  constructor(deps: KeeperDeps) {
+    this.#deps = deps
+  }
+
+  async hasPendingBefore(offset: number): Promise<boolean> {
+    const spend = workMeter(this.#deps.clock)
+    for (const queue of this.#deps.rewriter.queues()) {
+      if ((await this.#oldestOffset(queue)) < offset) return true
+      await spend(QUEUE_UNITS)
+    }
+    return false
+  }
+
+  /** It copies without comparing keys, so it writes little more than the segments hold and needs no memory for keys. */
+  async rewriteBefore(offset: number): Promise<number> {
+    const queues = this.#deps.rewriter.queues()
+    const spend = workMeter(this.#deps.clock)
+    let oldest = Infinity
+    const work = async (): Promise<void> => {
+      for (let queue; (queue = queues.pop()) !== undefined; ) {
+        const remaining = await this.#rewriteQueue(queue, offset)
+        oldest = Math.min(oldest, remaining)
+        await spend(QUEUE_UNITS)
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(CONCURRENT_QUEUES, queues.length) }, work))
+    return oldest
+  }
+
+  admitCopy(topic: string, bytes: number): void {
+    this.#deps.compactionBudget.admitCopy(topic, bytes)
+  }
+
+  markersFrom(queue: Queue): number {
+    return this.#deps.compactionTable.queue(queue)?.markersFrom ?? 0
+  }
+
+  async appendSurvivors(queue: Queue, span: QueueSpan, messages: readonly Survivor[]): Promise<void> {
+    const { compactionTable, rewriter, counters, leadership, cleaner } = this.#deps
+    const { topic, queueId } = queue
+    const { term } = leadership
+    if (!compactionTable.isCompacted(topic))
+      throw brokerError('BROKER_INVALID_PARAMETER', `the page has gaps, but topic ${topic} is not compacted`)
+    // The new end empties the consume queue, so its messages must be in pages first.
+    const { epoch, end } = await rewriter.open(queue)
+    await rewriter.rewrite(queue, epoch, { from: end, to: span.from })
+    const isAtEnd = rewriter.rowOf(queue, epoch).end === span.from && counters.peek(topic, queueId) === span.from
+    if (!isAtEnd || leadership.term !== term) throw busy(`queue ${queueId} of ${topic} changed during the copy`)
+    const { command, drafts } = survivorsEntry(queue, span, messages)
+    await rewriter.propose(command, drafts)
+    cleaner.consider(queue)
+  }
+
+  /** Resolves with the offset of the oldest message that remains. */
+  async #rewriteQueue(queue: Queue, before: number): Promise<number> {
+    const { compactionTable, rewriter, cleaner, store, warnings } = this.#deps
+    const oldest = await this.#oldestOffset(queue)
+    if (oldest >= before) return oldest
+    const onWritten = (bytes: number): void => void (this.rewrittenBytes += bytes)
+    try {
+      const { epoch } = await rewriter.open(queue)
+      for (let from = 0; ; ) {
+        const pages = compactionTable.pages(queue)
+        const at = pages.findIndex(({ first, offset }) => first >= from && offset < before)
+        const first = pages[at]?.first
+        if (first === undefined) break
+        let last = at
+        while ((pages[last + 1]?.offset ?? Infinity) < before) last++
+        from = (pages[last]?.last ?? first) + 1
+        await rewriter.rewrite(queue, epoch, { from: first, to: from, before, onWritten })
+      }
+      const to = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+      await rewriter.rewrite(queue, epoch, { from: rewriter.rowOf(queue, epoch).end, to, before, onWritten })
+      cleaner.consider(queue)
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      warnings.warn({ ...queue, reason: errorMessage(error) }, 'failed to rewrite compacted messages; will retry')
+    }
+    return this.#oldestOffset(queue)
+  }
+
+  /** The lowest CommitLog offset that the queue needs, or Infinity. */
+  async #oldestOffset(queue: Queue): Promise<number> {
+    const { compactionTable, store } = this.#deps
+    const { topic, queueId } = queue
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const from = Math.max(min, compactionTable.queue(queue)?.end ?? 0)
+    // Read before the await: pages that are written meanwhile lie at the end of the log.
+    const pages = compactionTable.pages(queue).reduce((oldest, { offset }) => Math.min(oldest, offset), Infinity)
+    if (from >= max) return pages
+    // A message whose position cannot be read may lie anywhere.
+    const [unit] = await store.units(topic, queueId, { from, count: 1 })
+    return Math.min(pages, unit?.offset ?? 0)
+  }
+}

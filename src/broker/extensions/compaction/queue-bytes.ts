@@ -1,0 +1,12 @@
+import type { MessageStore } from '../../../store/index.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+
+export type QueueSizes = Pick<MessageStore, 'queueBounds' | 'olderPart' | 'appendedBytes' | 'bytesBefore'>
+
+/** The size of a queue's visible messages from `queueOffset` on, whether they are in pages or not. */
+export async function bytesFrom(store: QueueSizes, { topic, queueId }: Queue, queueOffset = 0): Promise<number> {
+  const from = Math.max(queueOffset, store.queueBounds(topic, queueId)?.min ?? 0)
+  const { bytes, end } = store.olderPart(topic, queueId, from)
+  const before = await store.bytesBefore(topic, queueId, end)
+  return bytes + Math.max(0, store.appendedBytes(topic, queueId) - before)
+}

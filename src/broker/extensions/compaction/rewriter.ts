@@ -1,0 +1,183 @@
+/**
+ * Writes the pages of compacted queues, on the leader. Each page is one entry that atomically replaces the messages that it was built
+ * from, so a crash or an election at any point leaves a complete queue.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import {
+  decodeRecord,
+  type RecordDraft,
+  recordOffset,
+  recordQueueOffset,
+  splitRecords,
+} from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { Survivors } from './survivors.ts'
+import { type CompactedQueue, compactionCommands, type CompactionTable, type Page, survivorDraft } from './table.ts'
+
+export interface RewriterDeps {
+  readonly compactionTable: CompactionTable
+  readonly survivors: Pick<Survivors, 'recordsOf'>
+  readonly store: Pick<MessageStore, 'topics' | 'queueIds' | 'queueBounds'>
+  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly uniqueId: () => string
+  readonly clock: Clock
+}
+
+export interface Rewrite {
+  /** Where it continues. It advances with each page, so a rewrite that has failed can be repeated. */
+  from: number
+  readonly to: number
+  /** Default: all records. */
+  readonly keeps?: (record: Buffer) => boolean
+  /** Pages before this CommitLog offset are written even if they do not change, and later messages stay where they are. */
+  readonly before?: number
+  /** Called after each page that was written. It may throw to end the rewrite. */
+  readonly onWritten?: (bytes: number) => void
+}
+
+/** Consecutive messages: a whole page, or some that are not in a page yet. */
+interface Chunk {
+  readonly from: number
+  readonly next: number
+  readonly records: readonly Buffer[]
+  readonly page?: Page
+}
+
+/** Sends wait for at most this much, unless a single message is larger. Two adjacent pages of a pass are larger together. */
+export const PAGE_BYTES = 256 * 1024
+/** The log is shared between owners. With an owner of their own, pages cannot crowd out clients. */
+const OWNER = 'compaction'
+/** The work of reading a record and of looking at a queue, in the units of `workMeter`. */
+const RECORD_UNITS = 5
+export const QUEUE_UNITS = 10
+
+export class Rewriter {
+  writtenBytes = 0
+  removedCount = 0
+  readonly #deps: RewriterDeps
+  #isClosed = false
+
+  constructor(deps: RewriterDeps) {
+    this.#deps = deps
+  }
+
+  /** The compacted queues that have ever had messages. */
+  queues(): Queue[] {
+    const { store, compactionTable } = this.#deps
+    const topics = [...store.topics()].filter((topic) => compactionTable.isCompacted(topic))
+    return topics.flatMap((topic) => store.queueIds(topic).map((queueId) => ({ topic, queueId })))
+  }
+
+  /** The row of a queue, which is added if necessary. Messages that are read afterwards belong to its epoch. */
+  async open(queue: Queue): Promise<CompactedQueue> {
+    if (this.#deps.compactionTable.queue(queue) === undefined) await this.propose(compactionCommands.open(queue))
+    return this.rowOf(queue)
+  }
+
+  /** Throws unless this node leads and the queue still has that epoch. */
+  rowOf(queue: Queue, epoch?: number): CompactedQueue {
+    if (this.#isClosed || !this.#deps.leadership.isReady) throw notLeader('only the leader compacts')
+    const row = this.#deps.compactionTable.queue(queue)
+    if (row === undefined || row.epoch !== (epoch ?? row.epoch)) throw changed(queue)
+    return row
+  }
+
+  /** The messages from `from` on, in chunks, until one reaches `to`. The first and last chunk may exceed the range. */
+  async *chunks(queue: Queue, epoch: number, from: number, to: number): AsyncGenerator<Chunk> {
+    const spend = workMeter(this.#deps.clock)
+    for (let position = from; position < to; ) {
+      const chunk = await this.#chunkAt(queue, this.rowOf(queue, epoch), position, to)
+      yield chunk
+      position = chunk.next
+      await spend(RECORD_UNITS * (chunk.records.length + 1))
+    }
+  }
+
+  /** Rejects like `Proposals.command`, and with `BROKER_BUSY` if another rewrite of the queue came in between. */
+  async rewrite(queue: Queue, epoch: number, rewrite: Rewrite): Promise<void> {
+    const { store, uniqueId } = this.#deps
+    const { keeps, before } = rewrite
+    let { version } = this.rowOf(queue, epoch)
+    let page = emptyPage(rewrite.from)
+
+    const write = async (): Promise<void> => {
+      if (page.isNew) {
+        const [expected, drafts] = [version, page.records.map((record) => survivorDraft(decodeRecord(record, 0)))]
+        if (this.rowOf(queue, epoch).version !== expected) throw changed(queue)
+        version = uniqueId()
+        await this.propose(compactionCommands.replace(queue, expected, version, page), drafts)
+        this.writtenBytes += page.bytes
+        this.removedCount += page.removed
+        rewrite.onWritten?.(page.bytes)
+      }
+      if (this.rowOf(queue, epoch).version !== version) throw changed(queue)
+      rewrite.from = page.next
+      page = emptyPage(page.next)
+    }
+
+    for await (const chunk of this.chunks(queue, epoch, rewrite.from, rewrite.to)) {
+      const cut = chunk.page
+        ? undefined
+        : chunk.records.find((record) => recordOffset(record, 0) >= (before ?? Infinity))
+      const next = cut === undefined ? chunk.next : recordQueueOffset(cut, 0)
+      const min = store.queueBounds(queue.topic, queue.queueId)?.min ?? 0
+      const records = chunk.records.filter((record) => recordQueueOffset(record, 0) < next)
+      const kept = records.filter((record) => recordQueueOffset(record, 0) >= min && keeps?.(record) !== false)
+      const bytes = sumOf(kept, ({ length }) => length)
+      if (page.bytes > 0 && page.bytes + bytes > PAGE_BYTES) await write()
+      const isUnchanged = kept.length === chunk.page?.count && chunk.page.offset >= (before ?? 0) && page.bytes === 0
+      page.isNew ||= chunk.page === undefined ? next > this.rowOf(queue, epoch).end : !isUnchanged
+      page.from = Math.min(page.from, chunk.from)
+      page.next = next
+      page.records.push(...kept)
+      page.bytes += bytes
+      page.removed += records.length - kept.length
+      if (cut !== undefined) break
+    }
+    await write()
+  }
+
+  async propose(command: Command, drafts: readonly RecordDraft[] = []): Promise<void> {
+    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, OWNER)
+  }
+
+  close(): void {
+    this.#isClosed = true
+  }
+
+  async #chunkAt(queue: Queue, { end }: CompactedQueue, from: number, to: number): Promise<Chunk> {
+    const { compactionTable, survivors, store, corruptMessages } = this.#deps
+    const { topic, queueId } = queue
+    if (from < end) {
+      const page = compactionTable.pageFrom(queue, from)
+      if (page === undefined) return { from, next: end, records: [] }
+      const isHidden = page.last < (store.queueBounds(topic, queueId)?.min ?? 0)
+      const records = isHidden ? Buffer.alloc(0) : await survivors.recordsOf(queue, page)
+      if (records === undefined) throw changed(queue)
+      return { from: Math.min(from, page.first), next: page.last + 1, records: splitRecords(records), page }
+    }
+    const limits = { maxCount: Math.min(to - from, 1_024), maxBytes: PAGE_BYTES / 4 }
+    const { slices, nextQueueOffset: next } = await corruptMessages.pull({
+      topic,
+      queueId,
+      queueOffset: from,
+      ...limits,
+    })
+    if (next <= from) throw busy(`message ${from} of queue ${queueId} of ${topic} cannot be read`)
+    return { from, next, records: slices.flatMap(splitRecords) }
+  }
+}
+
+const emptyPage = (from: number) => ({ from, next: from, records: [] as Buffer[], bytes: 0, removed: 0, isNew: false })
+
+const changed = ({ topic, queueId }: Queue): Error =>
+  busy(`queue ${queueId} of ${topic} changed while it was compacted`)

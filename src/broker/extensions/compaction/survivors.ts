@@ -1,0 +1,165 @@
+/** Serves the part of each compacted queue that is in pages, on every node. */
+import { Lease } from '../../../lib/buffer-pool.ts'
+import { frameRecordsStart } from '../../../message/entry-frame.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { recordProperties, recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
+import { tagsCode } from '../../../message/tags-code.ts'
+import {
+  type MessageStore,
+  type OlderMessages,
+  type OlderRead,
+  type PullRequest,
+  type QueueRange,
+} from '../../../store/index.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { CompactionTable, Page } from './table.ts'
+
+export interface SurvivorsDeps {
+  readonly compactionTable: CompactionTable
+  readonly store: Pick<MessageStore, 'frameAt'>
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+}
+
+export class Survivors implements OlderMessages {
+  readonly #deps: SurvivorsDeps
+  readonly #reportedLost = new WeakSet<Page>()
+
+  constructor(deps: SurvivorsDeps) {
+    this.#deps = deps
+  }
+
+  keeps(topic: string): boolean {
+    return this.#deps.compactionTable.isCompacted(topic)
+  }
+
+  minQueueOffset(topic: string, queueId: number): number {
+    return this.#deps.compactionTable.queue({ topic, queueId })?.start ?? 0
+  }
+
+  endQueueOffset(topic: string, queueId: number): number {
+    return this.#deps.compactionTable.queue({ topic, queueId })?.end ?? 0
+  }
+
+  /** Reads from one page. */
+  read(request: PullRequest, end: number): Promise<OlderRead> {
+    const { topic, queueId, queueOffset: from, maxCount, maxBytes } = request
+    return this.#withPage({ topic, queueId, from, end }, (frame, start, after) => {
+      const records: Buffer[] = []
+      let [bytes, nextQueueOffset] = [0, after]
+      for (let at = start; at < frame.length; at += recordSize(frame, at)) {
+        const record = frame.subarray(at, at + recordSize(frame, at))
+        if (records.length > 0 && (records.length >= maxCount || bytes + record.length > maxBytes)) {
+          nextQueueOffset = recordQueueOffset(record, 0)
+          break
+        }
+        if (!matches(record, request)) continue
+        records.push(record)
+        bytes += record.length
+      }
+      return { slices: bytes > 0 ? [Buffer.concat(records)] : [], count: records.length, bytes, nextQueueOffset }
+    })
+  }
+
+  firstTime(range: QueueRange): Promise<number | undefined> {
+    return this.#withPage(range, (frame, at) => (at < frame.length ? recordStoreTimestampMs(frame, at) : undefined))
+  }
+
+  async firstAtTime(range: QueueRange, timestampMs: number): Promise<number | undefined> {
+    for (let { from } = range; ; ) {
+      const pages = this.#deps.compactionTable.pages(range)
+      const page = pages.find(({ last, latestMs }) => last >= from && latestMs >= timestampMs)
+      if (page === undefined) return void this.#requireComplete(range)
+      const found = await this.#withPage({ ...range, from: Math.max(from, page.first) }, (frame, start) => {
+        for (let at = start; at < frame.length; at += recordSize(frame, at))
+          if (recordStoreTimestampMs(frame, at) >= timestampMs) return recordQueueOffset(frame, at)
+        return undefined
+      })
+      if (found !== undefined) return found
+      from = page.last + 1
+    }
+  }
+
+  /** Exact for whole pages, and interpolated within one. */
+  bytes({ from, end, ...queue }: QueueRange): number {
+    let total = 0
+    for (const { first, last, bytes } of this.#deps.compactionTable.pages(queue)) {
+      const covered = Math.min(last + 1, end) - Math.max(first, from)
+      if (covered > 0) total += Math.round((bytes * covered) / (last + 1 - first))
+    }
+    return total
+  }
+
+  /** Survivors are in the log, so its key index and `MessageStore.recordAt` find them. */
+  byKey = (): Promise<readonly Buffer[]> => Promise.resolve([])
+  recordAt = (): Promise<undefined> => Promise.resolve(undefined)
+
+  /** A copy of the records of `page`; undefined if the table no longer has it. */
+  async recordsOf(queue: Queue, page: Page): Promise<Buffer | undefined> {
+    const lease = new Lease()
+    const frame = await this.#frameOf(queue, page, lease)
+    const records = frame && Buffer.from(frame.subarray(recordsStart(frame)))
+    lease.end()
+    return records
+  }
+
+  /**
+   * Calls `use` with the entry that has the first survivor of `range`, the position of that record, and the queue offset after the
+   * page. The entry is empty if there is no such survivor, or if it is lost.
+   */
+  async #withPage<T>(range: QueueRange, use: (frame: Buffer, at: number, after: number) => T): Promise<T> {
+    for (;;) {
+      const page = this.#deps.compactionTable.pageFrom(range, range.from)
+      if (page === undefined) return use(NO_FRAME, 0, this.#requireComplete(range))
+      const lease = new Lease()
+      const frame = await this.#frameOf(range, page, lease)
+      if (frame === undefined) continue
+      let at = recordsStart(frame)
+      while (at < frame.length && recordQueueOffset(frame, at) < range.from) at += recordSize(frame, at)
+      const result = use(frame, at, page.last + 1)
+      lease.end()
+      return result
+    }
+  }
+
+  /** Undefined if the page was replaced during the read, and empty if no replica has a valid copy. */
+  async #frameOf(queue: Queue, page: Page, lease: Lease): Promise<Buffer | undefined> {
+    const { store, compactionTable, corruptMessages, leadership } = this.#deps
+    const frame = await store.frameAt(page.offset, lease).catch((error: unknown) => {
+      if (corruptMessages.isUnrecoverable(error)) return NO_FRAME
+      throw error
+    })
+    if (frame !== undefined && frame !== NO_FRAME) return frame
+    if (compactionTable.pageFrom(queue, page.first) !== page) return undefined
+    if (frame === undefined && !leadership.isReady) throw catchingUp(queue)
+    if (!this.#reportedLost.has(page))
+      corruptMessages.recordSkipped(queue.topic, { queueId: queue.queueId, queueOffset: page.first }, page.count)
+    this.#reportedLost.add(page)
+    return NO_FRAME
+  }
+
+  /**
+   * Returns the end of `range` if there is no survivor after the last page. A follower with a full disk deletes segments before it
+   * has applied the pages that replace them, and its readers must not skip those messages.
+   */
+  #requireComplete(range: QueueRange): number {
+    const { topic, queueId, end } = range
+    if (end > this.endQueueOffset(topic, queueId) && !this.#deps.leadership.isReady) throw catchingUp(range)
+    return end
+  }
+}
+
+const NO_FRAME = Buffer.alloc(0)
+
+const recordsStart = (frame: Buffer): number => (frame === NO_FRAME ? 0 : frameRecordsStart(frame, 0))
+
+const catchingUp = ({ topic, queueId }: Queue): Error =>
+  busy(`this node does not have all compacted messages of queue ${queueId} of ${topic} yet`)
+
+function matches(record: Buffer, { tagsCodes, accept }: PullRequest): boolean {
+  const hasTag = tagsCodes?.has(tagsCode(findProperty(recordProperties(record, 0), PropertyName.TAGS)))
+  return hasTag !== false && accept?.(record) !== false
+}

@@ -1,0 +1,259 @@
+/**
+ * The replicated index of survivors: the messages of compacted queues that were written to the log again
+ * (docs/internals/decisions/0042-compaction.md). A page is one entry that holds survivors of one queue, in queue order. The pages of a
+ * queue replace all its messages before `end`.
+ *
+ * | op | arguments after the queue | effect |
+ * | --- | --- | --- |
+ * | `open` | | adds the queue's row |
+ * | `replace` | expected version, new version, from, to | the entry's records replace the messages in `[from, to)` |
+ * | `progress` | epoch, `Progress` | records a step of a pass |
+ * | `advanceQueue` | from | the entry's records are a copy of the messages between `from` and the queue's new end |
+ */
+import { assert, present } from '../../../lib/assert.ts'
+import { isCount, isNumber, isObject, isString, struct, tupleOf } from '../../../lib/guards.ts'
+import { partitionPoint } from '../../../lib/partition-point.ts'
+import { frameOffset, frameRecordsStart } from '../../../message/entry-frame.ts'
+import { draftFrom } from '../../../message/real-destination.ts'
+import { type RecordDraft, recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
+import type { TableDeps } from '../../foundation/api/feature.ts'
+import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
+import { advancedQueue, advanceQueueCommand, type QueueStart } from '../../foundation/replication/queue-restarts.ts'
+
+export interface Page {
+  /** The queue offsets of its first and last record. */
+  readonly first: number
+  readonly last: number
+  /** The CommitLog offset of its entry. */
+  readonly offset: number
+  readonly count: number
+  readonly bytes: number
+  /** The latest store time of its records. */
+  readonly latestMs: number
+}
+
+export interface Progress {
+  /** No two messages before this queue offset have the same key. */
+  readonly cleaned: number
+  readonly cleanedMs: number
+  /** The grace period of the deletion markers before this queue offset began at `graceFromMs`. 0 if none is running. */
+  readonly graceEnd: number
+  readonly graceFromMs: number
+  /** Deletion markers before this queue offset may have been removed. */
+  readonly markersFrom: number
+}
+
+export interface CompactedQueue extends Progress {
+  /** The index of the entry that added the row. It differs after the queue was restarted or its topic recreated. */
+  readonly epoch: number
+  /** Changes with every `replace`, so that a page that was built from replaced messages is ignored. */
+  readonly version: string
+  /** The queue's minimum, which compaction does not raise. */
+  readonly start: number
+  readonly end: number
+}
+
+/** A message with its position in its queue. */
+export type Survivor = RecordDraft & { readonly queueOffset: number; readonly storeTimestampMs: number }
+
+export interface CompactionTableDeps extends Pick<TableDeps, 'applying'> {
+  readonly topics: Pick<Topics, 'get'>
+}
+
+const TABLE = 'compaction'
+const EXEMPTION = { exempt: 'the topics budget covers the rows of each queue, and compactedMessages the further pages' }
+const NO_PAGES: readonly Page[] = []
+
+const progressFields = {
+  cleaned: isCount,
+  cleanedMs: isNumber,
+  graceEnd: isCount,
+  graceFromMs: isNumber,
+  markersFrom: isCount,
+}
+const isQueueRow = struct<CompactedQueue>({
+  ...progressFields,
+  epoch: isCount,
+  version: isString,
+  start: isCount,
+  end: isCount,
+})
+const isPage = struct<Page>({
+  first: isCount,
+  last: isCount,
+  offset: isCount,
+  count: isCount,
+  bytes: isCount,
+  latestMs: isNumber,
+})
+const isQueue = tupleOf(isString, isCount)
+const isReplacement = tupleOf(isString, isString, isCount, isCount)
+const isProgress = tupleOf(isCount, struct<Progress>(progressFields))
+
+export const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
+
+export class CompactionTable extends RowTable<CompactedQueue | Page> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = EXEMPTION
+  readonly #deps: CompactionTableDeps
+  readonly #byTopic = this.stored.indexBy(keyPart(0))
+  /** By queue, in queue order. */
+  readonly #pages = new Map<string, Page[]>()
+
+  constructor(deps: CompactionTableDeps) {
+    super(EXEMPTION, { decode })
+    this.#deps = deps
+  }
+
+  isCompacted(topic: string): boolean {
+    const config = this.#deps.topics.get(topic)
+    return config !== undefined && isCompacted(config)
+  }
+
+  queue(queue: Queue): CompactedQueue | undefined {
+    const row = this.stored.get(keyOf(queue))
+    return row !== undefined && 'epoch' in row ? row : undefined
+  }
+
+  /** The array changes in place. */
+  pages(queue: Queue): readonly Page[] {
+    return this.#pages.get(keyOf(queue)) ?? NO_PAGES
+  }
+
+  /** The page with the first survivor at or after `queueOffset`. */
+  pageFrom(queue: Queue, queueOffset: number): Page | undefined {
+    const pages = this.pages(queue)
+    return pages[partitionPoint(pages, ({ last }) => last < queueOffset)]
+  }
+
+  apply(op: string, args: readonly unknown[], { frame }: AppliedAt): undefined {
+    const advanced = advancedQueue({ table: TABLE, op, args })
+    if (advanced !== undefined) {
+      this.#advance(advanced, Number(args[1]), frame)
+      return
+    }
+    const [target, ...rest] = args
+    assert(isQueue(target), 'a compaction command must name a queue')
+    const queue = { topic: target[0], queueId: target[1] }
+    const row = this.queue(queue)
+    if (op === 'open') {
+      if (row === undefined) this.queueRestarted({ ...queue, queueOffset: 0 })
+    } else if (op === 'replace') {
+      assert(isReplacement(rest), 'invalid arguments for replace')
+      const [expected, version, from, to] = rest
+      if (row?.version === expected) this.#replace(queue, { ...row, version }, { from, next: to }, frame)
+    } else if (op === 'progress') {
+      assert(isProgress(rest), 'invalid arguments for progress')
+      const [epoch, progress] = rest
+      if (row?.epoch !== epoch) return
+      this.stored.set(keyOf(queue), {
+        ...row,
+        ...progress,
+        markersFrom: Math.max(row.markersFrom, progress.markersFrom),
+      })
+    } else unknownOperation(TABLE, op)
+  }
+
+  queueRestarted({ queueOffset: start, ...queue }: QueueStart): void {
+    if (!this.isCompacted(queue.topic)) return
+    const { index: epoch } = this.#deps.applying()
+    const progress = { cleaned: start, cleanedMs: 0, graceEnd: 0, graceFromMs: 0, markersFrom: 0 }
+    this.#setPages(queue, { from: 0, next: Infinity }, undefined)
+    this.stored.set(keyOf(queue), { ...progress, epoch, version: String(epoch), start, end: start })
+  }
+
+  forgetTopic(topic: string): void {
+    for (const key of this.#byTopic.get(topic)) {
+      this.stored.delete(key)
+      this.#pages.delete(key)
+    }
+  }
+
+  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    super.load(rows)
+    this.#pages.clear()
+    for (const [key, row] of this.stored.entries())
+      if ('first' in row) this.#pagesOf(key.slice(0, key.lastIndexOf('@'))).push(row)
+    for (const pages of this.#pages.values()) pages.sort((a, b) => a.first - b.first)
+  }
+
+  /** It keeps the version, because it adds messages only after those that a `replace` in flight has read. */
+  #advance({ queueOffset: next, ...queue }: QueueStart, from: number, frame: Buffer | undefined): void {
+    if (this.queue(queue) === undefined) this.queueRestarted({ ...queue, queueOffset: from })
+    const row = this.queue(queue)
+    if (row !== undefined) this.#replace(queue, row, { from, next }, frame)
+  }
+
+  #replace(queue: Queue, row: CompactedQueue, span: QueueSpan, frame: Buffer | undefined): void {
+    this.#setPages(queue, span, pageIn(present(frame, 'the frame of a page')))
+    this.stored.set(keyOf(queue), { ...row, end: Math.max(row.end, span.next) })
+  }
+
+  #setPages(queue: Queue, { from, next }: QueueSpan, page: Page | undefined): void {
+    const key = keyOf(queue)
+    const pages = this.#pagesOf(key)
+    const at = partitionPoint(pages, ({ first }) => first < from)
+    const count = partitionPoint(pages, ({ first }) => first < next) - at
+    for (const { first } of pages.splice(at, count, ...(page ? [page] : []))) this.stored.delete(`${key}@${first}`)
+    if (page !== undefined) this.stored.set(`${key}@${page.first}`, page)
+    if (pages.length === 0) this.#pages.delete(key)
+  }
+
+  #pagesOf(key: string): Page[] {
+    let pages = this.#pages.get(key)
+    if (pages === undefined) this.#pages.set(key, (pages = []))
+    return pages
+  }
+}
+
+const command = (op: string, { topic, queueId }: Queue, ...args: readonly unknown[]): Command => ({
+  table: TABLE,
+  op,
+  args: [[topic, queueId], ...args],
+})
+
+export const compactionCommands = {
+  open: (queue: Queue): Command => command('open', queue),
+  replace: (queue: Queue, expected: string, version: string, { from, next }: QueueSpan): Command =>
+    command('replace', queue, expected, version, from, next),
+  progress: (queue: Queue, { epoch, cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }: CompactedQueue) =>
+    command('progress', queue, epoch, { cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }),
+}
+
+export const survivorDraft = (message: Survivor): RecordDraft =>
+  draftFrom(message, { originalStoreTimestampMs: message.storeTimestampMs, survivorQueueOffset: message.queueOffset })
+
+/**
+ * The entry that extends a compacted queue from its end, `from`, to `next`. `messages` are those that exist in between, in queue
+ * order. All earlier messages of the queue must be in pages.
+ */
+export function survivorsEntry(
+  { topic, queueId }: Queue,
+  { from, next }: QueueSpan,
+  messages: readonly Survivor[],
+): { readonly command: Command; readonly drafts: RecordDraft[] } {
+  return {
+    command: advanceQueueCommand(TABLE, { topic, queueId, queueOffset: next }, from),
+    drafts: messages.map(survivorDraft),
+  }
+}
+
+function pageIn(frame: Buffer): Page | undefined {
+  const start = frameRecordsStart(frame, 0)
+  if (start >= frame.length) return undefined
+  let [count, last, latestMs] = [0, 0, -Infinity]
+  for (let at = start; at < frame.length; at += recordSize(frame, at), count++) {
+    last = recordQueueOffset(frame, at)
+    latestMs = Math.max(latestMs, recordStoreTimestampMs(frame, at))
+  }
+  const first = recordQueueOffset(frame, start)
+  return { first, last, offset: frameOffset(frame, 0), count, bytes: frame.length - start, latestMs }
+}
+
+function decode(value: unknown, key: string): CompactedQueue | Page {
+  assert(isObject(value) && (isPage(value) || isQueueRow(value)), 'invalid compaction row %', key)
+  return value
+}

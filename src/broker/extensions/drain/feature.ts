@@ -1,0 +1,49 @@
+/** Draining a broker group: the fence, moving its scheduled messages, what remains, and its removal. */
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { Fence, type FenceDeps } from './fence.ts'
+import { groupHandlers, type GroupHandlersDeps } from './group-handlers.ts'
+import { MovedTimers, type MovedTimersDeps } from './moved-timers.ts'
+import { Mover, type MoverDeps } from './mover.ts'
+import { drainOperations } from './operations.ts'
+import { stateHandlers, type StateHandlersDeps } from './state-handlers.ts'
+import { Successors, type SuccessorsDeps } from './successors.ts'
+import { DrainTable } from './table.ts'
+import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
+
+export type DrainDeps = Pick<BasicDeps, 'listen'> &
+  Omit<FenceDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'fence' | 'successors'>
+
+export const drainFeature = defineFeature({
+  featureLevel: 1,
+  operations: drainOperations,
+  tables: () => ({ drainTable: new DrainTable() }),
+  services(deps: DrainDeps) {
+    const fence = new Fence(deps)
+    const successors = new Successors(deps)
+    deps.messageHomes.successorOf = (topic) => (fence.covers(topic) ? successors.of(topic) : undefined)
+    const mover = deps.listen(new Mover({ ...deps, fence, successors }))
+    const arrivals = { count: 0 }
+    deps.listen({ arrived: () => void arrivals.count++ })
+    return { fence, successors, mover, arrivals, movedTimers: new MovedTimers(deps) }
+  },
+  handlers: (deps: GroupHandlersDeps & StateHandlersDeps) => ({ ...groupHandlers(deps), ...stateHandlers(deps) }),
+  remains: async (deps) => [
+    { kind: 'cluster roles', name: 'metadata group', count: Number(deps.cluster.isMetadataGroup) },
+    ...(await unreadMessages(deps)),
+    ...(await soleSubscriptions(deps)),
+  ],
+  metrics: [
+    {
+      name: 'raftmq_draining',
+      type: 'gauge',
+      help: '1 while this broker group refuses new messages because it is draining or removed',
+      samples: ({ fence }) => [{ value: Number(fence.isActive) }],
+    },
+    {
+      name: 'raftmq_drain_moved_messages_total',
+      type: 'counter',
+      help: 'Scheduled messages that this node has moved to other broker groups',
+      samples: ({ mover }) => [{ value: mover.movedCount }],
+    },
+  ],
+})

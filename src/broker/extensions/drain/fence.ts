@@ -1,0 +1,52 @@
+/**
+ * Refuses the writes of clients while the group is draining. It follows from the group's own copy of the cluster-wide metadata, so
+ * it survives elections and restarts, and holds while the metadata group is down.
+ */
+import { withoutStack } from '../../../lib/errors.ts'
+import { IS_DRAINING } from '../../../lib/draining.ts'
+import { isDlqTopic, isRetryTopic, MQTT_TOPIC, replyTopic } from '../../../message/topic-name.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { isTemporaryTopic } from '../jms/names.ts'
+import type { DrainTable } from './table.ts'
+
+export interface FenceDeps {
+  readonly cluster: Pick<Cluster, 'ownState'>
+  readonly drainTable: Pick<DrainTable, 'isClosed'>
+  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly identity: { readonly brokerName: string; readonly clusterName: string }
+}
+
+export class Fence {
+  readonly #deps: FenceDeps
+
+  constructor(deps: FenceDeps) {
+    this.#deps = deps
+  }
+
+  get isActive(): boolean {
+    const state = this.#deps.cluster.ownState
+    return state === 'draining' || state === 'removed'
+  }
+
+  /** Whether the topic moves as a whole, and its own feature decides when it stops accepting writes. */
+  movesItself(topic: string): boolean {
+    return topic === MQTT_TOPIC || isTemporaryTopic(topic) || this.#deps.queueHomes.isStatic(topic)
+  }
+
+  /** Whether routes show the topic as read-only in this group. Consumers must still be able to return messages, and to reply. */
+  covers(topic: string): boolean {
+    if (!this.isActive || isRetryTopic(topic) || isDlqTopic(topic) || this.movesItself(topic)) return false
+    return topic !== replyTopic(this.#deps.identity.clusterName)
+  }
+
+  /** `BROKER_DRAINING` if a new message for `topic` must not be stored. `topic` is undefined for one that the group already had. */
+  refusal(topic: string | undefined): Error | undefined {
+    const { cluster, drainTable, identity } = this.#deps
+    if (!this.isActive) return undefined
+    if (!drainTable.isClosed && cluster.ownState !== 'removed' && (topic === undefined || !this.covers(topic)))
+      return undefined
+    const message = `broker group ${identity.brokerName} ${IS_DRAINING}; send to another group`
+    return withoutStack(() => brokerError('BROKER_DRAINING', message))
+  }
+}

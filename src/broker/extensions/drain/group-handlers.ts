@@ -1,0 +1,135 @@
+/** What a group answers about itself, to an operator or to the metadata group. */
+import { sleep } from '../../../lib/clock.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
+import { isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
+import type { Declared, Remainder } from '../../foundation/api/feature.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { isWritable, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Outbox } from '../../messaging/outbox/outbox.ts'
+import type { Admission } from '../../foundation/replication/admission.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { MovedTimers } from './moved-timers.ts'
+import type { DrainHandlers } from './operations.ts'
+import { drainCommands } from './table.ts'
+import { holdsClientMessages, isBroadcasting, type UnreadDeps } from './unread.ts'
+
+export interface GroupHandlersDeps extends UnreadDeps {
+  readonly cluster: Pick<Cluster, 'ownState' | 'sync'>
+  readonly declared: Pick<Declared, 'remains'>
+  readonly topics: Topics
+  readonly movedTimers: MovedTimers
+  readonly outbox: Pick<Outbox, 'backlogOf'>
+  /** Increases whenever a record is stored. */
+  readonly arrivals: { readonly count: number }
+  readonly admission: Pick<Admission, 'count'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly identity: { readonly clusterName: string; readonly brokerName: string }
+}
+
+const LISTED_PER_KIND = 200
+const IDLE_POLL_MS = 10
+const IDLE_POLLS = 100
+
+export function groupHandlers(deps: GroupHandlersDeps) {
+  const { cluster, topics, offsets, successors, proposals, leadership, identity, clock } = deps
+  /** A count reads the whole timer index, so concurrent reports share one. */
+  let counting: Promise<Remainder[]> | undefined
+  return {
+    async describeDrain() {
+      const remains = await (counting ??= currentRemains().finally(() => (counting = undefined)))
+      const notes = deps.clients
+        .consumerGroups()
+        .filter((group) => isBroadcasting(deps, group))
+        .slice(0, LISTED_PER_KIND)
+        .map((group) => `${group} broadcasts: its members keep their own offsets, so only its latest pull is known`)
+      return { state: cluster.ownState ?? 'active', remains, notes }
+    },
+
+    planDrain: () => plan(successors.others('active')),
+    planDrainAmong: ({ active }) => plan(active),
+
+    async checkRemains({ close }) {
+      const before = await currentRemains()
+      if (!close || before.length > 0) return before
+      if (cluster.ownState !== 'draining') await cluster.sync()
+      if (cluster.ownState !== 'draining')
+        throw brokerError('BROKER_ILLEGAL_OPERATION', `${identity.brokerName} is not draining`)
+      await proposals.command(drainCommands.close)
+      // A command may overtake sends that were admitted before it. The second one follows all of them in the log.
+      for (let polls = 0; deps.admission.count > 0; polls++) {
+        if (polls === IDLE_POLLS) throw brokerError('BROKER_BUSY', 'sends are still in flight')
+        await sleep(clock, IDLE_POLL_MS)
+      }
+      await proposals.command(drainCommands.close)
+      // A count takes several turns, and misses a message that moves to a kind that is already counted. Such a move stores a record,
+      // or is a delivery, which the second count sees.
+      const arrivals = deps.arrivals.count
+      const first = await currentRemains()
+      const remains = first.length > 0 ? first : await currentRemains()
+      if (remains.length > 0 || deps.arrivals.count === arrivals) return remains
+      throw brokerError('BROKER_BUSY', 'a message was stored during the check; try again')
+    },
+
+    async reopenGroup() {
+      await proposals.command(drainCommands.open)
+    },
+
+    async countHandOvers({ target }) {
+      await leadership.readBarrier()
+      return deps.outbox.backlogOf(target)
+    },
+
+    async findTopics({ topics: names, withGroups }) {
+      await leadership.readBarrier()
+      return collectPaced(clock, names, (topic) => {
+        const config = topics.get(topic)
+        const groups = withGroups ? offsets.groupsOfTopic(topic) : []
+        return config && { topic, isWritable: isWritable(config) && config.writeQueueNums > 0, groups }
+      })
+    },
+
+    recallMoved: (target) => deps.movedTimers.recallHere(target),
+  } satisfies Partial<DrainHandlers>
+
+  async function currentRemains(): Promise<Remainder[]> {
+    await leadership.readBarrier()
+    const remains = await deps.declared.remains()
+    // The tables of a deposed leader may have missed a message.
+    await leadership.readBarrier()
+    return abridged(remains)
+  }
+
+  async function plan(active: readonly string[]) {
+    await leadership.readBarrier()
+    const own = await collectPaced(clock, [...topics.all()], (config) => {
+      const { topicName: name } = config
+      const isBuiltIn =
+        isRetryTopic(name) || isDlqTopic(name) || [identity.brokerName, identity.clusterName].includes(name)
+      const takesSends = isWritable(config) && config.writeQueueNums > 0
+      return takesSends && !isBuiltIn && holdsClientMessages(deps, name) ? config : undefined
+    })
+    const names = own.map(({ topicName }) => topicName).sort()
+    const { found, unreachable } = await successors.ask(active, names)
+    const elsewhere = new Set([...found.values()].flat().flatMap((row) => (row.isWritable ? [row.topic] : [])))
+    const isOrdered = ({ order, attributes }: (typeof own)[number]): boolean =>
+      order || attributes['message.type'] === 'FIFO' || attributes['message.type'] === 'LITE'
+    return {
+      soleTopics: names.filter((name) => !elsewhere.has(name)),
+      orderedTopics: own.filter(isOrdered).map(({ topicName }) => topicName),
+      unreachable,
+    }
+  }
+}
+
+/** Keeps the largest of each kind, and the total of the others. */
+function abridged(remains: readonly Remainder[]): Remainder[] {
+  return [...new Set(remains.map(({ kind }) => kind))].flatMap((kind) => {
+    const all = remains.filter((one) => one.kind === kind).sort((a, b) => b.count - a.count)
+    const rest = all.splice(LISTED_PER_KIND)
+    const count = rest.reduce((sum, one) => sum + one.count, 0)
+    return rest.length === 0 ? all : [...all, { kind, name: `${rest.length} others`, count }]
+  })
+}

@@ -1,0 +1,74 @@
+/** Keeps recall handles working after a drain has moved their messages. A handle names the group that accepted the message. */
+import { type Clock, sleep } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Outbox } from '../../messaging/outbox/outbox.ts'
+import type { RecallTarget, TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
+import { drainOperations } from './operations.ts'
+import type { DrainTable } from './table.ts'
+
+export interface MovedTimersDeps {
+  readonly brokerGroups: Pick<BrokerGroups, 'namesIn' | 'get'>
+  readonly drainTable: Pick<DrainTable, 'movedUntilMs'>
+  readonly timers: Pick<TimerSchedule, 'recall'>
+  readonly outbox: Pick<Outbox, 'watchShipping'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly identity: { readonly brokerName: string }
+  readonly clock: Clock
+}
+
+/** Two rounds fit the timeout of a stock client. */
+const ASK_TIMEOUT_MS = 1_000
+const POLL_MS = 20
+
+export class MovedTimers {
+  readonly #deps: MovedTimersDeps
+
+  constructor(deps: MovedTimersDeps) {
+    this.#deps = deps
+  }
+
+  /** Whether this group answers for the handles of `brokerName`. Clients turn to any group once that one has left the routes. */
+  standsIn(brokerName: string): boolean {
+    return this.#deps.brokerGroups.get(brokerName)?.state === 'removed'
+  }
+
+  /** Whether a message that `brokerName` accepted may be in another group than this one. */
+  mayBeElsewhere(brokerName: string, { dueMs }: RecallTarget): boolean {
+    return brokerName !== this.#deps.identity.brokerName || dueMs <= this.#deps.drainTable.movedUntilMs
+  }
+
+  /**
+   * Recalls the message from every group. In each round it is found or arrives in the next group, and only draining groups pass it on.
+   * Rejects with `BROKER_OUTCOME_UNKNOWN` if it was not found, nor a copy of it before, and some group did not answer.
+   */
+  async recall(target: RecallTarget, wasFound: boolean): Promise<boolean> {
+    const { brokerGroups, otherGroups } = this.#deps
+    const groups = brokerGroups.namesIn('active', 'draining')
+    let failure: string | undefined
+    for (let rounds = Math.max(1, brokerGroups.namesIn('draining').length) + 1; rounds > 0; rounds--) {
+      const recallIn = (name: string): Promise<boolean> =>
+        otherGroups.call(name, drainOperations.recallMoved, target, ASK_TIMEOUT_MS).catch((error: unknown) => {
+          failure = `${name}: ${errorMessage(error)}`
+          return false
+        })
+      if ((await Promise.all(groups.map(recallIn))).includes(true)) return true
+    }
+    if (failure === undefined || wasFound) return wasFound
+    throw brokerError('BROKER_OUTCOME_UNKNOWN', `a drain may have moved the message to another group; ${failure}`)
+  }
+
+  async recallHere(target: RecallTarget): Promise<boolean> {
+    const { timers, outbox, drainTable, clock } = this.#deps
+    const isRecalled = await timers.recall(target)
+    if (isRecalled || target.dueMs > drainTable.movedUntilMs) return isRecalled
+    const isShipped = outbox.watchShipping()
+    for (let waitedMs = 0; !isShipped(); waitedMs += POLL_MS) {
+      if (waitedMs >= ASK_TIMEOUT_MS) throw brokerError('BROKER_BUSY', 'moved messages have not arrived yet')
+      await sleep(clock, POLL_MS)
+    }
+    return false
+  }
+}

@@ -1,0 +1,204 @@
+/**
+ * The leader's part of a drain: it hands scheduled messages and POP retries to other groups, and gives up the metadata role. It
+ * depends only on replicated state, so the next leader continues. It also moves the POP retries that a static topic leaves behind.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { type Destination, draftFrom, realDestination } from '../../../message/real-destination.ts'
+import type { RecordDraft } from '../../../message/record.ts'
+import { isRetryTopic, RETRY_TOPIC_PREFIX } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { popRetryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { type MessageHomes, poppedTopic } from '../../messaging/outbox/homes.ts'
+import type { Outbox } from '../../messaging/outbox/outbox.ts'
+import type { Pops } from '../../messaging/pop/pops.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
+import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
+import type { Fence } from './fence.ts'
+import type { Successors } from './successors.ts'
+import { drainCommands, type DrainTable } from './table.ts'
+
+export interface MoverDeps extends RetryTables {
+  readonly cluster: Pick<Cluster, 'ownState' | 'isMetadataGroup' | 'moveMetadata'>
+  readonly drainTable: DrainTable
+  readonly fence: Fence
+  readonly successors: Successors
+  readonly messageHomes: MessageHomes
+  readonly outbox: Pick<Outbox, 'backlogOf'>
+  readonly schedule: Pick<ScheduleServices, 'moveAll'>
+  readonly pops: Pick<Pops, 'expire'>
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly clock: Clock
+  readonly log: Log
+}
+
+interface Job {
+  readonly name: string
+  /** Resolves with the pause before the next run, in milliseconds. */
+  readonly run: () => Promise<number | void>
+  dueMs: number
+}
+
+const TICK_MS = 500
+/** A message that is due sooner is delivered here, because it could be late otherwise. */
+const SOON_MS = 3_000
+/** A message in an outbox is not delivered when it is due, so a group that is slow or down gets no more than this. */
+const BACKLOG_MAX = 8_192
+/** A pass reads every timer message, so the pause after it grows with those that could not move. */
+const PAUSE_MS_PER_KEPT = 0.2
+const RETRIES_PERIOD_MS = 5_000
+/** Spares most batches an entry for `movedUntilMs`. */
+const MOVED_MARGIN_MS = 3_600_000
+
+export class Mover {
+  /** The scheduled messages that this node has proposed to move since it started. */
+  movedCount = 0
+  readonly #deps: MoverDeps
+  readonly #warnings: RateLimitedLogger
+  /** They run independently, so that a long or failing one does not delay the others. */
+  readonly #jobs: readonly Job[] = [
+    { name: 'reopen the group', run: () => this.#reopen(), dueMs: 0 },
+    { name: 'move the cluster metadata', run: () => this.#moveMetadata(), dueMs: 0 },
+    { name: 'move scheduled messages', run: () => this.#moveScheduled(), dueMs: 0 },
+    { name: 'move POP retries', run: () => this.#moveRetries(), dueMs: 0 },
+  ]
+  #timer: Timer | undefined
+  #isClosed = false
+
+  constructor(deps: MoverDeps) {
+    this.#deps = deps
+    this.#warnings = new RateLimitedLogger(deps)
+  }
+
+  start(): void {
+    this.#timer = this.#deps.clock.every(TICK_MS, () => this.#tick())
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#timer?.cancel()
+  }
+
+  get #isDraining(): boolean {
+    return !this.#isClosed && this.#deps.leadership.isReady && this.#deps.cluster.ownState === 'draining'
+  }
+
+  #tick(): void {
+    const { leadership, successors, clock } = this.#deps
+    if (!leadership.isReady) return
+    if (!this.#deps.drainTable.isClosed && successors.others('active', 'draining').length === 0) return
+    for (const job of this.#jobs) if (job.dueMs <= clock.monotonicMs()) void this.#run(job)
+  }
+
+  async #run(job: Job): Promise<void> {
+    job.dueMs = Infinity
+    let pauseMs = 0
+    try {
+      pauseMs = (await job.run()) ?? 0
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      if (this.#isDraining) this.#warnings.warn({ reason: errorMessage(error) }, `failed to ${job.name}; will retry`)
+    }
+    job.dueMs = this.#deps.clock.monotonicMs() + pauseMs
+  }
+
+  /** A removal that was interrupted leaves the group closed. */
+  async #reopen(): Promise<void> {
+    const { drainTable, fence, proposals } = this.#deps
+    if (drainTable.isClosed && !fence.isActive) await proposals.command(drainCommands.open)
+  }
+
+  async #moveMetadata(): Promise<void> {
+    const { cluster, successors } = this.#deps
+    if (!this.#isDraining || !cluster.isMetadataGroup) return
+    await successors.lookUp([])
+    const to = successors.any()
+    if (to !== undefined) await cluster.moveMetadata(to)
+  }
+
+  async #moveScheduled(): Promise<number> {
+    const { schedule, successors, drainTable, proposals, topics, messageHomes, outbox, clock } = this.#deps
+    if (!this.#isDraining) return 0
+    // Once a target is skipped, it is skipped for the whole pass, so that later messages do not overtake.
+    const skipped = new Set<string>()
+    let kept = 0
+    await schedule.moveAll({
+      isWanted: () => this.#isDraining,
+      async prepare(messages) {
+        await successors.lookUp(messages.flatMap((message) => consumedTopicOf(message) ?? []))
+        const lastMs = Math.max(0, ...messages.map(dueMsOf))
+        if (lastMs > drainTable.movedUntilMs) await proposals.command(drainCommands.moved(lastMs + MOVED_MARGIN_MS))
+      },
+      move: (message) => {
+        const destination = realDestination(message)
+        // Like its delivery, this drops a message whose topic has been deleted, unless the topic has only moved.
+        if (destination === undefined) return undefined
+        if (!topics.has(destination.topic) && messageHomes.homeOf({ ...message, ...destination }) === undefined)
+          return undefined
+        const target = dueMsOf(message) < clock.nowMs() + SOON_MS ? undefined : this.#targetOf(message, destination)
+        if (target !== undefined && outbox.backlogOf(target) >= BACKLOG_MAX) skipped.add(target)
+        if (target === undefined || skipped.has(target)) {
+          kept++
+          return KEEP
+        }
+        this.movedCount++
+        return messageHomes.handTo(target, draftFrom(message))
+      },
+    })
+    return kept * PAUSE_MS_PER_KEPT
+  }
+
+  /** The group that should hold a timer message until it is due. */
+  #targetOf(message: RecordDraft, { topic, queueId }: Destination): string | undefined {
+    const { messageHomes, fence, successors } = this.#deps
+    // The message follows its queue, and therefore waits until that has moved.
+    if (fence.movesItself(topic)) return messageHomes.homeOf({ ...message, topic, queueId })
+    const target = successors.of(consumedTopicOf(message) ?? topic, queueId)
+    // Consumers read the retry topic of their group wherever it appears.
+    return target ?? (isRetryTopic(topic) ? successors.any() : undefined)
+  }
+
+  /** Pops unread retries with no invisible time. Their redelivery then goes where `MessageHomes` says. */
+  async #moveRetries(): Promise<number> {
+    const { topics, store, offsets, successors, messageHomes, pops, clock } = this.#deps
+    const unreadIn = (topic: string) =>
+      popRetryReaders(this.#deps, topic).flatMap(({ group, topic: popped }) =>
+        store
+          .queueIds(topic)
+          .filter((queueId) => {
+            const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+            return Math.max(min, offsets.get(topic, group, queueId) ?? 0) < max
+          })
+          .map((queueId) => ({ topic, group, queueId, popped })),
+      )
+    const unread = (await collectPaced(clock, topics.namesWithPrefix(RETRY_TOPIC_PREFIX), unreadIn, 3)).flat()
+    let count = 0
+    for (const { popped, ...queue } of unread) {
+      if (this.#isDraining) await successors.lookUp([popped])
+      if (messageHomes.homeOfRetries(popped) !== undefined) count += await pops.expire(queue)
+    }
+    return count > 0 || this.#isDraining ? 0 : RETRIES_PERIOD_MS
+  }
+}
+
+const dueMsOf = ({ properties }: RecordDraft): number =>
+  Number(findProperty(properties, PropertyName.TIMER_OUT_MS)) || 0
+
+/** The topic whose consumers get a timer message. It is not its destination if the message is a retry. */
+function consumedTopicOf(message: RecordDraft): string | undefined {
+  const { properties } = message
+  const topic = realDestination(message)?.topic
+  if (topic === undefined || !isRetryTopic(topic)) return topic
+  return poppedTopic({ topic, properties }) ?? findProperty(properties, PropertyName.RETRY_TOPIC)
+}

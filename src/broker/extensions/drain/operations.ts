@@ -1,0 +1,90 @@
+/** Draining and removing a broker group. */
+import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import { noPermissions, onCluster } from '../../foundation/api/permissions.ts'
+import { noFields, none } from '../../foundation/api/shapes.ts'
+
+export const TOPICS_PER_CALL = 4_096
+
+const Remainders = arrayOf(shape({ kind: isString, name: isString, count: isCount, remedy: maybe(isString) }))
+const forcible = shape({ brokerName: field.name, force: maybe(isBoolean) })
+const plan = shape({
+  /** The writable topics that no active group has. */
+  soleTopics: arrayOf(isString),
+  orderedTopics: arrayOf(isString),
+  /** The active groups that did not respond. */
+  unreachable: arrayOf(isString),
+})
+const internal = { placement: 'leader', isInternal: true, permissions: noPermissions } as const
+const changing = {
+  placement: 'cluster',
+  isPublic: true,
+  needsAdminAccount: true,
+  permissions: onCluster('Update'),
+} as const
+
+export const drainOperations = defineOperations({
+  /** Without `force`, refuses to take away the last active group, or the only group of a topic. */
+  drainBrokerGroup: operation({
+    request: forcible,
+    result: shape({ warnings: arrayOf(isString) }),
+    ...changing,
+    audit: (request) => ['broker group is draining', request],
+  }),
+  undrainBrokerGroup: operation({
+    request: shape({ brokerName: field.name }),
+    result: none,
+    ...changing,
+    audit: (request) => ['broker group is active again', request],
+  }),
+  /** Without `force`, refuses unless the group is draining and nothing remains. */
+  removeBrokerGroup: operation({
+    request: forcible,
+    result: shape({ lost: Remainders }),
+    ...changing,
+    audit: (request) => ['broker group removed', request],
+  }),
+  /** What the removal of this group would lose now. Long lists of one kind end with a total. */
+  describeDrain: operation({
+    request: noFields,
+    result: shape({ state: isString, remains: Remainders, notes: arrayOf(isString) }),
+    placement: 'leader',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+  /** How a drain of this group would affect its topics. */
+  planDrain: operation({
+    request: noFields,
+    result: plan,
+    placement: 'leader',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+
+  /** `planDrain` for the metadata group, which knows best which groups are `active`. */
+  planDrainAmong: operation({
+    request: shape({ active: arrayOf(field.name, field.ROWS_MAX) }),
+    result: plan,
+    ...internal,
+  }),
+  /** Returns what remains. With `close`, and if that is nothing, the group stays empty until `reopenGroup`. */
+  checkRemains: operation({ request: shape({ close: isBoolean }), result: Remainders, ...internal }),
+  reopenGroup: operation({ request: noFields, result: none, ...internal }),
+  /** The number of messages that this group has yet to hand to `target`. */
+  countHandOvers: operation({ request: shape({ target: field.name }), result: isCount, ...internal }),
+  /** Those of `topics` that this group has, with the consumer groups that have offsets in them. */
+  findTopics: operation({
+    request: shape({ topics: arrayOf(field.name, TOPICS_PER_CALL), withGroups: isBoolean }),
+    result: arrayOf(shape({ topic: isString, isWritable: isBoolean, groups: arrayOf(isString) })),
+    ...internal,
+  }),
+  /** Recalls a timer message if it is here, and returns once the messages that have left this group so far have arrived. */
+  recallMoved: operation({
+    request: shape({ topic: field.name, uniqueKey: field.propertyValue, dueMs: isCount }),
+    result: isBoolean,
+    ...internal,
+  }),
+})
+
+export type DrainHandlers = Handlers<typeof drainOperations>

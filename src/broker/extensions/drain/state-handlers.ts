@@ -1,0 +1,158 @@
+/** Changes the state of a broker group. Runs on the leader of the metadata group. */
+import { errorMessage } from '../../../lib/errors.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import type { Remainder } from '../../foundation/api/feature.ts'
+import type { Operation } from '../../foundation/api/operation.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import { brokerGroupCommands, type BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { type DrainHandlers, drainOperations } from './operations.ts'
+
+export interface StateHandlersDeps {
+  readonly cluster: Pick<Cluster, 'metadataGroup'>
+  readonly brokerGroups: Pick<BrokerGroups, 'get' | 'namesIn'>
+  readonly groupTopics: { get(brokerName: string): { readonly names: readonly string[]; readonly count: number } }
+  readonly staticTopics: { readonly byHome: { count(brokerName: string): number } }
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly proposals: Pick<Proposals, 'command'>
+}
+
+/** The group goes through all of its topics and timers, and may wait for other groups. */
+const INSPECT_TIMEOUT_MS = 20_000
+const NAMED_MAX = 10
+const ANY_CONTENTS = 'its messages, open transactions, and any MQTT or JMS state'
+
+const refused = (message: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', message)
+
+const listed = (names: readonly string[], count = names.length): string =>
+  names.slice(0, NAMED_MAX).join(', ') + (count > NAMED_MAX ? ` and ${count - NAMED_MAX} more` : '')
+
+export function stateHandlers(deps: StateHandlersDeps) {
+  const { cluster, brokerGroups, otherGroups, proposals } = deps
+  // Each of two concurrent drains would count on the other group.
+  const turns = new Semaphore(1)
+  return {
+    drainBrokerGroup: ({ brokerName, force = false }) => turns.run(() => drain(brokerName, force)),
+    undrainBrokerGroup: ({ brokerName }) =>
+      turns.run(async () => {
+        if (stateOf(brokerName) !== 'active') await setState(brokerName, 'active', ['draining'])
+        await reopen(brokerName)
+      }),
+    removeBrokerGroup: async ({ brokerName, force = false }) => ({
+      lost: await turns.run(() => remove(brokerName, force)),
+    }),
+  } satisfies Partial<DrainHandlers>
+
+  function stateOf(name: string): BrokerGroupState {
+    const state = brokerGroups.get(name)?.state
+    if (state !== undefined) return state
+    const known = listed(brokerGroups.namesIn('joining', 'active', 'draining'))
+    throw brokerError('BROKER_NOT_FOUND', `the cluster has no broker group ${name}; its groups are ${known}`)
+  }
+
+  async function setState(name: string, state: BrokerGroupState, from: BrokerGroupState[]): Promise<void> {
+    if ((await proposals.command(brokerGroupCommands.setState(name, state, from))) !== true)
+      throw refused(`${name} is ${stateOf(name)}, not ${from.join(' or ')}`)
+  }
+
+  /** Fails quickly if the group is down. */
+  async function inspect<Request, Result>(
+    name: string,
+    operation: Operation<Request, Result>,
+    request: NoInfer<Request>,
+  ): Promise<Result> {
+    await otherGroups.call(name, drainOperations.findTopics, { topics: [], withGroups: false })
+    return otherGroups.call(name, operation, request, INSPECT_TIMEOUT_MS)
+  }
+
+  /** A group that misses this reopens by itself once it is active, and is still empty until then. */
+  async function reopen(name: string): Promise<void> {
+    await otherGroups.call(name, drainOperations.reopenGroup, {}).catch(() => undefined)
+  }
+
+  async function drain(name: string, force: boolean) {
+    const state = stateOf(name)
+    if (state !== 'active' && state !== 'draining') throw refused(`${name} is ${state}, not active`)
+    const active = brokerGroups.namesIn('active').filter((other) => other !== name)
+    const plan = await inspect(name, drainOperations.planDrainAmong, { active }).catch(errorMessage)
+    const { soleTopics = [], orderedTopics = [], unreachable = [] } = typeof plan === 'string' ? {} : plan
+    const obstacles: (readonly [problem: string, remedy: string])[] = []
+    if (active.length === 0)
+      obstacles.push([`${name} is the last active group, so sends will fail`, 'add a group first'])
+    else if (typeof plan === 'string') obstacles.push([`${name} did not respond: ${plan}`, 'start it first'])
+    else if (soleTopics.length > 0) {
+      const down = unreachable.length === 0 ? '' : ` (${listed(unreachable)} did not respond)`
+      const problem = `no other active group has these topics${down}, so sends to them will fail: ${listed(soleTopics)}`
+      obstacles.push([problem, 'create them on another group, or use --create-topics'])
+    }
+    const [obstacle] = obstacles
+    if (obstacle !== undefined && state === 'active' && !force)
+      throw refused(`cannot drain ${name}: ${obstacle[0]}; ${obstacle[1]}, or drain anyway with --force`)
+    if (state === 'active') await setState(name, 'draining', ['active'])
+    const warnings = obstacles.map(([problem]) => problem)
+    if (orderedTopics.length > 0)
+      warnings.push(
+        `the keys of these ordered topics map to other queues now, so a new message can overtake an unread one: ${listed(orderedTopics)}; to prevent that, stop their producers until their consumers have caught up`,
+      )
+    return { warnings }
+  }
+
+  async function remove(name: string, force: boolean): Promise<readonly Remainder[]> {
+    const state = stateOf(name)
+    if (state === 'removed') return []
+    if (name === cluster.metadataGroup)
+      throw refused(
+        `cannot remove ${name}: it holds the cluster metadata; drain it, or run raftmq cluster move-metadata`,
+      )
+    if (state === 'active' && !force)
+      throw refused(`cannot remove ${name}: it is active; run raftmq cluster drain ${name} first`)
+    // A joining group has taken no traffic.
+    const lost = state === 'joining' ? [] : await (force ? contentsOf(name) : close(name))
+    await setState(name, 'removed', [state])
+    return lost
+  }
+
+  async function contentsOf(name: string): Promise<readonly Remainder[]> {
+    return inspect(name, drainOperations.checkRemains, { close: false }).catch(() => lastKnownContents(name))
+  }
+
+  function lastKnownContents(name: string): Remainder[] {
+    const { names, count } = deps.groupTopics.get(name)
+    return [
+      { kind: 'unreachable groups', name: `${name}, with ${ANY_CONTENTS}`, count: 1 },
+      { kind: 'topics that it served', name: listed(names, count), count },
+      { kind: 'static queues', name: 'they start again in other groups', count: deps.staticTopics.byHome.count(name) },
+    ].filter((one) => one.count > 0)
+  }
+
+  /** Leaves the group empty and closed, or rejects. */
+  async function close(name: string): Promise<readonly Remainder[]> {
+    let remains: readonly Remainder[]
+    try {
+      remains = await inspect(name, drainOperations.checkRemains, { close: true })
+      if (remains.length === 0) remains = await handOversTo(name)
+    } catch (error) {
+      await reopen(name)
+      throw refused(`cannot remove ${name}: ${errorMessage(error)}; if a group is lost, remove that group with --force`)
+    }
+    if (remains.length === 0) return []
+    await reopen(name)
+    const items = listed(remains.map(({ kind, name: which, count }) => `${kind}: ${which} (${count})`))
+    throw refused(
+      `cannot remove ${name}, because it is not empty: ${items}; see raftmq cluster drain ${name} --status, or lose them with --force`,
+    )
+  }
+
+  /** A group takes back what a removed group has not confirmed, which would duplicate the messages that were stored nevertheless. */
+  function handOversTo(target: string): Promise<Remainder[]> {
+    const count = async (name: string): Promise<Remainder[]> => {
+      const messages = await otherGroups.call(name, drainOperations.countHandOvers, { target })
+      return messages === 0 ? [] : [{ kind: 'hand-overs', name: `from ${name}`, count: messages }]
+    }
+    const sources = brokerGroups.namesIn('active', 'draining').filter((name) => name !== target)
+    return Promise.all(sources.map(count)).then((lists) => lists.flat())
+  }
+}

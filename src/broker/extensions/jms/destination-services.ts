@@ -1,0 +1,185 @@
+/**
+ * The leader's services for JMS destinations, and their periodic work: it closes expired leases, deletes the temporary
+ * topics that they leave, and moves dead messages to their group's dead-letter topic.
+ */
+import { oncePerTurn } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { isExpired, JmsProperty } from '../../../message/jms-properties.ts'
+import { decodeProperties, PropertyName, removeProperty, setPropertyIfFits } from '../../../message/properties.ts'
+import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { QueuePosition } from './shapes.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { type Backlog, DEAD } from './backlogs.ts'
+import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
+import { destinationCommand, type DestinationsTable } from './destinations-table.ts'
+import { Leases } from './leases.ts'
+import { isTemporaryTopic } from './names.ts'
+import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Placements } from '../protocol-state/placements.ts'
+
+export interface DestinationServicesDeps extends DeliveriesDeps {
+  readonly topics: Topics
+  readonly proposals: Proposals
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly autoCreate: AutoCreate
+  readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
+  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
+  readonly polls: Pick<LongPolls, 'wake'>
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly placements: Pick<Placements, 'holdingOf'>
+  readonly log: Log
+}
+
+/** About a minute. */
+const TICKS_PER_RESCAN = 240
+const WARNINGS_PER_RESCAN = 10
+const DELETIONS_PER_TICK = 256
+const MESSAGES_PER_ENTRY = 256
+const BYTES_PER_ENTRY = 1 << 20
+
+export class DestinationServices implements Lifecycle {
+  readonly table: DestinationsTable
+  readonly leases: Leases
+  readonly deliveries: Deliveries
+  /** Transactions and dead letters that this leader has proposed. */
+  readonly claims: Claims<string>
+  readonly #deps: DestinationServicesDeps
+  #ticks = 0
+  #isCleaning = false
+  #isClosed = false
+
+  constructor(deps: DestinationServicesDeps) {
+    const { table, clock, leadership } = deps
+    this.#deps = deps
+    this.table = table
+    this.leases = new Leases({
+      ...deps,
+      isReceiving: () => deps.placements.holdingOf('jms').state === 'receiving',
+      checked: (expired) => this.#tick(expired),
+    })
+    this.deliveries = new Deliveries(deps)
+    this.claims = new Claims(leadership)
+    const changed = new Set<string>()
+    const wakeSoon = oncePerTurn(clock, () => {
+      const groups = [...changed]
+      changed.clear()
+      for (const group of groups) deps.polls.wake(table.subscriptions.get(group)?.topic ?? '', group)
+    })
+    table.onChange = (group) => {
+      changed.add(group)
+      wakeSoon()
+    }
+    table.onUse = () => this.roleChanged()
+    table.onUse()
+  }
+
+  /** Only the leader of a group that serves JMS clients needs a timer. */
+  roleChanged(): void {
+    if (!this.#deps.leadership.isReady || this.#isClosed) this.leases.stop()
+    else if (!this.table.isEmpty) this.leases.start()
+  }
+
+  async deleteTemporary(topic: string): Promise<void> {
+    await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
+    await this.#deps.proposals.command(this.#deps.topics.commands.delete(topic, []))
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.leases.stop()
+  }
+
+  #tick(expired: readonly string[]): void {
+    for (const id of expired) void this.#attempt(() => this.leases.closeLease(id))
+    if (++this.#ticks % TICKS_PER_RESCAN === 0) this.#rescanFull()
+    if (!this.#isCleaning) void this.#clean()
+  }
+
+  /** Reports the full queues. A rescan makes room if messages that were passed over have expired or been deleted. */
+  #rescanFull(): void {
+    const { backlogs } = this.table
+    const full = backlogs.full()
+    for (const { topic, group, queueId, unacknowledged, available } of full.slice(0, WARNINGS_PER_RESCAN))
+      this.#deps.log.warn(
+        { topic, group, queueId, held: unacknowledged.size - available.size, available: available.size },
+        'a JMS queue is full and delivers no new messages; acknowledge the held messages, and consume or purge the available ones',
+      )
+    for (const group of new Set(full.filter(({ available }) => available.size > 0).map((backlog) => backlog.group)))
+      backlogs.rescan(group)
+  }
+
+  async #clean(): Promise<void> {
+    const { temporariesByLease, backlogs } = this.table
+    const orphans = temporariesByLease.get('').slice(0, DELETIONS_PER_TICK)
+    const withDead = [...backlogs.withDead]
+    if (orphans.length + withDead.length === 0) return
+    this.#isCleaning = true
+    await Promise.all(orphans.map((topic) => this.#attempt(() => this.deleteTemporary(topic))))
+    for (const backlog of withDead) await this.#attempt(() => this.#deadLetter(backlog))
+    this.#isCleaning = false
+  }
+
+  async #attempt(work: () => Promise<void>): Promise<void> {
+    try {
+      await work()
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      this.#deps.log.debug({ reason: errorMessage(error) }, 'failed to clean up JMS destinations; will retry')
+    }
+  }
+
+  async #deadLetter({ topic, group, queueId, pending }: Backlog): Promise<void> {
+    const { proposals, stats } = this.#deps
+    const keyOf = (queueOffset: number): string => `${topic}@${group}@${queueId}@${queueOffset}`
+    const isDue = (position: QueuePosition): boolean =>
+      this.table.backlogs.pending(group, position)?.holder === DEAD && !this.claims.has(keyOf(position.queueOffset))
+    const positions: QueuePosition[] = []
+    const drafts: RecordDraft[] = []
+    let bytes = 0
+    for (const [queueOffset, { holder, failures }] of pending) {
+      const position = { topic, queueId, queueOffset }
+      if (holder !== DEAD || !isDue(position)) continue
+      const draft = await this.#deadLetterDraft(group, position, failures)
+      if (draft !== undefined) drafts.push(draft)
+      bytes += draft?.body.length ?? 0
+      if (positions.push(position) >= MESSAGES_PER_ENTRY || bytes >= BYTES_PER_ENTRY) break
+    }
+    if (positions.length === 0 || !positions.every(isDue)) return
+    await whileClaimed(
+      this.claims,
+      positions.map(({ queueOffset }) => keyOf(queueOffset)),
+      () => proposals.commandWithRecords(destinationCommand('deadLetter', { group, positions }), drafts),
+    )
+    stats.delivered(drafts)
+  }
+
+  /** Undefined if the message is discarded: it has expired, or its subscription would not outlive the client. */
+  async #deadLetterDraft(group: string, position: QueuePosition, failures: number): Promise<RecordDraft | undefined> {
+    const subscription = this.table.subscriptions.get(group)
+    if (subscription === undefined || subscription.kind === 'volatile' || isTemporaryTopic(subscription.topic))
+      return undefined
+    const record = await this.#deps.corruptMessages.recordAt(position)
+    if (record === undefined) return undefined
+    const message = decodeRecord(record, 0)
+    if (isExpired(decodeProperties(message.properties), this.#deps.clock.nowMs())) return undefined
+    const properties = setPropertyIfFits(
+      removeProperty(message.properties, JmsProperty.domain),
+      PropertyName.RETRY_TOPIC,
+      subscription.topic,
+    )
+    const owner = this.#deps.owners.ownerOf('jmsSubscriptions', group)
+    return deadLetterOf(this.#deps.autoCreate, { ...message, properties }, { group, owner, reconsumeTimes: failures })
+  }
+}

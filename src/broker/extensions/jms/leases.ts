@@ -1,0 +1,86 @@
+/**
+ * Tracks on the leader which leases are alive. A lease is replicated but its renewals are not, so a new leader starts
+ * every lease afresh, as for queue locks.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { Liveness } from '../../../lib/liveness.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { destinationCommand, type DestinationsTable, type ConnectionLease } from './destinations-table.ts'
+
+export interface LeasesDeps {
+  readonly table: DestinationsTable
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'term'>
+  /** Whether leases are being copied to this group. Their connections cannot renew them here yet. */
+  readonly isReceiving: () => boolean
+  /** Called four times per second, with the ids of the leases that have expired. */
+  readonly checked: (expired: readonly string[]) => void
+  readonly clock: Clock
+}
+
+const CHECK_PERIOD_MS = 250
+
+export class Leases {
+  readonly #deps: LeasesDeps
+  readonly #liveness: Liveness<ConnectionLease>
+  /** The monotonic time of each lease's last renewal at this leader. Unlike `#liveness`, it does not count an election as one. */
+  #renewedMs = new WeakMap<ConnectionLease, number>()
+  /** Leases and consumers whose closing has been proposed. Nothing may commit for them afterwards. */
+  readonly #closing: Claims<string>
+
+  constructor(deps: LeasesDeps) {
+    this.#deps = deps
+    this.#closing = new Claims(deps.leadership)
+    this.#liveness = new Liveness({
+      clock: deps.clock,
+      periodMs: CHECK_PERIOD_MS,
+      peers: () =>
+        deps.isReceiving()
+          ? [...deps.table.leases.values()].filter(({ isCopy }) => isCopy !== true)
+          : deps.table.leases.values(),
+      timeoutMs: ({ id, durationMs }) => (this.isClosing(id) ? Infinity : durationMs),
+      checked: (expired) => deps.checked(expired.map(({ id }) => id)),
+    })
+  }
+
+  /** Starts the checks. Only a ready leader runs them. */
+  start(): void {
+    this.#liveness.start()
+  }
+
+  stop(): void {
+    this.#liveness.stop()
+    this.#renewedMs = new WeakMap()
+  }
+
+  renew(lease: ConnectionLease): void {
+    this.#liveness.heardFrom(lease)
+    this.#renewedMs.set(lease, this.#deps.clock.monotonicMs())
+  }
+
+  /** Whether the lease's client has shown to be alive within the last `periodMs`. */
+  wasRenewedWithin(id: string, periodMs: number): boolean {
+    const lease = this.#deps.table.leases.get(id)
+    return lease !== undefined && this.#deps.clock.monotonicMs() - (this.#renewedMs.get(lease) ?? -Infinity) < periodMs
+  }
+
+  isClosing(id: string): boolean {
+    return this.#closing.has(id)
+  }
+
+  closeLease(id: string): Promise<void> {
+    return this.#close(id, destinationCommand('closeLease', { id }))
+  }
+
+  closeConsumer(id: string): Promise<void> {
+    return this.#close(id, destinationCommand('closeConsumer', { id, outcome: 'release' }))
+  }
+
+  async #close(id: string, command: Command): Promise<void> {
+    if (this.isClosing(id)) throw brokerError('BROKER_BUSY', 'an earlier request to close it is still in flight')
+    await whileClaimed(this.#closing, [id], () => this.#deps.proposals.command(command))
+  }
+}

@@ -1,0 +1,39 @@
+/** The topics and consumer groups behind JMS destinations and subscriptions. */
+import { hash } from 'node:crypto'
+import type { SubscriptionDefinition } from './shapes.ts'
+import { JmsProperty } from '../../../message/jms-properties.ts'
+import { findProperty } from '../../../message/properties.ts'
+import type { SendRequest } from '../../foundation/api/shapes.ts'
+
+export const TEMPORARY_PREFIX = 'JMS_TEMP_'
+
+export const isTemporaryTopic = (topic: string): boolean => topic.startsWith(TEMPORARY_PREFIX)
+
+const digest = (text: string): string => hash('sha256', text, 'hex').slice(0, 24)
+
+const shortened = (name: string, maxLength: number): string =>
+  name.length <= maxLength ? name : `${name.slice(0, maxLength - 25)}-${digest(name)}`
+
+/** A valid topic name is kept. Other characters are percent-encoded: `orders.new` becomes `orders%2Enew`. */
+export function topicOfDestination(name: string): string {
+  const encoded = name.replace(/[^%|\w-]/gu, (character) =>
+    Buffer.from(character).toString('hex').toUpperCase().replace(/../g, '%$&'),
+  )
+  return shortened(encoded, 127)
+}
+
+export function groupOf({ kind, topic, name }: Pick<SubscriptionDefinition, 'kind' | 'topic' | 'name'>): string {
+  if (kind === 'queue') return shortened(`JMS_Q_${topic}`, 120)
+  if (kind === 'volatile') return `JMS_V_${digest(name)}`
+  return `JMS_D_${name.replace(/[^\w-]+/g, '_').slice(0, 80)}-${digest(name)}`
+}
+
+/**
+ * Each broker group binds message groups to consumers by itself, so all messages of a `JMSXGroupID` go to one of those that accept the
+ * topic. They use its queue 0, the only one that is sure to exist. Undefined if the message has no group, or there is no choice.
+ */
+export function homeOfSend({ properties = '' }: SendRequest, brokerNames: readonly string[]): string | undefined {
+  const id = brokerNames.length < 2 ? undefined : findProperty(Buffer.from(properties), JmsProperty.groupId)
+  if (id === undefined) return undefined
+  return brokerNames.toSorted()[Number.parseInt(digest(id).slice(-8), 16) % brokerNames.length]
+}

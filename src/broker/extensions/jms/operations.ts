@@ -1,0 +1,129 @@
+/** The operations of JMS destinations. The broker names their consumer groups, so only the topic needs a permission. */
+import * as field from '../../foundation/api/fields.ts'
+import { arrayOf, isBoolean, isCount, isInteger, isString, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import { byHandler, onNamed, onSomeTopic, onTopic, toSend } from '../../foundation/api/permissions.ts'
+import { none, SendStatus } from '../../foundation/api/shapes.ts'
+import {
+  LeaseRequest,
+  QueuePosition,
+  secretId,
+  atHolder,
+  Settlement,
+  SubscriptionDefinition,
+  TakeRequest,
+  TRANSACTION_MESSAGES_MAX,
+  TransactionRequest,
+  Deliveries,
+} from './shapes.ts'
+
+const byLease = byHandler('a secret id, which only an authorized request obtains')
+const ofLease = shape({ lease: secretId, atHolder })
+const ofTemporary = shape({ lease: secretId, topic: field.name })
+
+export const jmsOperations = defineOperations({
+  /** Creates the topic of a destination if it is missing and auto-creation allows it. */
+  openDestination: operation({
+    request: shape({ topic: field.name, toSend: isBoolean, atHolder }),
+    result: shape({ brokerName: isString, writeQueueNums: isInteger, hasPriorities: isBoolean }),
+    placement: 'leader',
+    permissions: ({ topic, ...request }) => onTopic(topic, request.toSend ? 'Pub' : 'Sub'),
+  }),
+  /**
+   * Opens the lease that owns a connection's consumers and temporary topics. A client id that is in use fails with
+   * `BROKER_BUSY` until its holder proves to be alive, then with `BROKER_ILLEGAL_OPERATION`.
+   */
+  openLease: operation({
+    request: LeaseRequest,
+    result: none,
+    placement: 'leader',
+    repeated: (request, waitedMs) => ({ ...request, waitedMs }),
+    permissions: () => onSomeTopic('Pub', 'Sub'),
+  }),
+  /** Every operation on a lease that has ended fails with `BROKER_CONSUMER_OFFLINE`. */
+  renewLease: operation({ request: ofLease, result: none, placement: 'leader', ...byLease }),
+  closeLease: operation({ request: ofLease, result: none, placement: 'leader', ...byLease }),
+  createTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: onNamed('Sub') }),
+  deleteTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', ...byLease }),
+  /** Adds a consumer to a subscription, which is created or replaced if necessary. Conflicts fail as in `openLease`. */
+  openConsumer: operation({
+    request: shape({
+      lease: secretId,
+      consumer: secretId,
+      definition: SubscriptionDefinition,
+      waitedMs: isInteger,
+      /** A new subscription starts with the messages stored since then. By default it starts at the end. */
+      sinceMs: maybe(isCount),
+    }),
+    result: none,
+    placement: 'leader',
+    repeated: (request, waitedMs) => ({ ...request, waitedMs }),
+    permissions: ({ definition }) => onTopic(definition.topic, 'Sub'),
+  }),
+  /** Releases the messages that the consumer still holds. */
+  closeConsumer: operation({
+    request: shape({ consumer: secretId, atHolder }),
+    result: none,
+    placement: 'leader',
+    ...byLease,
+  }),
+  /** The durable subscription of this name. It requires the permissions of `deleteSubscription`. */
+  findSubscription: operation({
+    request: shape({ name: SubscriptionDefinition.fields.name }),
+    result: maybe(SubscriptionDefinition),
+    placement: 'leader',
+    permissions: () => onSomeTopic('Sub'),
+  }),
+  deleteSubscription: operation({
+    request: shape({ name: SubscriptionDefinition.fields.name, topic: field.name }),
+    result: none,
+    placement: 'leader',
+    permissions: onNamed('Sub'),
+    audit: (request) => ['durable subscription deleted', request],
+  }),
+  /** Waits up to `waitMs` until a take is worthwhile, and returns whether it is. */
+  awaitDeliveries: operation({
+    request: shape({ consumer: secretId, topic: field.name, received: isInteger, waitMs: isInteger }),
+    result: isBoolean,
+    placement: 'leader',
+    permissions: onNamed('Sub'),
+  }),
+  /** Gives messages to a consumer until it settles them or closes. */
+  takeDeliveries: operation({
+    request: TakeRequest,
+    result: Deliveries,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: onNamed('Sub'),
+  }),
+  /** Messages that their consumer no longer holds are ignored. */
+  settleDeliveries: operation({
+    request: shape({ settlements: arrayOf(Settlement, TRANSACTION_MESSAGES_MAX) }),
+    result: none,
+    placement: 'leader',
+    permissions: () => onSomeTopic('Sub'),
+  }),
+  /** Reads a queue without consuming. Pass the returned `positions` to continue. */
+  browseQueue: operation({
+    request: shape({
+      topic: field.name,
+      selector: field.longText,
+      positions: arrayOf(QueuePosition, field.ROWS_MAX),
+      maxCount: TakeRequest.fields.maxCount,
+    }),
+    result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
+    placement: 'leader',
+    permissions: onNamed('Sub'),
+  }),
+  /** Stores sends and settles deliveries in one log entry. Repeating it is harmless. */
+  commitTransaction: operation({
+    request: TransactionRequest,
+    result: shape({ status: SendStatus }),
+    placement: 'leader',
+    storesMessages: true,
+    permissions: ({ sends }) =>
+      sends.length === 0 ? onSomeTopic('Pub', 'Sub') : [...new Set(sends.map(({ topic }) => topic))].flatMap(toSend),
+  }),
+})
+
+export type JmsHandlers = Handlers<typeof jmsOperations>

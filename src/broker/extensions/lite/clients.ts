@@ -1,0 +1,152 @@
+/** Changes the subscriptions of lite consumers, and ends those of silent ones (RocketMQ LiteSubscriptionCtlProcessor). */
+import type { Clock } from '../../../lib/clock.ts'
+import { Liveness } from '../../../lib/liveness.ts'
+import { LiteAttribute } from '../../../lib/topic-flags.ts'
+import { liteKeyError, liteQueueName } from '../../../message/logical-queues.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type Binding, checkedGroup, checkedParent, isWildcard, subscriptionRulesOf } from './groups.ts'
+import type { LiteKeys } from './keys.ts'
+import type { liteOperations, LiteStart } from './operations.ts'
+import {
+  type LiteSubscriptions,
+  type Subscriber,
+  SUBSCRIBERS_MAX,
+  subscriberId,
+  subscriptionCommands,
+} from './subscriptions.ts'
+
+export interface LiteClientsDeps {
+  readonly liteSubscriptions: LiteSubscriptions
+  readonly liteKeys: Pick<LiteKeys, 'offsetOf'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'get'>
+  readonly store: Pick<MessageStore, 'logical' | 'queueOffsetByTime'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly clock: Clock
+  readonly options: { readonly liteSubscriptionCheckTimeoutMills: number }
+}
+
+const CHECK_PERIOD_MS = 5_000
+const EXPIRED_PER_CHECK = 1_000
+
+export class LiteClients implements Lifecycle {
+  readonly #deps: LiteClientsDeps
+  readonly #liveness: Liveness<Subscriber>
+  /** The lost subscriptions that this leader has reported to each client. */
+  readonly #notified = new WeakMap<Subscriber, Set<string>>()
+
+  constructor(deps: LiteClientsDeps) {
+    this.#deps = deps
+    this.#liveness = new Liveness({
+      clock: deps.clock,
+      periodMs: CHECK_PERIOD_MS,
+      peers: () => deps.liteSubscriptions.all(),
+      timeoutMs: () => deps.options.liteSubscriptionCheckTimeoutMills,
+      checked(expired) {
+        // A client is reported again if this fails.
+        for (const { id } of expired.slice(0, EXPIRED_PER_CHECK))
+          deps.proposals.command(subscriptionCommands.delete(id)).catch(() => undefined)
+      },
+    })
+  }
+
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady) this.#liveness.start()
+    else this.#liveness.stop()
+  }
+
+  close(): void {
+    this.#liveness.stop()
+  }
+
+  heardFrom(id: string): void {
+    const subscriber = this.#deps.liteSubscriptions.get(id)
+    if (subscriber !== undefined) this.#liveness.heardFrom(subscriber)
+  }
+
+  lastAccessMs(subscriber: Subscriber): number {
+    return Math.round(this.#deps.clock.nowMs() - this.#liveness.silentMs(subscriber))
+  }
+
+  /** The exclusive subscriptions that the client has lost since the last call. */
+  takeUnsubscribed(id: string): string[] {
+    const subscriber = this.#deps.liteSubscriptions.get(id)
+    if (subscriber === undefined || subscriber.displaced.size === 0) return []
+    const notified = this.#notified.get(subscriber)
+    const keys = [...subscriber.displaced].filter((key) => notified?.has(key) !== true)
+    if (keys.length > 0) this.#notified.set(subscriber, new Set(subscriber.displaced))
+    return keys
+  }
+
+  async sync(request: RequestOf<typeof liteOperations.syncLiteSubscription>, owner: string): Promise<void> {
+    const { topic, group, clientId, action, start } = request
+    const { liteSubscriptions, topics, groups, proposals, leadership } = this.#deps
+    const id = subscriberId(request)
+    // A client id may contain the separator of the row key, but these names must not.
+    if ((topic + group).includes('@')) checkedGroup(groups, group, topic)
+    if (action === 'clear') return void (await proposals.command(subscriptionCommands.delete(id)))
+    const { readQueueNums: queues } = checkedParent(topics, topic)
+    const { config } = checkedGroup(groups, group, topic)
+    if (action !== 'remove' && !config.consumeEnable)
+      throw brokerError('BROKER_ILLEGAL_OPERATION', 'Consumer group is not allowed to consume.')
+    if (isWildcard(config)) {
+      if (action !== 'add') return
+      throw brokerError(
+        'BROKER_ILLEGAL_OPERATION',
+        `subscribe lite operation is not supported for this group: with ${LiteAttribute.wildcard}, ${group} consumes every lite topic`,
+      )
+    }
+    const keys = new Set(request.liteTopics)
+    for (const key of action === 'remove' ? [] : keys) {
+      const error = liteKeyError(key)
+      if (error !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', error)
+    }
+    const starts: [string, number][] = []
+    for (const key of action === 'add' && start !== undefined ? keys : []) {
+      const queueOffset = start && (await this.#startOf(request, key, start))
+      if (queueOffset !== undefined) starts.push([key, queueOffset])
+    }
+    // The difference to a stale set would be wrong.
+    if (action === 'replace') await leadership.readBarrier()
+    this.heardFrom(id)
+    const row = liteSubscriptions.get(id)
+    const notified = row && this.#notified.get(row)
+    // A client that still lists a lost key has missed its notification.
+    for (const key of keys) notified?.delete(key)
+    const known = new Set(action === 'replace' && row !== undefined ? [...row.keys, ...row.displaced] : [])
+    const added = action === 'remove' ? [] : [...keys].filter((key) => !known.has(key))
+    const removed = action === 'remove' ? [...keys] : [...known].filter((key) => !keys.has(key))
+    if (added.length + removed.length === 0) return
+    const rules = subscriptionRulesOf(config)
+    const resetsWhenUnsubscribed = rules.resetsWhenUnsubscribed && action === 'remove'
+    const change = { ...rules, resetsWhenUnsubscribed, topic, group, clientId, added, removed, starts, queues }
+    const refusal = await proposals.command(chargedTo(owner, subscriptionCommands.change(change)))
+    if (refusal === undefined) return
+    throw brokerError(
+      'BROKER_LIMIT_EXCEEDED',
+      refusal === 'quota'
+        ? `lite subscription quota exceeded: a client of ${group} may have ${rules.quota}; raise ${LiteAttribute.clientQuota}`
+        : `lite subscription quota exceeded: a lite topic may have ${SUBSCRIBERS_MAX} subscribers in ${group}; use a wildcard group`,
+    )
+  }
+
+  /** Undefined if the offset stays. */
+  async #startOf(binding: Binding, key: string, { from, value = 0 }: LiteStart): Promise<number | undefined> {
+    const { store, liteKeys } = this.#deps
+    if (value < 0) throw brokerError('BROKER_INVALID_PARAMETER', `the start value must not be negative, got ${value}`)
+    const name = liteQueueName(binding.topic, key)
+    const state = store.logical.state(name)
+    if (state === undefined || from === 'last') return undefined
+    if (from === 'timestamp') return store.queueOffsetByTime(name, 0, value, 'lower')
+    if (from !== 'tail') return from === 'min' ? 0 : from === 'max' ? state.max : Math.min(value, state.max)
+    return Math.max(0, (liteKeys.offsetOf(binding, key) ?? 0) - value)
+  }
+}

@@ -1,0 +1,367 @@
+/**
+ * Decides, on the leader, which keys of one group are delivered next. The keys that are ready take turns, and one that has been served
+ * goes to the end. Everything here is derived from the tables, and is checked against them before it is used.
+ */
+import { Alarm } from '../../../lib/alarm.ts'
+import { oncePerTurn } from '../../../lib/clock.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { forEachPaced } from '../../../lib/pacing.ts'
+import { liteQueueName } from '../../../message/logical-queues.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
+import type { LiteCursors } from './cursors.ts'
+import type { Binding } from './groups.ts'
+import { type KeyRow, type LiteKeys, liteChanges, prefixOf, UNSCANNED, unblocksAtMs } from './keys.ts'
+import { hasUnscanned, type LiteMessage, type ScanDeps, scan } from './scan.ts'
+import type { LiteSubscriptions, Subscriber } from './subscriptions.ts'
+
+export interface DispatcherDeps extends ScanDeps {
+  readonly liteKeys: LiteKeys
+  readonly liteCursors: LiteCursors
+  readonly liteSubscriptions: LiteSubscriptions
+  readonly liteProposer: PopProposer
+  readonly topics: Pick<Topics, 'get'>
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'logical'>
+  readonly polls: LongPolls
+}
+
+/** What all groups of a node share. */
+export interface SharedLimits {
+  /** The room for messages that were scanned and not yet popped. */
+  copyableBytes: number
+}
+
+/** A wildcard group scans until this many keys wait for their first turn, so a key is found however many messages precede it. */
+const UNSERVED_KEYS = 1_024
+const COPIED_BYTES_MAX = 2 << 20
+/** How long a key whose read has failed, or a scan that was refused, is left alone. */
+const PAUSE_MS = 500
+/** The subscriber id of every client of a wildcard group. */
+const ANY = ''
+/** The long polls of the other groups wait under this name, which no topic can have. */
+const SUBSCRIBERS = '@lite'
+
+/** A queue without duplicates. It keeps its iterator, because a new one would have to skip everything that was removed. */
+class Turns {
+  readonly ids = new Set<string>()
+  #iterator: Iterator<string, undefined> = this.ids.values()
+
+  next(): string | undefined {
+    if (this.ids.size === 0) return undefined
+    const id = this.#iterator.next().value ?? (this.#iterator = this.ids.values()).next().value
+    if (id !== undefined) this.ids.delete(id)
+    return id
+  }
+}
+
+export class Dispatcher implements Binding {
+  readonly topic: string
+  readonly group: string
+  readonly isWildcard: boolean
+  readonly prefix: string
+  /** Resolves once the keys of the tables are known. */
+  readonly loaded: Promise<void>
+  /** The monotonic time of the last pop. */
+  usedMs = 0
+  /** Why the last scan failed. */
+  scanError: Error | undefined
+  readonly #deps: DispatcherDeps
+  readonly #shared: SharedLimits
+  /** By subscriber id. */
+  readonly #ready = new Map<string, Turns>()
+  /** The wall-clock time at which each blocked key is looked at again. */
+  readonly #blocked = new Map<string, number>()
+  /** The keys that a pop is working on. */
+  readonly #taken = new Set<string>()
+  readonly #changed = new Set<string>()
+  /** The subscribers that have gained a ready key and are yet to be woken. */
+  readonly #gained = new Set<string>()
+  /** The keys that have not had a turn since they were scanned. */
+  readonly #unserved = new Map<string, readonly LiteMessage[]>()
+  /** By subscriber id: the number of pops that have been woken and have not looked for keys yet. */
+  readonly #resuming = new Map<string, number>()
+  readonly #alarm: Alarm
+  readonly #settleSoon: () => void
+  #scanning: Promise<void> | undefined
+  #scanKeys = UNSERVED_KEYS
+  #scanAfterMs = 0
+  #rotation = 0
+  #isClosed = false
+
+  constructor(
+    deps: DispatcherDeps,
+    shared: SharedLimits,
+    binding: Binding,
+    isWildcard: boolean,
+    onRow: (row: KeyRow) => void,
+  ) {
+    this.#deps = deps
+    this.#shared = shared
+    this.topic = binding.topic
+    this.group = binding.group
+    this.isWildcard = isWildcard
+    this.prefix = prefixOf(binding)
+    this.#alarm = new Alarm(deps.clock, () => this.#unblock())
+    this.#settleSoon = oncePerTurn(deps.clock, () => this.#settle())
+    this.loaded = this.load(onRow)
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  get readyCount(): number {
+    return sumOf(this.#ready.values(), ({ ids }) => ids.size)
+  }
+
+  /** Looks at every key of the group. */
+  async load(onRow?: (row: KeyRow) => void): Promise<void> {
+    const { liteKeys, liteSubscriptions, clock } = this.#deps
+    const visit = (row: KeyRow): void => {
+      onRow?.(row)
+      this.changed(row.id)
+    }
+    await forEachPaced(clock, liteKeys.of(this), visit, 2)
+    for (const { keys } of this.isWildcard ? [] : liteSubscriptions.of(this))
+      await forEachPaced(clock, keys, (key) => this.changed(this.prefix + key), 3)
+  }
+
+  /** Where the pops of a subscriber wait. Those of a wildcard group are also woken by every message of the parent topic. */
+  waitingPlace(subscriberId: string): { readonly topics: readonly [string]; readonly group: string } {
+    return this.isWildcard
+      ? { topics: [this.topic], group: this.group }
+      : { topics: [SUBSCRIBERS], group: subscriberId }
+  }
+
+  /** Counts a pop as waiting, although no long poll holds it, until the returned function is called. */
+  expect(subscriberId: string): () => void {
+    const name = this.isWildcard ? ANY : subscriberId
+    const add = (change: number): void => {
+      const count = (this.#resuming.get(name) ?? 0) + change
+      if (count === 0) this.#resuming.delete(name)
+      else this.#resuming.set(name, count)
+    }
+    add(1)
+    return () => add(-1)
+  }
+
+  /** The number of waiting pops that want the subscriber's next key too. */
+  competitorsOf(subscriberId: string): number {
+    const waiting = (name: string): number => {
+      const { topics, group } = this.waitingPlace(name)
+      return this.#deps.polls.count(topics[0], group) + (this.#resuming.get(name) ?? 0)
+    }
+    if (this.isWildcard) return waiting(ANY)
+    const [next = ''] = this.#ready.get(subscriberId)?.ids ?? []
+    return sumOf(this.#deps.liteSubscriptions.subscribersOf(next), ({ id }) => waiting(id))
+  }
+
+  wake(subscriberId: string): void {
+    const { topics, group } = this.waitingPlace(subscriberId)
+    this.#deps.polls.wake(topics[0], group)
+  }
+
+  /** The messages, the row or the subscribers of a key have changed. May be called during apply. */
+  changed(id: string): void {
+    this.#changed.add(id)
+    this.#settleSoon()
+  }
+
+  /** The key is no longer ready for the subscriber. May be called during apply. */
+  withdraw({ id: subscriberId }: Subscriber, id: string): void {
+    const ready = this.#ready.get(subscriberId)?.ids
+    if (ready?.delete(id) === true && ready.size === 0) this.#ready.delete(subscriberId)
+  }
+
+  readyFor(subscriberId: string): number {
+    this.#update()
+    return this.#ready.get(this.isWildcard ? ANY : subscriberId)?.ids.size ?? 0
+  }
+
+  /** Takes the keys whose turn it is. Pass each to `release` afterwards. */
+  take(subscriberId: string, count: number): string[] {
+    const name = this.isWildcard ? ANY : subscriberId
+    const [ready, nowMs] = [this.#ready.get(name), this.#deps.clock.nowMs()]
+    const ids: string[] = []
+    while (ids.length < count) {
+      const id = ready?.next()
+      if (id === undefined) break
+      if (!this.#isReady(id, nowMs)) continue
+      this.#taken.add(id)
+      // The other subscribers compute their shares from what is left.
+      for (const other of this.isWildcard ? [] : this.#deps.liteSubscriptions.subscribersOf(id))
+        this.withdraw(other, id)
+      ids.push(id)
+    }
+    if (ready?.ids.size === 0) this.#ready.delete(name)
+    return ids
+  }
+
+  release(id: string, hasFailed = false): void {
+    this.#taken.delete(id)
+    if (hasFailed) this.#block(id, this.#deps.clock.nowMs() + PAUSE_MS)
+    else this.changed(id)
+  }
+
+  /** The queue offsets of a key that the group may consume now. */
+  rangeOf(id: string, row: KeyRow | undefined): { readonly from: number; readonly end: number } {
+    if (row !== undefined && row.end !== UNSCANNED) return { from: row.next, end: row.end }
+    if (row === undefined && this.isWildcard) return { from: 0, end: 0 }
+    const { liteKeys, store } = this.#deps
+    const key = id.slice(this.prefix.length)
+    const from = row?.next ?? liteKeys.offsetOf(this, key) ?? 0
+    // A row whose messages have been deleted needs a pop, which removes it.
+    return { from, end: store.logical.state(liteQueueName(this.topic, key))?.max ?? (row === undefined ? 0 : from + 1) }
+  }
+
+  /** The messages that the scan has kept for the first turn of a key. */
+  takeScanned(id: string): readonly LiteMessage[] {
+    const messages = this.#unserved.get(id)
+    if (messages === undefined) return []
+    this.#unserved.delete(id)
+    this.#shared.copyableBytes += sumOf(messages, ({ record }) => record.length)
+    return messages
+  }
+
+  get isScanning(): boolean {
+    return this.#scanning !== undefined
+  }
+
+  /** Starts scanning for keys if a wildcard group needs more. Their rows are charged to `owner`. Never rejects. */
+  scanAhead(owner: string): Promise<void> | undefined {
+    if (this.#scanning !== undefined || !this.#shouldScan()) return this.#scanning
+    return (this.#scanning = this.#scan(owner)
+      .then(
+        () => (this.scanError = undefined),
+        (error: unknown) => {
+          if (errorCode(error) === 'RMQ_ASSERTION') throw error
+          // Fewer keys may still fit into the budget.
+          const mayShrink = errorCode(error) === 'BROKER_LIMIT_EXCEEDED' && this.#scanKeys > 1
+          if (mayShrink) return void (this.#scanKeys = Math.ceil(this.#scanKeys / 4))
+          this.scanError = toError(error)
+          this.#scanAfterMs = this.#deps.clock.monotonicMs() + PAUSE_MS
+          return undefined
+        },
+      )
+      .then(() => {
+        this.#scanning = undefined
+        void this.scanAhead(owner)
+      }))
+  }
+
+  /** When a pop should try again although nothing has arrived. */
+  get retryAtMs(): number | undefined {
+    return this.#scanAfterMs > this.#deps.clock.monotonicMs() ? this.#scanAfterMs : undefined
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+    for (const id of this.#unserved.keys()) this.takeScanned(id)
+  }
+
+  #shouldScan(): boolean {
+    if (!this.isWildcard || this.#isClosed || this.#unserved.size >= UNSERVED_KEYS || this.retryAtMs !== undefined)
+      return false
+    const cursor = this.#deps.liteCursors.get(this)
+    if (cursor === undefined || hasUnscanned(this.#deps, this.topic, cursor.next)) return true
+    this.scanError = undefined
+    return false
+  }
+
+  async #scan(owner: string): Promise<void> {
+    const { liteCursors, liteKeys, liteProposer, topics, store, clock } = this.#deps
+    const cursor = liteCursors.get(this)
+    if (cursor === undefined) {
+      const queues = Math.max(
+        topics.get(this.topic)?.readQueueNums ?? 0,
+        ...store.queueIds(this.topic).map((id) => id + 1),
+      )
+      await liteProposer.propose(liteChanges.open(this, queues), owner)
+      if (liteCursors.get(this) === undefined) this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS
+      return
+    }
+    const { to, found } = await scan(this.#deps, this.topic, cursor.next, {
+      newKeys: this.#scanKeys,
+      isNew: (key) => liteKeys.get(this.prefix + key) === undefined,
+      copiedBytes: Math.min(COPIED_BYTES_MAX, this.#shared.copyableBytes),
+    })
+    if (String(to) === String(cursor.next)) return void (this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS)
+    if (this.#isClosed || (await liteProposer.propose(liteChanges.scan(this, cursor, to, found), owner)) !== true)
+      return
+    this.#scanKeys = Math.min(UNSERVED_KEYS, 2 * this.#scanKeys)
+    for (const { key, first, messages } of this.#isClosed ? [] : found) {
+      const row = liteKeys.get(this.prefix + key)
+      if (row?.next !== first || row.flight !== undefined || this.#taken.has(row.id) || this.#unserved.has(row.id))
+        continue
+      const bytes = sumOf(messages, ({ record }) => record.length)
+      const fits = bytes <= this.#shared.copyableBytes
+      this.#unserved.set(row.id, fits ? messages : [])
+      if (fits) this.#shared.copyableBytes -= bytes
+    }
+  }
+
+  /** Also sets the alarm for a key that is blocked. */
+  #isReady(id: string, nowMs: number): boolean {
+    if (this.#taken.has(id)) return false
+    const row = this.#deps.liteKeys.get(id)
+    const untilMs = row === undefined ? -Infinity : unblocksAtMs(row)
+    if (untilMs > nowMs) {
+      this.#block(id, untilMs)
+      return false
+    }
+    this.#blocked.delete(id)
+    if (row === undefined) this.takeScanned(id)
+    const { from, end } = this.rangeOf(id, row)
+    return from < end
+  }
+
+  #block(id: string, untilMs: number): void {
+    const { clock } = this.#deps
+    this.#blocked.set(id, untilMs)
+    if (!this.#isClosed) this.#alarm.fireBy(clock.monotonicMs() + Math.min(untilMs - clock.nowMs(), 10 * PAUSE_MS))
+  }
+
+  #unblock(): void {
+    const { clock } = this.#deps
+    const nowMs = clock.nowMs()
+    let firstMs = Infinity
+    for (const [id, untilMs] of this.#blocked) {
+      if (untilMs > nowMs) firstMs = Math.min(firstMs, untilMs)
+      else if (this.#blocked.delete(id)) this.changed(id)
+    }
+    // The pause grows with the cost of this loop. The upper limit follows a wall clock that jumps.
+    const delayMs = Math.min(Math.max(firstMs - nowMs, 5 + this.#blocked.size / 500), 10 * PAUSE_MS)
+    if (firstMs < Infinity) this.#alarm.fireBy(clock.monotonicMs() + delayMs)
+  }
+
+  #update(): void {
+    const nowMs = this.#deps.clock.nowMs()
+    for (const id of this.#changed) {
+      if (!this.#isReady(id, nowMs)) continue
+      if (this.isWildcard) this.#offer(ANY, id)
+      else for (const subscriber of this.#deps.liteSubscriptions.subscribersOf(id)) this.#offer(subscriber.id, id)
+    }
+    this.#changed.clear()
+  }
+
+  #offer(subscriberId: string, id: string): void {
+    let ready = this.#ready.get(subscriberId)
+    if (ready === undefined) this.#ready.set(subscriberId, (ready = new Turns()))
+    ready.ids.add(id)
+    this.#gained.add(subscriberId)
+  }
+
+  #settle(): void {
+    if (this.#isClosed) return
+    this.#update()
+    const gained = [...this.#gained]
+    this.#gained.clear()
+    // The subscribers of a shared key are woken first in turn.
+    const first = this.#rotation++ % Math.max(1, gained.length)
+    for (const subscriberId of [...gained.slice(first), ...gained.slice(0, first)]) this.wake(subscriberId)
+  }
+}

@@ -1,0 +1,183 @@
+/**
+ * Removes the lite topics that have been idle for `lite.topic.expiration` (RocketMQ AbstractLiteLifecycleManager). Unlike in RocketMQ,
+ * one that has unconsumed messages is kept and reported. Only retention deletes those, and it counts them.
+ */
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { collectPaced, workMeter } from '../../../lib/pacing.ts'
+import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
+import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { removeLogicalQueuesCommand } from '../../foundation/replication/queue-restarts.ts'
+import { type Binding, boundTopicOf, expirationMinutesOf, isWildcard } from './groups.ts'
+import { LITE_KEYS_TABLE, liteChanges, liteCommand, prefixOf } from './keys.ts'
+import type { LiteProgress, LiteProgressDeps } from './progress.ts'
+
+export interface ExpirationDeps extends Omit<LiteProgressDeps, 'topics' | 'groups' | 'store'> {
+  readonly liteProgress: LiteProgress
+  readonly topics: Pick<Topics, 'all' | 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'all' | 'get'>
+  readonly store: Pick<MessageStore, 'logical' | 'timeOfQueueOffset'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly options: { readonly minLiteTTl: number; readonly liteTtlCheckInterval: number }
+}
+
+const PERIOD_MS = 1_000
+const PAGE_KEYS = 256
+
+/** The groups that are bound to each topic. */
+export async function boundGroups({
+  groups,
+  clock,
+}: Pick<ExpirationDeps, 'groups' | 'clock'>): Promise<Map<string, string[]>> {
+  const byTopic = new Map<string, string[]>()
+  await collectPaced(clock, groups.all(), (group) => {
+    const topic = boundTopicOf(group)
+    if (topic !== undefined && byTopic.get(topic)?.push(group.groupName) === undefined)
+      byTopic.set(topic, [group.groupName])
+  })
+  return byTopic
+}
+
+export class Expiration implements Lifecycle {
+  /** By parent topic: the idle lite topics that the last check has kept. */
+  overdue: ReadonlyMap<string, number> = new Map()
+  /** The lite topics that this node has removed. */
+  expired = 0
+  readonly #deps: ExpirationDeps
+  readonly #timer
+  /** Infinity during a check. */
+  #checkedMs = -Infinity
+
+  constructor(deps: ExpirationDeps) {
+    this.#deps = deps
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
+  }
+
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady) return
+    this.overdue = new Map()
+    if (this.#checkedMs < Infinity) this.#checkedMs = -Infinity
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  async #check(): Promise<void> {
+    const { leadership, topics, liteProgress, options, clock, log } = this.#deps
+    if (!leadership.isReady || clock.monotonicMs() - this.#checkedMs < options.liteTtlCheckInterval) return
+    this.#checkedMs = Infinity
+    try {
+      const parents = await collectPaced(clock, topics.all(), (topic) => (isLiteTopic(topic) ? topic : undefined))
+      const bound = parents.length === 0 ? undefined : await boundGroups(this.#deps)
+      const overdue = new Map<string, number>()
+      for (const config of parents) {
+        const { topicName: topic } = config
+        // The previous leader may have left offsets behind.
+        liteProgress.changed(topic)
+        const minutes = expirationMinutesOf(config)
+        await this.#forgetOffsets(topic)
+        if (minutes <= 0) continue
+        const idleSinceMs = clock.nowMs() - Math.max(minutes * 60_000, options.minLiteTTl)
+        const { count, example } = await this.#expire(topic, bound?.get(topic) ?? [], idleSinceMs)
+        overdue.set(topic, count)
+        if (count > (this.overdue.get(topic) ?? 0))
+          log.warn(
+            { topic, liteTopics: count, example },
+            'idle lite topics do not expire, because they have unconsumed messages',
+          )
+      }
+      this.overdue = overdue
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      log.debug({ reason: errorMessage(error) }, 'failed to expire lite topics; will retry')
+    } finally {
+      this.#checkedMs = clock.monotonicMs()
+    }
+  }
+
+  /** Deletes the offsets in keys whose messages are all gone. If such a key returns, it starts above them. */
+  async #forgetOffsets(topic: string): Promise<void> {
+    const { offsets, store, proposals, clock } = this.#deps
+    const changes = await collectPaced(
+      clock,
+      offsets.inLiteTopics(topic),
+      ({ name, group }) => {
+        const [key, queueOffset] = [parseLiteQueueName(name)?.key, offsets.get(name, group, 0)]
+        if (key === undefined || queueOffset === undefined || store.logical.state(name) !== undefined) return undefined
+        return liteChanges.forget({ topic, group }, key, queueOffset)
+      },
+      2,
+    )
+    for (let at = 0; at < changes.length; at += PAGE_KEYS)
+      await proposals.command(liteCommand(changes.slice(at, at + PAGE_KEYS)))
+  }
+
+  /** Resolves with the lite topics that are kept. */
+  async #expire(topic: string, bound: readonly string[], idleSinceMs: number) {
+    const { store, groups, liteKeys, liteProgress, proposals, clock } = this.#deps
+    const bindings = bound.map((group) => ({ topic, group, isWildcard: isWildcard(groups.get(group)) }))
+    const wildcards = bindings.filter((binding) => binding.isWildcard)
+    const isConsumed = (key: string, max: number): boolean =>
+      bindings.length > 0 &&
+      bindings.every((binding) => {
+        const id = prefixOf(binding) + key
+        if (liteKeys.get(id) !== undefined) return false
+        if (binding.isWildcard || liteProgress.settledIn(binding, key) >= max) return true
+        // A key that only wildcard groups want is theirs.
+        const isWanted = liteKeys.offsetOf(binding, key) !== undefined || this.#deps.liteSubscriptions.isSubscribed(id)
+        return !isWanted && wildcards.length > 0
+      })
+    const spend = workMeter(clock)
+    const kept = { count: 0, example: '' }
+    for (let cursor: number | undefined = 0; cursor !== undefined; await spend(PAGE_KEYS)) {
+      const page = store.logical.list({ topic, cursor, limit: PAGE_KEYS })
+      const idle = page.queues.filter(({ lastStoredMs }) => lastStoredMs < idleSinceMs)
+      const unscannedMs = idle.length === 0 ? Infinity : await this.#firstUnscannedMs(wildcards)
+      const removable: { readonly name: string; readonly key: string; readonly max: number }[] = []
+      for (const { name, max, lastStoredMs } of idle) {
+        const key = parseLiteQueueName(name)?.key
+        if (key === undefined || name !== liteQueueName(topic, key)) continue
+        const isScanned =
+          unscannedMs === Infinity || (lastStoredMs <= unscannedMs && (await this.#isScanned(wildcards, name, max)))
+        if (isScanned && isConsumed(key, max)) removable.push({ name, key, max })
+        else if (kept.count++ === 0) kept.example = key
+        await spend(bindings.length)
+      }
+      // An offset may have been reset meanwhile.
+      const names = removable
+        .filter(({ key, max }) => isConsumed(key, max))
+        .map(({ name, max }): [string, number] => [name, max])
+      if (names.length > 0) await proposals.command(removeLogicalQueuesCommand(LITE_KEYS_TABLE, names))
+      this.expired += names.length
+      ;({ cursor } = page)
+    }
+    return kept
+  }
+
+  /** When the first message was stored that one of the wildcard groups has not scanned; Infinity if there is none. */
+  async #firstUnscannedMs(wildcards: readonly Binding[]): Promise<number> {
+    const { liteProgress, store } = this.#deps
+    let firstMs = Infinity
+    for (const binding of wildcards) {
+      for (const { queueId, from } of liteProgress.unscanned(binding))
+        firstMs = Math.min(firstMs, (await store.timeOfQueueOffset(binding.topic, queueId, from, true)) ?? 0)
+    }
+    return firstMs
+  }
+
+  /** Whether the wildcard groups have scanned the last message of a key. Times alone cannot tell, because clocks may be set back. */
+  async #isScanned(wildcards: readonly Binding[], name: string, max: number): Promise<boolean> {
+    const { liteProgress, store } = this.#deps
+    const [last] = (await store.logical.read({ name, queueOffset: max - 1, maxCount: 1, maxBytes: 1 })).messages
+    if (last === undefined) return false
+    const [ownQueueId, queueOffset] = [recordQueueId(last.record, 0), recordQueueOffset(last.record, 0)]
+    return wildcards.every((binding) =>
+      liteProgress.unscanned(binding).every(({ queueId, from }) => queueId !== ownQueueId || queueOffset < from),
+    )
+  }
+}

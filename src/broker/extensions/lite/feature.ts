@@ -1,0 +1,138 @@
+/** Consuming lite topics (RIP-83): one ordered queue for each key of a parent topic. */
+import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
+import { type Keeper, PopHolders, type PopHoldersDeps } from '../../messaging/pop/holders.ts'
+import { LiteClients, type LiteClientsDeps } from './clients.ts'
+import { LiteCursors } from './cursors.ts'
+import { Expiration, type ExpirationDeps } from './expiration.ts'
+import type { Binding } from './groups.ts'
+import { type LiteHandlersDeps, liteHandlers } from './handlers.ts'
+import { LiteKeys, liteChanges, liteCommand } from './keys.ts'
+import { liteOperations } from './operations.ts'
+import { LitePops, type LitePopsDeps } from './pops.ts'
+import { LiteProgress, type LiteProgressDeps } from './progress.ts'
+import { type LiteReportsDeps, liteReports } from './reports.ts'
+import { LiteSubscriptions, subscriptionCommands } from './subscriptions.ts'
+
+export interface LiteTableDeps extends TableDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+}
+
+type LiteDeps = BasicDeps &
+  PopHoldersDeps & { readonly popHolders: Keeper[] } & Omit<
+    LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps,
+    'liteProposer' | 'liteProgress'
+  >
+
+/** One change may hold 1,024 messages. */
+const PENDING_CHANGES_MAX = 20_000
+const CHANGES_PER_ENTRY = 32
+
+export const liteFeature = defineFeature({
+  featureLevel: 1,
+  operations: liteOperations,
+  tables({ topics, groups, offsets, isFenced, applying }: LiteTableDeps) {
+    const isKnown = ({ topic, group }: Binding): boolean => topics.has(topic) && groups.has(group)
+    const cursors = new LiteCursors()
+    const keys = new LiteKeys({ cursors, offsets, isKnown, isFenced, applying })
+    return {
+      liteCursors: cursors,
+      liteKeys: keys,
+      liteSubscriptions: new LiteSubscriptions({ keys, offsets, isKnown }),
+    }
+  },
+  services(given: LiteDeps) {
+    const { listen } = given
+    const liteProposer = new PopProposer({
+      ...given,
+      command: liteCommand,
+      maxPending: PENDING_CHANGES_MAX,
+      changesPerEntry: CHANGES_PER_ENTRY,
+    })
+    const deps = { ...given, liteProposer }
+    const liteProgress = listen(new LiteProgress(deps))
+    const holders = new PopHolders(deps, {
+      index: deps.liteKeys.holds,
+      confirm: ({ holder }) => liteProposer.propose(liteChanges.confirm(holder)),
+      release: async ({ holder }, nowMs) => (await liteProposer.propose(liteChanges.release(holder, nowMs))) === true,
+    })
+    deps.popHolders.push(listen(holders))
+    return {
+      liteProposer,
+      liteProgress,
+      litePops: listen(new LitePops(deps)),
+      liteClients: listen(new LiteClients(deps)),
+      liteExpiration: listen(new Expiration({ ...deps, liteProgress })),
+    }
+  },
+  handlers: (deps: LiteHandlersDeps & LiteReportsDeps) => ({ ...liteHandlers(deps), ...liteReports(deps) }),
+  budgets: {
+    liteKeys: {
+      size: 3 / 4,
+      remedy: 'acknowledge the messages of lite topics, or lower retryMaxTimes of groups whose keys keep failing',
+      deleteRow: (id, { liteProposer }) => liteProposer.propose(liteChanges.drop(id)),
+    },
+    liteCursors: {
+      size: 1 / 12,
+      remedy: 'delete unused wildcard groups',
+      deleteRow: (id, { liteProposer }) => liteProposer.propose(liteChanges.drop(id)),
+    },
+    liteSubscriptions: {
+      size: 1 / 3,
+      remedy: 'unsubscribe from unused lite topics, or use a wildcard group',
+      deleteRow: (id, { proposals }) => proposals.command(subscriptionCommands.delete(id)),
+    },
+  },
+  metrics: [
+    {
+      name: 'raftmq_lite_active_keys',
+      type: 'gauge',
+      help: 'On the leader: the lite topics of a `topic` that an active `consumer_group` has in flight, retries, or has scanned and not yet consumed',
+      samples: ({ litePops, liteKeys }) =>
+        Array.from(litePops.dispatchers, ({ topic, group }) => ({
+          labels: { topic, consumer_group: group },
+          value: liteKeys.countOf(group),
+        })),
+    },
+    {
+      name: 'raftmq_lite_scan_stalled',
+      type: 'gauge',
+      help: 'On the leader: 1 while a wildcard `consumer_group` cannot take on further keys of a `topic`, because a budget is full or a read fails',
+      samples: ({ litePops }) =>
+        [...litePops.dispatchers].flatMap(({ topic, group, isWildcard, scanError }) =>
+          isWildcard ? { labels: { topic, consumer_group: group }, value: Number(scanError !== undefined) } : [],
+        ),
+    },
+    {
+      name: 'raftmq_lite_subscriptions',
+      type: 'gauge',
+      help: 'Subscriptions of clients to lite topics',
+      samples: ({ liteSubscriptions }) => [{ value: sumOf(liteSubscriptions.all(), ({ keys }) => keys.size) }],
+    },
+    {
+      name: 'raftmq_lite_dead_letters_total',
+      type: 'counter',
+      help: 'Messages of lite topics that this node has moved to dead-letter topics',
+      samples: ({ litePops }) => [{ value: litePops.deadLetters }],
+    },
+    {
+      name: 'raftmq_lite_expired_total',
+      type: 'counter',
+      help: 'Idle lite topics that this node has removed. All their messages were consumed',
+      samples: ({ liteExpiration }) => [{ value: liteExpiration.expired }],
+    },
+    {
+      name: 'raftmq_lite_overdue',
+      type: 'gauge',
+      help: 'On the leader: the lite topics of a `topic` that are idle beyond lite.topic.expiration, and are kept because they have unconsumed messages',
+      samples: ({ liteExpiration }) =>
+        Array.from(liteExpiration.overdue, ([topic, value]) => ({ labels: { topic }, value })),
+    },
+  ],
+})

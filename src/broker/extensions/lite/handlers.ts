@@ -1,0 +1,211 @@
+/** The operations of lite consumers. */
+import { errorCode } from '../../../lib/errors.ts'
+import { liteKeyError } from '../../../message/logical-queues.ts'
+import { fail } from '../../foundation/api/broker-api.ts'
+import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
+import { type Callback, DEFERRED, type RequestOf } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { type AccessDeps, checkPopAccess } from '../../messaging/pop/access.ts'
+import { checkInvisibleTime } from '../../messaging/pop/ack.ts'
+import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
+import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import type { LiteClients } from './clients.ts'
+import { checkedGroup, checkedParent } from './groups.ts'
+import { liteChanges, PER_KEY_MAX, prefixOf } from './keys.ts'
+import type { LiteHandlers, liteOperations, LitePopResult } from './operations.ts'
+import type { LitePops, Popped } from './pops.ts'
+import type { LiteProgress } from './progress.ts'
+import { subscriberId } from './subscriptions.ts'
+
+export interface LiteHandlersDeps extends AccessDeps {
+  readonly litePops: LitePops
+  readonly liteClients: LiteClients
+  readonly liteProgress: Pick<LiteProgress, 'changed'>
+  readonly liteProposer: PopProposer
+  readonly groups: Pick<SubscriptionGroups, 'get'>
+  readonly closedTopics: { isFenced(topic: string): boolean }
+  readonly polls: LongPolls
+  readonly deliveryThrottle: DeliveryThrottle
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
+  readonly clock: Clock
+}
+
+interface PendingPop {
+  readonly request: RequestOf<typeof liteOperations.popLite>
+  readonly context: RequestContext
+  readonly deadlineMs: number
+  readonly done: Callback<LitePopResult>
+  /** Whether the messages of an earlier pop with its attempt id would be its own. */
+  mayRepeat: boolean
+}
+
+const MESSAGES_MAX = 1_024
+/** Immediate retries of a pop that finds nothing to deliver yet. */
+const ROUNDS_MAX = 8
+/** SDKs use UUIDs. Longer ids are not remembered. */
+const ATTEMPT_ID_LENGTH_MAX = 64
+
+function checkRange(name: string, value: number, max: number): void {
+  if (value < 1 || value > max)
+    throw brokerError('BROKER_INVALID_PARAMETER', `${name} must be 1 to ${max}, got ${value}`)
+}
+
+export function liteHandlers(deps: LiteHandlersDeps) {
+  const { litePops, liteClients, liteProgress, liteProposer, polls, deliveryThrottle, clock } = deps
+  /** By group and attempt id: the pops that are taking keys. They never reject. */
+  const taking = new Map<string, Promise<unknown>>()
+
+  return {
+    syncLiteSubscription: (request, context) => liteClients.sync(request, ownerOf(context)),
+
+    popLite(request, context, done) {
+      const { maxCount, maxPerKey = 1, invisibleMs, waitMs = 0 } = request
+      checkRange('maxCount', maxCount, MESSAGES_MAX)
+      checkRange('maxPerKey', maxPerKey, PER_KEY_MAX)
+      checkInvisibleTime(invisibleMs, 1)
+      const deadlineMs = pollDeadline(context, waitMs, clock.monotonicMs())
+      start({ request, context, done, deadlineMs, mayRepeat: true }, waitMs > 0)
+      return DEFERRED
+    },
+
+    async ackLite(request) {
+      const acks = request.acks.filter(({ liteTopic }) => liteKeyError(liteTopic) === undefined)
+      await liteProposer.propose(liteChanges.ack(request, acks))
+      consumed(request.topic)
+    },
+
+    async changeLiteInvisibility(request) {
+      checkInvisibleTime(request.invisibleMs, 0)
+      const visibleMs = clock.nowMs() + request.invisibleMs
+      const isInFlight = (await liteProposer.propose(liteChanges.hide(request, visibleMs, request))) === true
+      return { invisibleMs: visibleMs - request.popTimeMs, isInFlight }
+    },
+
+    async deadLetterLite(request, context) {
+      await litePops.bury(
+        prefixOf(request) + request.liteTopic,
+        request.queueOffset,
+        request.popTimeMs,
+        ownerOf(context),
+      )
+      consumed(request.topic)
+    },
+  } satisfies Partial<LiteHandlers>
+
+  function consumed(topic: string): void {
+    if (deps.topics.get(topic) !== undefined) liteProgress.changed(topic)
+  }
+
+  function start(pop: PendingPop, mayWait: boolean): void {
+    attempt(pop, mayWait).catch((error: unknown) => fail(pop.done, error))
+  }
+
+  async function attempt(pop: PendingPop, mayWait: boolean): Promise<void> {
+    const { request, context } = pop
+    const { topic, group, maxCount, invisibleMs, holder } = request
+    const [id, owner] = [subscriberId(request), ownerOf(context)]
+    const attemptId =
+      request.attemptId !== undefined && request.attemptId.length <= ATTEMPT_ID_LENGTH_MAX ? request.attemptId : ''
+    for (let round = 0; ; round++) {
+      if (!deps.leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node stepped down')
+      checkedParent(deps.topics, topic)
+      const { config } = checkedGroup(deps.groups, group, topic)
+      checkPopAccess(deps, { topic, group, queueId: -1 })
+      const dispatcher = litePops.dispatcherOf(request, config)
+      const arrived = dispatcher.expect(id)
+      await dispatcher.loaded
+      arrived()
+      if (dispatcher.isClosed) continue
+      // A disconnected client must not take messages, so the next waiter is woken.
+      if (context.session.closed && mayWait) return dispatcher.wake(id)
+      liteClients.heardFrom(id)
+      consumed(topic)
+      // Of two requests of one attempt, the client may receive only one, so the second must repeat the keys of the first.
+      const name = attemptId === '' || holder !== undefined ? undefined : `${group} ${attemptId}`
+      if (name !== undefined && taking.has(name)) {
+        await taking.get(name)
+        continue
+      }
+      const repeated = pop.mayRepeat ? litePops.repeat(request, attemptId, holder) : undefined
+      // A poll that outlives its gateway must not take messages back from its retry. Any others that it takes are released.
+      pop.mayRepeat = holder === undefined
+      if (repeated !== undefined) {
+        dispatcher.wake(id)
+        const popped = await repeated
+        if (popped.count > 0 || holder === undefined) return complete(pop, popped)
+        continue
+      }
+      // A standby is taking over the consumers of a fenced topic.
+      const isOpen = !deps.closedTopics.isFenced(topic)
+      const scanning = isOpen ? dispatcher.scanAhead(owner) : undefined
+      const ready = isOpen ? dispatcher.readyFor(id) : 0
+      const place = dispatcher.waitingPlace(id)
+      const delayMs = ready > 0 ? deliveryThrottle.delay(group) : 0
+      if (round < ROUNDS_MAX && ready > 0 && delayMs === 0) {
+        const grant = deliveryThrottle.grant(group, maxCount)
+        const popping = litePops.pop({
+          dispatcher,
+          subscriberId: id,
+          owner,
+          // The other waiting pops get their share of a burst.
+          maxKeys: Math.ceil(ready / (1 + dispatcher.competitorsOf(id))),
+          maxCount: grant?.messages ?? maxCount,
+          maxPerKey: request.maxPerKey ?? (config.consumeMessageOrderly ? PER_KEY_MAX : 1),
+          maxBytes: grant?.bytes ?? Infinity,
+          invisibleMs,
+          attemptId,
+          holder,
+          retryMaxTimes: config.retryMaxTimes,
+        })
+        if (name !== undefined) {
+          const end = (): boolean => taking.delete(name)
+          taking.set(name, popping.then(end, end))
+        }
+        if (dispatcher.readyFor(id) > 0) dispatcher.wake(id)
+        const popped = await popping.catch((error: unknown) => {
+          grant?.settle()
+          throw error
+        })
+        grant?.settle(popped)
+        if (popped.count > 0) return complete(pop, popped)
+        continue
+      }
+      const shouldWait = mayWait && pop.deadlineMs > clock.monotonicMs()
+      // A pop that waits is woken by the keys that the scan finds.
+      if (round < ROUNDS_MAX && ready === 0 && scanning !== undefined && !shouldWait) {
+        await scanning
+        continue
+      }
+      const { scanError } = dispatcher
+      if (ready === 0 && scanError !== undefined && (!shouldWait || errorCode(scanError) === 'BROKER_LIMIT_EXCEEDED'))
+        throw scanError
+      const unsubscribed = liteClients.takeUnsubscribed(id)
+      if (!shouldWait || unsubscribed.length > 0) return completeEmpty(pop, 'empty', unsubscribed)
+      // There is no await between the checks and parking, so a key cannot be missed.
+      const retryAtMs = ready > 0 ? clock.monotonicMs() + delayMs : dispatcher.retryAtMs
+      const poll = { ...place, deadlineMs: pop.deadlineMs, retryAtMs, resume: (again: boolean) => start(pop, again) }
+      return polls.hold(poll, context) ? undefined : completeEmpty(pop, 'tooManyWaiters', [])
+    }
+  }
+
+  function complete(pop: PendingPop, popped: Popped): void {
+    const { request, context, done } = pop
+    const { popTimeMs, deliveries, slices } = popped
+    const unsubscribed = liteClients.takeUnsubscribed(subscriberId(request))
+    if (popped.count === 0) return completeEmpty(pop, 'empty', unsubscribed)
+    deps.stats.got(request.topic, request.group, popped, context)
+    done(undefined, { outcome: 'found', popTimeMs, deliveries, slices, unsubscribed })
+  }
+
+  function completeEmpty({ done }: PendingPop, outcome: LitePopResult['outcome'], unsubscribed: string[]): void {
+    deps.stats.getMissed()
+    done(undefined, { outcome, popTimeMs: clock.nowMs(), deliveries: [], slices: [], unsubscribed })
+  }
+}

@@ -1,0 +1,58 @@
+/** An index of `LiteKeys`: the keys in flight by the id of their `PopHolder`, so that liveness costs nothing for each key. */
+import type { PopHolder } from '../../foundation/api/shapes.ts'
+import { idOf } from '../../messaging/pop/ordered-pops.ts'
+import type { KeyRow } from './keys.ts'
+
+/** The keys for which one id stands. */
+export interface Hold {
+  readonly holder: PopHolder
+  readonly rows: Set<KeyRow>
+}
+
+export class Holds {
+  /** Called when there may be a first `held` key. */
+  onHeld: () => void = () => {}
+  readonly #held = new Map<string, Hold>()
+  readonly #released = new Map<string, Hold>()
+
+  get hasHeld(): boolean {
+    return this.#held.size > 0
+  }
+
+  held(): Iterable<Hold> {
+    return this.#held.values()
+  }
+
+  /** Includes released keys. */
+  heldBy(id: string): Hold[] {
+    return [this.#held.get(id), this.#released.get(id)].filter((hold) => hold !== undefined)
+  }
+
+  add(row: KeyRow): void {
+    const holder = row.flight?.holder
+    if (holder === undefined) return
+    const holds = this.#holdsOf(row)
+    if (holds.get(idOf(holder))?.rows.add(row) !== undefined) return
+    holds.set(idOf(holder), { holder, rows: new Set([row]) })
+    this.onHeld()
+  }
+
+  /** Call it before the row's flight or holder changes. */
+  delete(row: KeyRow): void {
+    const holder = row.flight?.holder
+    if (holder === undefined) return
+    const holds = this.#holdsOf(row)
+    const rows = holds.get(idOf(holder))?.rows
+    if (rows?.delete(row) === true && rows.size === 0) holds.delete(idOf(holder))
+  }
+
+  replaceAll(rows: Iterable<KeyRow>): void {
+    this.#held.clear()
+    this.#released.clear()
+    for (const row of rows) this.add(row)
+  }
+
+  #holdsOf({ flight }: KeyRow): Map<string, Hold> {
+    return flight?.releasedMs === undefined ? this.#held : this.#released
+  }
+}

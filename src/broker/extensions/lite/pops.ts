@@ -1,0 +1,381 @@
+/**
+ * Executes lite pops on the leader (RocketMQ PopLiteMessageProcessor). One entry puts the messages of all keys of a pop in flight, and
+ * they are delivered only after it is applied, so the next leader knows which keys are blocked.
+ */
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
+import { decodeRecord, recordQueueOffset, splitRecords } from '../../../message/record.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { PopHolder } from '../../foundation/api/shapes.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import type { MessageHomes } from '../../messaging/outbox/homes.ts'
+import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
+import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { Dispatcher, type DispatcherDeps, type SharedLimits } from './dispatcher.ts'
+import { type Binding, isWildcard } from './groups.ts'
+import {
+  ACKED,
+  failuresOf,
+  type KeyRow,
+  keyOfId,
+  liteChanges,
+  liteCommand,
+  positionInFlight,
+  prefixOf,
+  REJECTED,
+  type Taken,
+  unblocksAtMs,
+} from './keys.ts'
+import type { LiteDelivery } from './operations.ts'
+import type { LiteMessage } from './scan.ts'
+
+export interface LitePopsDeps extends DispatcherDeps {
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'readBarrier'>
+  readonly corruptMessages: Pick<CorruptMessages, 'pull' | 'isUnrecoverable' | 'recordSkipped'>
+  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
+  readonly autoCreate: Pick<AutoCreate, 'topic'>
+  readonly messageHomes: Pick<MessageHomes, 'place'>
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly responses: { readonly isBackedUp: boolean }
+}
+
+export interface Selection {
+  readonly dispatcher: Dispatcher
+  readonly subscriberId: string
+  /** Who is charged for new rows and for the dead-letter topic. */
+  readonly owner: string
+  readonly maxKeys: number
+  readonly maxCount: number
+  readonly maxPerKey: number
+  readonly maxBytes: number
+  readonly invisibleMs: number
+  /** Empty if there is none. */
+  readonly attemptId: string
+  readonly holder: PopHolder | undefined
+  readonly retryMaxTimes: number
+}
+
+export interface Popped {
+  readonly popTimeMs: number
+  readonly deliveries: LiteDelivery[]
+  readonly slices: Buffer[]
+  readonly count: number
+  readonly bytes: number
+}
+
+interface Read extends Taken {
+  readonly id: string
+  readonly messages: readonly LiteMessage[]
+}
+
+/** Clients reject frames above 16 MiB. */
+const RESPONSE_BYTES_MAX = 4 << 20
+const KEY_BYTES_MAX = 256 << 10
+const CONCURRENT_READS = 8
+const COPIED_BYTES_MAX = 32 << 20
+const ATTEMPT_KEYS_MAX = 50_000
+/** Longer than a long poll. */
+const IDLE_MS = 120_000
+
+export class LitePops implements Lifecycle {
+  /** The messages that this node has moved to dead-letter topics. */
+  deadLetters = 0
+  readonly #deps: LitePopsDeps
+  /** By group. */
+  readonly #dispatchers = new Map<string, Dispatcher>()
+  /** By topic: those that are not of wildcard groups. */
+  readonly #listeners = new Map<string, Set<Dispatcher>>()
+  readonly #shared: SharedLimits = { copyableBytes: COPIED_BYTES_MAX }
+  /** The keys of recent pops that returned messages, by group and attempt id. */
+  readonly #attempts = new Map<string, string[]>()
+  /** The messages whose dead letters have been proposed. */
+  readonly #burials: Claims<string>
+  readonly #timer
+  #term = -1
+  #attemptKeys = 0
+
+  constructor(deps: LitePopsDeps) {
+    this.#deps = deps
+    this.#burials = new Claims(deps.leadership)
+    deps.liteKeys.onChange = (binding, id) => this.find(binding)?.changed(id)
+    deps.liteSubscriptions.onChange = (subscriber, key) => {
+      const [dispatcher, id] = [this.find(subscriber), prefixOf(subscriber) + key]
+      if (subscriber.keys.has(key)) dispatcher?.changed(id)
+      else dispatcher?.withdraw(subscriber, id)
+      if (subscriber.displaced.has(key)) deps.clock.endOfTurn(() => dispatcher?.wake(subscriber.id))
+    }
+    this.#timer = deps.clock.every(IDLE_MS, () =>
+      this.#closeWhere(({ usedMs }) => deps.clock.monotonicMs() - usedMs > IDLE_MS),
+    )
+  }
+
+  get dispatchers(): Iterable<Dispatcher> {
+    return this.#dispatchers.values()
+  }
+
+  find({ topic, group }: Binding): Dispatcher | undefined {
+    const dispatcher = this.#dispatchers.get(group)
+    return dispatcher?.topic === topic ? dispatcher : undefined
+  }
+
+  /** Only for a ready leader. */
+  dispatcherOf(binding: Binding, config: SubscriptionGroup): Dispatcher {
+    const { topic, group } = binding
+    this.roleChanged()
+    let dispatcher = this.find(binding)
+    if (dispatcher?.isWildcard !== isWildcard(config)) {
+      this.#close(this.#dispatchers.get(group))
+      const onRow = ({ id, flight }: KeyRow): void => this.#served(group, flight?.attemptId ?? '', id)
+      dispatcher = new Dispatcher(this.#deps, this.#shared, binding, isWildcard(config), onRow)
+      this.#dispatchers.set(group, dispatcher)
+      if (!dispatcher.isWildcard) this.#listeners.set(topic, (this.#listeners.get(topic) ?? new Set()).add(dispatcher))
+    }
+    dispatcher.usedMs = this.#deps.clock.monotonicMs()
+    return dispatcher
+  }
+
+  listed(name: string, _next: number, topic: string): void {
+    const dispatchers = this.#listeners.get(topic)
+    const key = dispatchers && parseLiteQueueName(name)?.key
+    if (dispatchers === undefined || key === undefined) return
+    for (const dispatcher of dispatchers) {
+      const id = dispatcher.prefix + key
+      if (this.#deps.liteSubscriptions.isSubscribed(id)) dispatcher.changed(id)
+    }
+  }
+
+  roleChanged(): void {
+    const { isReady, term } = this.#deps.leadership
+    if (isReady && term === this.#term) return
+    this.#term = term
+    this.#closeWhere(() => true)
+    this.#attempts.clear()
+    this.#attemptKeys = 0
+  }
+
+  topicDeleted(name: string): void {
+    this.#closeWhere(({ topic }) => topic === name)
+  }
+
+  close(): void {
+    this.#timer.cancel()
+    this.#closeWhere(() => true)
+  }
+
+  /**
+   * The messages of an earlier pop with this attempt id that are still in flight; undefined if there was none. Such an attempt gets no
+   * others: a poll that went through a failed gateway can outlive its retry, and nobody would receive them. A `holder`
+   * takes the messages over, even if they were released.
+   */
+  repeat(binding: Binding, attemptId: string, holder?: PopHolder): Promise<Popped> | undefined {
+    const ids = attemptId === '' ? undefined : this.#attempts.get(`${binding.group} ${attemptId}`)
+    return ids && this.#repeat(binding, attemptId, ids, holder)
+  }
+
+  /** Rejects like `Proposals.command`, or if no key could be read. */
+  async pop(selection: Selection): Promise<Popped> {
+    const { dispatcher, subscriberId, owner, maxCount, invisibleMs, attemptId, holder } = selection
+    const { liteProposer, responses, clock } = this.#deps
+    const ids = dispatcher.take(subscriberId, Math.min(selection.maxKeys, maxCount))
+    const maxPerKey = Math.min(selection.maxPerKey, Math.floor(maxCount / ids.length))
+    // The first message is returned regardless of its size.
+    const maxBytes = responses.isBackedUp ? 1 : Math.min(RESPONSE_BYTES_MAX, selection.maxBytes)
+    const [reads, failed] = [[] as Read[], new Map<string, Error>()]
+    let bytes = 0
+    const add = (read: Read | undefined): void => {
+      if (read === undefined) return
+      const size = sumOf(read.messages, ({ record }) => record.length)
+      if (bytes === 0 || bytes + size <= maxBytes) reads.push(read)
+      bytes += size
+    }
+    try {
+      let reading: Promise<void>[] = []
+      for (const id of ids) {
+        if (bytes >= maxBytes) break
+        const read = this.#read(selection, id, maxPerKey, Math.min(KEY_BYTES_MAX, maxBytes))
+        if (!(read instanceof Promise)) add(read)
+        else reading.push(read.then(add, (error: unknown) => void failed.set(id, toError(error))))
+        if (reading.length < CONCURRENT_READS) continue
+        await Promise.all(reading)
+        reading = []
+      }
+      if (reading.length > 0) await Promise.all(reading)
+      for (const error of failed.values()) if (errorCode(error) === 'RMQ_ASSERTION' || reads.length === 0) throw error
+      const popTimeMs = clock.nowMs()
+      if (reads.length === 0 || dispatcher.isClosed) return poppedOf(popTimeMs, [])
+      const pop = { popTimeMs, invisibleMs, attemptId, holder, isWildcard: dispatcher.isWildcard }
+      const failures = numbersOf(await liteProposer.propose(liteChanges.pop(dispatcher, pop, reads), owner))
+      const delivered = reads.flatMap(({ id, key, messages }, at) => {
+        if (failures[at] === REJECTED || messages.length === 0) return []
+        this.#served(dispatcher.group, attemptId, id)
+        return { key, messages, failures: failures[at] ?? 0 }
+      })
+      return poppedOf(popTimeMs, delivered)
+    } catch (error) {
+      // Keys for whose offsets there is no room must not keep failing the pops of the others.
+      for (const { id, key } of errorCode(error) === 'BROKER_LIMIT_EXCEEDED' ? reads : [])
+        if (this.#deps.liteKeys.offsetOf(dispatcher, key) === undefined) failed.set(id, toError(error))
+      throw error
+    } finally {
+      for (const id of ids) dispatcher.release(id, failed.has(id))
+    }
+  }
+
+  /** Stores a message that is in flight in its group's dead-letter topic, and acknowledges it in the same entry. */
+  async bury(id: string, queueOffset: number, popTimeMs: number, owner: string): Promise<void> {
+    const { liteKeys, leadership, autoCreate, messageHomes, proposals, stats } = this.#deps
+    const inFlight = (): KeyRow | undefined => {
+      const row = liteKeys.get(id)
+      return positionInFlight(row, queueOffset, popTimeMs) < 0 ? undefined : row
+    }
+    // A deposed leader does not know the messages that its successor delivered.
+    if (inFlight() === undefined) await leadership.readBarrier()
+    const row = inFlight()
+    if (row === undefined) return
+    const [liteTopic, { topic, group }] = [keyOfId(id), row]
+    const reconsumeTimes = row.next === queueOffset ? row.failures + 1 : 1
+    const [message] = (await this.#messages(topic, liteTopic, queueOffset, queueOffset + 1, 1, 1)).messages
+    const letter =
+      message && (await deadLetterOf(autoCreate, decodeRecord(message.record, 0), { group, owner, reconsumeTimes }))
+    if (inFlight() === undefined) return
+    const [claim, draft] = [`${id}/${queueOffset}`, letter && messageHomes.place(letter)]
+    if (this.#burials.has(claim) || (letter !== undefined && draft === undefined))
+      throw brokerError(
+        'BROKER_BUSY',
+        `the dead letter of message ${queueOffset} of lite topic ${liteTopic} is not stored yet; retry`,
+      )
+    const drafts = draft === undefined ? [] : [draft]
+    const command = liteCommand([liteChanges.bury(row, { liteTopic, queueOffset, popTimeMs })])
+    await whileClaimed(this.#burials, [claim], () => proposals.commandWithRecords(command, drafts))
+    stats.delivered(drafts)
+    this.deadLetters += drafts.length
+  }
+
+  /** Undefined if the key has nothing to record in this turn. */
+  #read(selection: Selection, id: string, maxPerKey: number, maxBytes: number): Read | Promise<Read | undefined> {
+    const { dispatcher, retryMaxTimes, owner } = selection
+    const { liteKeys, reader, store } = this.#deps
+    const [row, key] = [liteKeys.get(id), id.slice(dispatcher.prefix.length)]
+    const failures = row === undefined ? 0 : failuresOf(row)
+    if (row?.flight !== undefined && failures > Math.max(0, retryMaxTimes))
+      return this.bury(id, row.next, row.flight.popTimeMs, owner).then(() => undefined)
+    // A message that has failed is delivered alone, so that those after it are not processed again and again.
+    const maxCount = failures > 0 ? 1 : maxPerKey
+    const { from, end } = dispatcher.rangeOf(id, row)
+    const readOf = (messages: readonly LiteMessage[], next: number): Read => {
+      return { id, key, from, end: next, offsets: messages.map(({ queueOffset }) => queueOffset), messages }
+    }
+    const name = liteQueueName(dispatcher.topic, key)
+    const scanned = dispatcher.takeScanned(id).slice(0, maxCount)
+    const hasFilter = reader.hasFilter(dispatcher.group)
+    if (scanned[0]?.queueOffset === from && !hasFilter && (store.logical.state(name)?.min ?? Infinity) <= from)
+      return readOf(scanned, from + scanned.length)
+    return this.#messages(dispatcher.topic, key, from, end, maxCount, maxBytes).then(async ({ messages, next }) => {
+      const queueOffset = messages[0]?.queueOffset
+      if (!hasFilter || queueOffset === undefined) return readOf(messages, next)
+      const pull = { topic: name, queueId: 0, queueOffset, maxCount: messages.length, maxBytes }
+      const { slices, nextQueueOffset } = await reader.pull(dispatcher.group, pull)
+      const accepted = new Set(slices.flatMap(splitRecords).map((record) => recordQueueOffset(record, 0)))
+      const kept = messages.filter((message) => accepted.has(message.queueOffset))
+      // The filter may have looked further, and what it passed over before its next match is rejected too.
+      const matches = [...accepted].filter((offset) => offset >= next)
+      return readOf(kept, Math.max(from, Math.min(nextQueueOffset, end, ...matches)))
+    })
+  }
+
+  /** The first messages of a key in `[from, end)`, and the queue offset after them. Deleted and lost ones are passed over. */
+  async #messages(topic: string, key: string, from: number, end: number, maxCount: number, maxBytes: number) {
+    const { store, corruptMessages } = this.#deps
+    const name = liteQueueName(topic, key)
+    const min = store.logical.state(name)?.min ?? Infinity
+    if (min >= end) return { messages: [], next: end }
+    const queueOffset = Math.max(from, min)
+    const isLost = (error: unknown): boolean => corruptMessages.isUnrecoverable(error)
+    const read = await store.logical.read({
+      name,
+      queueOffset,
+      maxCount: Math.min(maxCount, end - queueOffset),
+      maxBytes,
+      isLost,
+    })
+    if (read.lost > 0) corruptMessages.recordSkipped(topic, { queueId: 0, queueOffset }, read.lost)
+    const messages: LiteMessage[] = read.messages.filter((message) => message.queueOffset < end)
+    return { messages, next: Math.min(end, Math.max(queueOffset, read.nextQueueOffset)) }
+  }
+
+  async #repeat(binding: Binding, attemptId: string, ids: readonly string[], holder?: PopHolder): Promise<Popped> {
+    const { topic } = binding
+    const { liteKeys, liteProposer, leadership, clock } = this.#deps
+    await leadership.readBarrier()
+    const delivered = []
+    let popTimeMs: number | undefined
+    for (const id of new Set(ids)) {
+      const row = liteKeys.get(id)
+      const flight = row?.flight
+      if (row?.topic !== topic || flight?.attemptId !== attemptId) continue
+      if ((holder === undefined ? unblocksAtMs(row) : Math.max(...flight.visibleMs)) <= clock.nowMs()) continue
+      if ((popTimeMs ??= flight.popTimeMs) !== flight.popTimeMs) continue
+      const { offsets, visibleMs, end } = flight
+      const read = await this.#messages(topic, keyOfId(id), row.next, end, end - row.next, RESPONSE_BYTES_MAX)
+      const messages = read.messages.filter(
+        ({ queueOffset }) => (visibleMs[offsets.indexOf(queueOffset)] ?? ACKED) !== ACKED,
+      )
+      delivered.push({ key: keyOfId(id), messages, failures: row.failures })
+    }
+    if (holder === undefined || popTimeMs === undefined) return poppedOf(popTimeMs ?? clock.nowMs(), delivered)
+    const keys = delivered.map(({ key }) => key)
+    const kept = listOf(await liteProposer.propose(liteChanges.repeat(binding, keys, popTimeMs, holder)))
+    return poppedOf(
+      popTimeMs,
+      delivered.filter((_key, at) => kept[at] === true),
+    )
+  }
+
+  #served(group: string, attemptId: string, id: string): void {
+    if (attemptId === '') return
+    const name = `${group} ${attemptId}`
+    if (this.#attempts.get(name)?.push(id) === undefined) this.#attempts.set(name, [id])
+    if (++this.#attemptKeys <= ATTEMPT_KEYS_MAX) return
+    // Finding the oldest entry is slow after many deletions, so many are evicted at once.
+    for (const [oldest, { length }] of this.#attempts) {
+      this.#attempts.delete(oldest)
+      if ((this.#attemptKeys -= length) <= 0.9 * ATTEMPT_KEYS_MAX) return
+    }
+  }
+
+  #closeWhere(shouldClose: (dispatcher: Dispatcher) => boolean): void {
+    for (const dispatcher of this.#dispatchers.values()) if (shouldClose(dispatcher)) this.#close(dispatcher)
+  }
+
+  #close(dispatcher: Dispatcher | undefined): void {
+    if (dispatcher === undefined) return
+    dispatcher.close()
+    this.#dispatchers.delete(dispatcher.group)
+    const listeners = this.#listeners.get(dispatcher.topic)
+    if (listeners?.delete(dispatcher) === true && listeners.size === 0) this.#listeners.delete(dispatcher.topic)
+  }
+}
+
+function poppedOf(
+  popTimeMs: number,
+  keys: readonly { readonly key: string; readonly messages: readonly LiteMessage[]; readonly failures: number }[],
+): Popped {
+  const [deliveries, slices]: [LiteDelivery[], Buffer[]] = [[], []]
+  for (const { key: liteTopic, messages, failures } of keys) {
+    messages.forEach(({ queueOffset, record }, at) => {
+      deliveries.push({ liteTopic, queueOffset, reconsumeTimes: at === 0 ? failures : 0 })
+      slices.push(record)
+    })
+  }
+  return { popTimeMs, deliveries, slices, count: slices.length, bytes: sumOf(slices, ({ length }) => length) }
+}

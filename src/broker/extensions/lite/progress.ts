@@ -1,0 +1,235 @@
+/**
+ * What the groups of a parent topic have consumed. Each group's offsets in the parent follow its first unconsumed message, so that
+ * retention, draining, mirrors and the ordinary tools err on the safe side without knowing about keys.
+ */
+import { Lease } from '../../../lib/buffer-pool.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { liteQueueName } from '../../../message/logical-queues.ts'
+import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { LiteCursors } from './cursors.ts'
+import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
+import { keyOfId, type LiteKeys, liteChanges, prefixOf } from './keys.ts'
+import { keyIn, type ScanDeps } from './scan.ts'
+import type { LiteSubscriptions } from './subscriptions.ts'
+
+export interface LiteProgressDeps extends ScanDeps {
+  readonly liteKeys: LiteKeys
+  readonly liteCursors: LiteCursors
+  readonly liteSubscriptions: LiteSubscriptions
+  readonly liteProposer: PopProposer
+  readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'size' | 'inLiteTopics'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'get'>
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'logical'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly log: Log
+}
+
+/** The unconsumed messages of a key. */
+export interface Behind {
+  readonly key: string
+  readonly next: number
+  readonly lag: number
+}
+
+const PERIOD_MS = 1_000
+const READ_MESSAGES_MAX = 1_024
+const READ_BYTES = 1 << 20
+/** One group's share of a round, in each queue. */
+const PASSED_MAX = 65_536
+const PAGE_KEYS = 256
+/** A count is reused for this long for each key that it visited. */
+const REUSE_MS_PER_KEY = 0.02
+
+export class LiteProgress implements Lifecycle {
+  readonly #deps: LiteProgressDeps
+  readonly #timer
+  /** The parent topics in which an offset may be able to advance. */
+  readonly #changed = new Set<string>()
+  /** Only counts of many keys are kept. */
+  readonly #counts = new Map<string, { readonly lag: number; readonly stored: number; readonly untilMs: number }>()
+  #isRunning = false
+
+  constructor(deps: LiteProgressDeps) {
+    this.#deps = deps
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#run())
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  /** Consumers of the topic are active. */
+  changed(topic: string): void {
+    this.#changed.add(topic)
+  }
+
+  /** The groups that are bound to `topic` and have begun to consume it here. */
+  readersOf(topic: string): string[] {
+    const { offsets, groups } = this.#deps
+    return offsets.groupsOfTopic(topic).filter((group) => boundTopicOf(groups.get(group)) === topic)
+  }
+
+  /**
+   * The position in a key up to which a group that is not a wildcard group needs nothing more. A key that it has never subscribed to
+   * is left to the groups that have, and counts as unconsumed as long as there is none.
+   */
+  settledIn(binding: Binding, key: string): number {
+    const { liteKeys, liteSubscriptions, offsets } = this.#deps
+    const own = liteKeys.offsetOf(binding, key)
+    if (own !== undefined || liteSubscriptions.isSubscribed(prefixOf(binding) + key)) return own ?? 0
+    const name = liteQueueName(binding.topic, key)
+    return offsets.groupsOfTopic(name).reduce((next, group) => Math.max(next, offsets.get(name, group, 0) ?? 0), 0)
+  }
+
+  /** The messages of the parent topic that a wildcard group has not scanned, as the first position and the count of each queue. */
+  unscanned(binding: Binding): { readonly queueId: number; readonly from: number; readonly count: number }[] {
+    const { liteCursors, offsets, store } = this.#deps
+    const { topic, group } = binding
+    const cursor = liteCursors.get(binding)
+    return store.queueIds(topic).flatMap((queueId) => {
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const from = Math.max(
+        min,
+        (cursor === undefined ? offsets.get(topic, group, queueId) : cursor.next[queueId]) ?? 0,
+      )
+      return from < max ? { queueId, from, count: max - from } : []
+    })
+  }
+
+  /** Visits the keys in which a group is behind, and resolves with its lag. A wildcard group knows only the keys that it has scanned. */
+  async count(binding: Binding, visit?: (behind: Behind) => void): Promise<number> {
+    const { liteKeys, groups, store, clock } = this.#deps
+    const { topic, group } = binding
+    const [spend, stored] = [workMeter(clock), this.#storedIn(topic)]
+    let [total, keys] = [0, 0]
+    const add = (key: string, from: number, state = { min: 0, max: 0 }, end = state.max): void => {
+      const next = Math.max(from, state.min)
+      keys++
+      if (next >= state.max) return
+      total += Math.max(0, end - next)
+      visit?.({ key, next, lag: state.max - next })
+    }
+    if (isWildcard(groups.get(group))) {
+      total = sumOf(this.unscanned(binding), ({ count }) => count)
+      for (const { id, next, end } of liteKeys.of(binding)) {
+        add(keyOfId(id), next, store.logical.state(liteQueueName(topic, keyOfId(id))), end)
+        const turn = spend(2)
+        if (turn !== undefined) await turn
+      }
+    } else {
+      const prefixLength = liteQueueName(topic, '').length
+      for (let cursor: number | undefined = 0; cursor !== undefined; await spend(3 * PAGE_KEYS)) {
+        const page = store.logical.list({ topic, cursor, limit: PAGE_KEYS })
+        for (const state of page.queues) {
+          const key = state.name.slice(prefixLength)
+          if (state.name === liteQueueName(topic, key)) add(key, this.settledIn(binding, key), state)
+        }
+        ;({ cursor } = page)
+      }
+    }
+    const reuseMs = keys * REUSE_MS_PER_KEY
+    if (reuseMs > PERIOD_MS / 10)
+      this.#counts.set(prefixOf(binding), { lag: total, stored, untilMs: clock.monotonicMs() + reuseMs })
+    return total
+  }
+
+  /**
+   * At most how many messages of `topic` the group has not consumed; Infinity if it does not consume lite topics. Its offsets alone
+   * would count everything after one failing key.
+   */
+  async lagOf(binding: Binding): Promise<number> {
+    const { topics, groups, clock } = this.#deps
+    const { topic, group } = binding
+    if (!isLiteTopic(topics.get(topic) ?? { attributes: {} }) || boundTopicOf(groups.get(group)) !== topic)
+      return Infinity
+    const known = this.#counts.get(prefixOf(binding))
+    if (known === undefined || known.untilMs < clock.monotonicMs()) return this.count(binding)
+    return known.lag + Math.max(0, this.#storedIn(topic) - known.stored)
+  }
+
+  #storedIn(topic: string): number {
+    const { store } = this.#deps
+    return sumOf(store.queueIds(topic), (queueId) => store.queueBounds(topic, queueId)?.max ?? 0)
+  }
+
+  async #run(): Promise<void> {
+    const { leadership, store, clock, log } = this.#deps
+    for (const [key, { untilMs }] of this.#counts) if (untilMs < clock.monotonicMs()) this.#counts.delete(key)
+    if (this.#isRunning || !leadership.isReady) return
+    this.#isRunning = true
+    const topics = [...this.#changed]
+    this.#changed.clear()
+    for (const topic of topics) {
+      for (const group of this.readersOf(topic)) {
+        const outcomes = await Promise.allSettled(
+          store.queueIds(topic).map((queueId) => this.#advance({ topic, group }, queueId)),
+        )
+        const failure = outcomes.find((outcome) => outcome.status === 'rejected')
+        if (failure === undefined) continue
+        if (errorCode(failure.reason) === 'RMQ_ASSERTION') throw failure.reason
+        log.debug(
+          { topic, group, reason: errorMessage(failure.reason) },
+          'failed to advance the offsets of a lite group; will retry',
+        )
+        this.changed(topic)
+      }
+    }
+    this.#isRunning = false
+  }
+
+  async #advance(binding: Binding, queueId: number): Promise<void> {
+    const { liteKeys, liteCursors, liteProposer, offsets, groups, store, corruptMessages, clock } = this.#deps
+    const { topic, group } = binding
+    const [cursor, wildcard, prefix] = [liteCursors.get(binding), isWildcard(groups.get(group)), prefixOf(binding)]
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const from = offsets.get(topic, group, queueId) ?? 0
+    const end = wildcard ? (cursor?.next[queueId] ?? 0) : max
+    const isUnconsumed = (record: Buffer): boolean => {
+      const listing = keyIn(topic, record)
+      if (listing === undefined) return false
+      const next = wildcard
+        ? (liteKeys.get(prefix + listing.key)?.next ?? Infinity)
+        : this.settledIn(binding, listing.key)
+      return listing.queueOffset >= next && store.logical.state(liteQueueName(topic, listing.key)) !== undefined
+    }
+    const spend = workMeter(clock)
+    let to = wildcard && liteKeys.countOf(group) === 0 ? end : Math.max(from, min)
+    // The reads start small, because the first message is often the one that held the offset before.
+    for (let maxCount = 1, passed = 0; to < end; maxCount = Math.min(8 * maxCount, READ_MESSAGES_MAX)) {
+      const lease = new Lease()
+      const pull = {
+        topic,
+        queueId,
+        queueOffset: to,
+        maxCount: Math.min(maxCount, end - to),
+        maxBytes: READ_BYTES,
+        lease,
+      }
+      const read = await corruptMessages.pull(pull)
+      const first = read.slices.flatMap(splitRecords).find(isUnconsumed)
+      const next = Math.min(end, first === undefined ? read.nextQueueOffset : recordQueueOffset(first, 0))
+      lease.end()
+      if (next <= to) break
+      to = next
+      if (first !== undefined) break
+      if ((passed += read.count) >= PASSED_MAX) {
+        this.changed(topic)
+        break
+      }
+      await spend(5 + 2 * read.count)
+    }
+    if (to > from)
+      await liteProposer.propose(liteChanges.pass({ topic, group, queueId }, cursor?.generation ?? 0, from, to))
+  }
+}

@@ -1,0 +1,130 @@
+/** Reads the parent topic of a wildcard group in the order of the log, which is the order of every key in whatever queues it uses. */
+import { Lease } from '../../../lib/buffer-pool.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { listingsOf, liteQueueName } from '../../../message/logical-queues.ts'
+import { recordOffset, recordQueueId, recordQueueOffset, splitRecords } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import { PER_KEY_MAX } from './keys.ts'
+
+export interface ScanDeps {
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds'>
+  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
+  readonly clock: Clock
+}
+
+export interface LiteMessage {
+  /** In its lite topic. */
+  readonly queueOffset: number
+  readonly record: Buffer
+}
+
+/** The messages of one key that a scan has passed. */
+export interface Found {
+  readonly key: string
+  readonly first: number
+  end: number
+  /** Copies of the first ones, which save their pop a read. */
+  readonly messages: LiteMessage[]
+}
+
+export interface ScanLimits {
+  /** Of the keys for which `isNew` holds. */
+  readonly newKeys: number
+  readonly isNew: (key: string) => boolean
+  /** Of `Found.messages`. */
+  readonly copiedBytes: number
+}
+
+const MESSAGES_MAX = 4_096
+const BYTES_MAX = 8 << 20
+const READ_MESSAGES = 1_024
+const READ_BYTES = 2 << 20
+
+/** The key of a record of `topic`, and its queue offset in that key. Undefined for a message without a key. */
+export function keyIn(
+  topic: string,
+  record: Buffer,
+): { readonly key: string; readonly queueOffset: number } | undefined {
+  const prefix = liteQueueName(topic, '')
+  const listing = listingsOf(record).find(({ name }) => name.startsWith(prefix))
+  return listing && { key: listing.name.slice(prefix.length), queueOffset: listing.queueOffset }
+}
+
+export function hasUnscanned({ store }: ScanDeps, topic: string, cursor: readonly number[]): boolean {
+  return store.queueIds(topic).some((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > (cursor[queueId] ?? 0))
+}
+
+/** Scans a bounded number of messages after `cursor`. `to` is the new cursor. */
+export async function scan(deps: ScanDeps, topic: string, cursor: readonly number[], limits: ScanLimits) {
+  const { store, corruptMessages, clock } = deps
+  const to = [...cursor]
+  // The ends are taken at one moment, so no message before one of them is still to arrive in another queue.
+  const queues = store.queueIds(topic).flatMap((queueId) => {
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    while (to.length <= queueId) to.push(0)
+    const next = (to[queueId] = Math.max(to[queueId] ?? 0, min))
+    return next < max ? { queueId, next, max, lastOffset: -1 } : []
+  })
+  const [maxCount, maxBytes] = [Math.ceil(READ_MESSAGES / queues.length), Math.ceil(READ_BYTES / queues.length)]
+  const [found, lease, spend] = [new Map<string, Found>(), new Lease(), workMeter(clock)]
+  let [messages, bytes, copiedBytes, newKeys] = [0, 0, 0, 0]
+  let unmerged: Buffer[] = []
+
+  /** False if the scan is full. */
+  function add(record: Buffer): boolean {
+    if (messages >= MESSAGES_MAX || bytes >= BYTES_MAX) return false
+    const listing = keyIn(topic, record)
+    if (listing !== undefined) {
+      const { key, queueOffset } = listing
+      let own = found.get(key)
+      if (own === undefined) {
+        if (limits.isNew(key) && ++newKeys > limits.newKeys) return false
+        found.set(key, (own = { key, first: queueOffset, end: queueOffset, messages: [] }))
+      }
+      const isNext = own.first + own.messages.length === queueOffset && own.messages.length < PER_KEY_MAX
+      if (isNext && (copiedBytes += record.length) <= limits.copiedBytes)
+        own.messages.push({ queueOffset, record: Buffer.from(record) })
+      own.end = Math.max(own.end, queueOffset + 1)
+    }
+    messages++
+    bytes += record.length
+    to[recordQueueId(record, 0)] = recordQueueOffset(record, 0) + 1
+    return true
+  }
+
+  try {
+    for (let frontier = -1; frontier < Infinity; ) {
+      for (const queue of queues) {
+        const { queueId, next: queueOffset, max, lastOffset } = queue
+        if (queueOffset >= max || lastOffset > frontier) continue
+        const count = Math.min(maxCount, max - queueOffset)
+        const read = await corruptMessages.pull({ topic, queueId, queueOffset, maxCount: count, maxBytes, lease })
+        if (read.nextQueueOffset <= queueOffset) return { to, found: [...found.values()] }
+        queue.next = read.nextQueueOffset
+        for (const record of read.slices.flatMap(splitRecords)) {
+          if (recordQueueOffset(record, 0) >= max) break
+          unmerged.push(record)
+          queue.lastOffset = recordOffset(record, 0)
+        }
+        await spend(5 + 2 * read.count)
+      }
+      // A queue that is not read to its end may continue right after its last record.
+      frontier = Math.min(...queues.map(({ next, max, lastOffset }) => (next < max ? lastOffset : Infinity)))
+      const sorted = unmerged
+        .map((record) => ({ record, offset: recordOffset(record, 0) }))
+        .sort((a, b) => a.offset - b.offset)
+      unmerged = []
+      for (const { record, offset } of sorted) {
+        if (offset > frontier) unmerged.push(record)
+        else if (!add(record)) return { to, found: [...found.values()] }
+      }
+    }
+    // Lost and deleted messages at the end of a queue have no record.
+    for (const { queueId, max } of queues) to[queueId] = Math.max(to[queueId] ?? 0, max)
+    return { to, found: [...found.values()] }
+  } finally {
+    lease.end()
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * The broker's rules for logical queues, which the store indexes: who may create them and how many, and which topics can have them
+ * (docs/client/light-message-queues.md). Consumers read a light message queue like a topic with one queue (`consumableTopic`).
+ */
+import type { Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { LiteAttribute } from '../../../lib/topic-flags.ts'
+import { isLiteQueue, isListable } from '../../../message/logical-queues.ts'
+import { isSystemGroup, MQTT_TOPIC } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature, type Remainder } from '../../foundation/api/feature.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
+import { NameBudget, type NameBudgetDeps } from './budget.ts'
+
+export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> &
+  NameBudgetDeps & {
+    readonly store: Pick<MessageStore, 'logical' | 'queueIds' | 'appliedIndex'>
+    readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
+    readonly machine: { readonly appliedIndex: number }
+    readonly polls: Pick<LongPolls, 'arrived'>
+    readonly retentionPolicy: Pick<RetentionPolicy, 'addRule'>
+    readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  }
+
+const PERIOD_MS = 2_000
+const QUEUES_PER_PAGE = 1_000
+
+export const logicalQueueFeature = defineFeature({
+  featureLevel: 1,
+  services(deps: LogicalQueueDeps) {
+    const nameBudget = new NameBudget(deps)
+    deps.retentionPolicy.addRule((topic, previous) => attributesProblem(deps, topic, previous))
+    maintain(deps, nameBudget)
+    return { nameBudget }
+  },
+  remains: (deps) => unreadMessages(deps),
+  metrics: [
+    {
+      name: 'raftmq_logical_queues',
+      type: 'gauge',
+      help: 'Keys of lite topics and light message queues that have messages on this node',
+      samples: ({ store }) => [{ value: store.logical.count() }],
+    },
+  ],
+})
+
+/** Follows the floors of the parent topics and updates the budget. The timer starts with the first queue, so other groups pay nothing. */
+function maintain(deps: LogicalQueueDeps, nameBudget: NameBudget): void {
+  const { store, machine, polls, clock, warnings } = deps
+  let timer: Timer | undefined
+  let isTrimming = false
+
+  async function tick(): Promise<void> {
+    nameBudget.measure()
+    // After a restart the tables may be behind the queues, and the floor of a deleted topic would hide the messages of its successor.
+    if (isTrimming || machine.appliedIndex < store.appliedIndex) return
+    isTrimming = true
+    try {
+      await store.logical.trim()
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      if (errorCode(error) !== 'STORE_CLOSED')
+        warnings.warn({ reason: errorMessage(error) }, 'failed to drop purged messages from logical queues; will retry')
+    } finally {
+      isTrimming = false
+    }
+  }
+
+  const startTimer = (): void => void (timer ??= clock.every(PERIOD_MS, () => void tick()))
+  deps.listen({
+    start() {
+      if (store.logical.count() > 0) startTimer()
+    },
+    listed(name, next) {
+      startTimer()
+      if (!isLiteQueue(name)) polls.arrived(name, 0, next)
+    },
+    topicDeleted: (topic) => nameBudget.forgetTopic(topic),
+    close: () => timer?.cancel(),
+  })
+}
+
+function attributesProblem(
+  { store }: LogicalQueueDeps,
+  topic: LimitedTopic,
+  previous: LimitedTopic | undefined,
+): string | undefined {
+  const { topicName } = topic
+  const isLite = isLiteTopic(topic)
+  if (previous !== undefined && isLiteTopic(previous) !== isLite && store.queueIds(topicName).length > 0)
+    return `topic ${topicName} has had messages, so its message.type cannot change ${isLite ? 'to' : 'from'} LITE; create another topic, or delete it first`
+  if (!isLite) {
+    const minutes = Number(topic.attributes[LiteAttribute.expirationMinutes] ?? -1)
+    return minutes > 0
+      ? `${LiteAttribute.expirationMinutes}=${minutes} applies only to topics with message.type=LITE; limit the age of the messages of ${topicName} instead`
+      : undefined
+  }
+  if (isCompacted(topic)) return 'a LITE topic cannot be compacted, because each key is a queue of all of its messages'
+  if (isListable(topicName) && topicName !== MQTT_TOPIC) return undefined
+  return `the broker writes messages without a key to topic ${topicName}, so it cannot have message.type=LITE`
+}
+
+/** The messages of light message queues that their slowest consumer group has yet to read, by parent topic. */
+async function unreadMessages({ store, offsets, clock }: LogicalQueueDeps): Promise<Remainder[]> {
+  const counts = new Map<string, number>()
+  const spend = workMeter(clock)
+  for (let cursor: number | undefined = 0; cursor !== undefined; ) {
+    const page = store.logical.list({ cursor, limit: QUEUES_PER_PAGE })
+    for (const { name, topic, min, max } of page.queues) {
+      if (isLiteQueue(name)) continue
+      const groups = offsets.groupsOfTopic(name).filter((group) => !isSystemGroup(group))
+      const slowest = groups.reduce(
+        (low, group) => Math.min(low, offsets.get(name, group, 0) ?? 0),
+        groups.length > 0 ? max : 0,
+      )
+      counts.set(topic, (counts.get(topic) ?? 0) + max - Math.max(min, slowest))
+    }
+    if (page.queues.length > 0) await spend(page.queues.length)
+    cursor = page.cursor
+  }
+  return Array.from(counts, ([topic, count]) => ({
+    kind: 'unread messages',
+    name: `light message queues of ${topic}`,
+    count,
+    remedy: `consume them, wait until they expire, or give them up: raftmq topic purge ${topic} --to all`,
+  }))
+}

@@ -1,0 +1,160 @@
+/** Mirrors: read-only copies of the topics of another cluster, and their promotion (docs/operations/mirroring.md). */
+import { toError } from '../../../lib/errors.ts'
+import type { MirrorProgress } from '../../../lib/mirrors.ts'
+import type { Random } from '../../../lib/prng.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature, type Lifecycle, type MetricFamily } from '../../foundation/api/feature.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import type { MessageHomes } from '../../messaging/outbox/homes.ts'
+import type { StaticTopics } from '../static-topics/static-topics.ts'
+import { FencedSource, type FencedSourceDeps } from './fenced-source.ts'
+import { type MirrorHandlerDeps, mirrorHandlers, mirrorInterceptors } from './handlers.ts'
+import { heldTimer } from './hold.ts'
+import { mirrorOperations } from './operations.ts'
+import { RunningMirror, type RunningMirrorDeps } from './running-mirror.ts'
+import { reasonOf } from './session.ts'
+import { stagingQueue } from './staging.ts'
+import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } from './tables.ts'
+
+export type MirrorDeps = Pick<BasicDeps, 'listen'> &
+  RunningMirrorDeps &
+  FencedSourceDeps & {
+    readonly random: Random
+    readonly messageHomes: Pick<MessageHomes, 'holdOf'>
+    readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
+    readonly retention: Pick<RetentionService, 'addPin'>
+    readonly store: Pick<MessageStore, 'units'>
+  }
+
+/** Runs each mirror while this node is the leader. */
+export class MirrorRunner implements Lifecycle {
+  /** By the ids of the mirrors. */
+  readonly running = new Map<string, RunningMirror>()
+  /** By the ids of the mirrors that this node cannot start, the reason. */
+  readonly failures = new Map<string, string>()
+  readonly #deps: MirrorDeps
+  #nonce: string | undefined
+  #term = 0
+  #isClosed = false
+
+  constructor(deps: MirrorDeps) {
+    this.#deps = deps
+  }
+
+  /** Lets a mirror recognize that its source is this very node. */
+  get nonce(): string {
+    return (this.#nonce ??= `${this.#deps.clock.nowMs()}-${this.#deps.random.next()}`)
+  }
+
+  applied({ table }: Command): void {
+    if (table === this.#deps.mirrors.name) this.roleChanged()
+  }
+
+  topicDeleted(topic: string): void {
+    for (const { topics } of this.running.values()) topics.forget(topic)
+  }
+
+  roleChanged(): void {
+    const { mirrors, leadership, fatal } = this.#deps
+    const wanted = leadership.isReady && !this.#isClosed ? mirrors.all() : []
+    const active = wanted.filter(({ phase, needsRetirement }) => phase !== 'promoted' || needsRetirement)
+    for (const [id, running] of this.running) {
+      running.reconcile()
+      const isCurrent = active.some((mirror) => mirror.id === id && mirror.revision === running.revision)
+      if (isCurrent && leadership.term === this.#term) continue
+      running.session.close()
+      this.running.delete(id)
+    }
+    this.#term = leadership.term
+    this.failures.clear()
+    for (const mirror of active.filter(({ id }) => !this.running.has(id))) {
+      try {
+        const running = new RunningMirror(this.#deps, mirror)
+        this.running.set(mirror.id, running)
+        running.run().catch((error: unknown) => fatal(toError(error)))
+      } catch (error) {
+        this.failures.set(mirror.id, reasonOf(error))
+      }
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.roleChanged()
+  }
+
+  progressOf({ id, progress }: Mirror): MirrorProgress {
+    const message = this.failures.get(id)
+    if (message !== undefined) return { ...progress, problems: [{ kind: 'failing', message }], problemCount: 1 }
+    return this.running.get(id)?.progress() ?? progress
+  }
+}
+
+type Reporting = Pick<MirrorDeps, 'mirrors' | 'leadership'> & { readonly mirrorRunner: MirrorRunner }
+
+const gauge = (name: string, help: string, valueOf: (progress: MirrorProgress) => number): MetricFamily<Reporting> => ({
+  name,
+  type: 'gauge',
+  help: `On the leader, for each \`mirror\` that is not promoted: ${help}`,
+  samples: ({ mirrors, mirrorRunner, leadership }) =>
+    mirrors
+      .all()
+      .filter((mirror) => leadership.isReady && !isOpened(mirror))
+      .map((mirror) => ({ labels: { mirror: mirror.name }, value: valueOf(mirrorRunner.progressOf(mirror)) })),
+})
+
+export const mirrorFeature = defineFeature({
+  featureLevel: 1,
+  operations: mirrorOperations,
+  tables(deps: ClosedTopicsDeps) {
+    const closedTopics = new ClosedTopics(deps)
+    return { closedTopics, mirrors: new Mirrors(deps, closedTopics) }
+  },
+  services(deps: MirrorDeps) {
+    const { listen, closedTopics, clock } = deps
+    deps.messageHomes.holdOf = (message) => {
+      const closure = closedTopics.refusesRecords(message.topic) && closedTopics.get(message.topic)
+      return closure && heldTimer(message, closure.kind, clock.nowMs())
+    }
+    deps.retention.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
+    return { mirrorRunner: listen(new MirrorRunner(deps)), fencedSource: listen(new FencedSource(deps)) }
+  },
+  handlers: (deps: MirrorHandlerDeps) => mirrorHandlers(deps),
+  interceptors: (deps) => mirrorInterceptors(deps),
+  remains: ({ mirrors }) =>
+    mirrors.all().map(({ name, phase }) => ({
+      kind: 'mirrors',
+      name,
+      count: Number(phase !== 'promoted'),
+      remedy: `promote or delete mirror ${name}`,
+    })),
+  metrics: [
+    gauge(
+      'raftmq_mirror_lag_messages',
+      'messages that the source is known to have, and this group lacks',
+      ({ lagMessages }) => lagMessages,
+    ),
+    gauge(
+      'raftmq_mirror_lag_seconds',
+      'the time since the copy was last known to be complete. It grows while the source is unreachable.',
+      ({ lagMs }) => lagMs / 1_000,
+    ),
+    gauge(
+      'raftmq_mirror_problems',
+      'the problems that `raftmq mirror status` lists, such as queues that differ from the source',
+      ({ problemCount }) => problemCount,
+    ),
+  ],
+})
+
+/** The offset of the oldest staged message that is still needed. */
+async function stagedOffset({ mirrors, store }: MirrorDeps): Promise<number> {
+  let offset = Infinity
+  for (const mirror of mirrors.all()) {
+    if (mirror.phase !== 'fencing' && mirror.phase !== 'opening') continue
+    const [unit] = await store.units(stagingQueue(mirror).topic, 0, { from: mirror.staged, count: 1 })
+    offset = Math.min(offset, unit?.offset ?? Infinity)
+  }
+  return offset
+}

@@ -1,0 +1,264 @@
+/** This group as the source of a standby that is being promoted: the fence, and handing over what is pending behind it. */
+import type { Clock } from '../../../lib/clock.ts'
+import { collectPaced, pace, workMeter } from '../../../lib/pacing.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { recordLength, writeRecord } from '../../../message/record-writer.ts'
+import { decodeRecord, decodeRecords, type StoredMessage } from '../../../message/record.ts'
+import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
+import type { MessageStore, TimerIndex } from '../../../store/index.ts'
+import type { ResultOf } from '../../foundation/api/operation.ts'
+import { dataBytes } from '../../foundation/common/budgets.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
+import type { RetryTables } from '../../messaging/consume/retry-topics.ts'
+import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
+import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
+import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
+import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
+import type { QueueState } from '../static-topics/queue-state.ts'
+import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
+import { dueMsOfTimer } from './hold.ts'
+import type { mirrorOperations } from './operations.ts'
+import { concerns, isDestinedFor, isPopRetryOf, type Pending } from './pending.ts'
+import { reasonOf } from './session.ts'
+import { chunksOf, type ClosedTopics, mirrorCommands, MIRRORS_MAX, selects } from './tables.ts'
+
+export interface FencedSourceDeps extends RetryTables {
+  readonly topics: Topics
+  readonly offsets: ConsumerOffsets
+  readonly closedTopics: ClosedTopics
+  readonly queueHomes: { readonly state: QueueState; isStatic(topic: string): boolean }
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'queueIds' | 'recordAt'>
+  readonly timerIndex: Pick<TimerIndex, 'from'>
+  readonly delayLevels: DelayLevels
+  readonly delayOffsets: DelayOffsets
+  readonly halfMessages: PendingHalfMessages
+  readonly schedule: Pick<ScheduleServices, 'moveAll' | 'transactions'>
+  readonly commits: Pick<OffsetCommits, 'flushed'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'readBarrier'>
+  readonly uniqueId: () => string
+  readonly clock: Clock
+}
+
+const PAGE_BYTES = 1024 * 1024
+const ROWS_PER_ITEM = 500
+const READS_AT_A_TIME = 64
+const READ = { maxCount: 256, maxBytes: 512 * 1024 }
+/** A pass skips the messages that are being delivered or rewritten. */
+const RETIREMENT_PASSES = 10
+
+export class FencedSource {
+  readonly #deps: FencedSourceDeps
+  /** By the id of a fence, its read in progress. The cursor changes with each page, so that a lost page is never skipped. */
+  readonly #readings = new Map<string, { readonly cursor: string; readonly items: AsyncGenerator<Pending> }>()
+  readonly #retirements = new Semaphore(1)
+
+  constructor(deps: FencedSourceDeps) {
+    this.#deps = deps
+  }
+
+  roleChanged(): void {
+    this.#readings.clear()
+  }
+
+  async fence(id: string, name: string, names: readonly string[], isDryRun: boolean): Promise<void> {
+    const { topics, closedTopics, queueHomes, commits } = this.#deps
+    for (const topic of names) {
+      if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      if (!selects([topic], topic) || queueHomes.isStatic(topic))
+        throw brokerError('BROKER_INVALID_PARAMETER', `topic ${topic} cannot be mirrored`)
+      const closure = closedTopics.get(topic)
+      if (closure !== undefined && closure.id !== id)
+        throw brokerError('BROKER_ILLEGAL_OPERATION', `cannot fence: ${closedTopics.refusal(topic)?.message}`)
+    }
+    if (isDryRun) return
+    await this.#propose(mirrorCommands.close({ kind: 'fence', id, name }, names))
+    await this.#propose(mirrorCommands.barrier())
+    await commits.flushed()
+  }
+
+  async unfence(name: string, id: string | undefined): Promise<number> {
+    await this.#deps.leadership.readBarrier()
+    const topics = [...this.#deps.closedTopics.fences()].flatMap(([topic, fence]) =>
+      fence.name === name && fence.id === (id ?? fence.id) ? topic : [],
+    )
+    for (const chunk of chunksOf(topics, 1_000)) await this.#propose(mirrorCommands.open(chunk))
+    return topics.length
+  }
+
+  async read(id: string, cursor: string | undefined): Promise<ResultOf<typeof mirrorOperations.readFencedPending>> {
+    const { leadership, uniqueId } = this.#deps
+    const { term } = leadership
+    const reading = this.#readings.get(id)
+    if (cursor !== undefined && cursor !== reading?.cursor) throw busy('the read has been interrupted; begin again')
+    const pending = cursor === undefined || reading === undefined ? this.#pending(id) : reading.items
+    this.#readings.delete(id)
+    await leadership.readBarrier()
+    const items = []
+    for (let bytes = 0; bytes < PAGE_BYTES; ) {
+      const { done, value } = await pending.next()
+      if (!leadership.isReady || leadership.term !== term) throw notLeader('leadership changed during the read')
+      if (done === true) return { items }
+      const item = 'queue' in value ? value : { record: recordOf(value.message).toString('base64'), dueMs: value.dueMs }
+      items.push(item)
+      bytes += dataBytes(item)
+    }
+    const next = { cursor: uniqueId(), items: pending }
+    const [oldest] = this.#readings.keys()
+    if (oldest !== undefined && this.#readings.size >= MIRRORS_MAX) this.#readings.delete(oldest)
+    this.#readings.set(id, next)
+    return { items, cursor: next.cursor }
+  }
+
+  /** Otherwise a later promotion back to this group would deliver the messages a second time. */
+  retire(id: string): Promise<void> {
+    if (!this.#retirements.isIdle) throw busy('pending messages are being dropped')
+    return this.#retirements.run(async () => {
+      const { closedTopics, schedule, leadership } = this.#deps
+      const isFenced = this.#isFencedBy(id)
+      await leadership.readBarrier()
+      const fenced = closedTopics.topicsOf(id).filter(isFenced)
+      if (fenced.length === 0) return
+      for (const chunk of chunksOf([...fenced, ...this.#popRetries(isFenced)], 100))
+        await this.#propose(mirrorCommands.forgetPops(chunk))
+      await this.#skipRetries(isFenced)
+      for (let pass = 0; pass < RETIREMENT_PASSES; pass++) {
+        const ends: Promise<unknown>[] = []
+        for await (const { queueOffset, offset, properties } of this.#halves(isFenced)) {
+          const group = findProperty(properties, PropertyName.PGROUP) ?? ''
+          ends.push(
+            schedule.transactions
+              .end({ group, queueOffset, offset, isCommit: false, isFromCheck: true })
+              .catch(reasonOf),
+          )
+          if (ends.length >= READS_AT_A_TIME) await Promise.all(ends.splice(0))
+        }
+        await Promise.all(ends)
+        await schedule.moveAll({
+          isWanted: () => leadership.isReady,
+          prepare: () => Promise.resolve(),
+          move: (message) => (isDestinedFor(isFenced, message) ? undefined : KEEP),
+        })
+        if ((await this.#messages(isFenced).next()).done === true) return
+      }
+      throw busy('some pending messages could not be dropped yet')
+    })
+  }
+
+  /** Moves each group past the retries that were carried over, up to the first one of another topic. */
+  async #skipRetries(isFenced: (topic: string) => boolean): Promise<void> {
+    const { topics, offsets, store, clock } = this.#deps
+    const spend = workMeter(clock)
+    for (const topic of topics.namesWithPrefix(RETRY_TOPIC_PREFIX)) {
+      const [group = topic.slice(RETRY_TOPIC_PREFIX.length)] = offsets.groupsOfTopic(topic)
+      const skipped = new Map<number, number>()
+      for (const queueId of store.queueIds(topic)) {
+        for await (const message of this.#queue({ topic, queueId }, (at) =>
+          Math.max(at, offsets.get(topic, group, queueId) ?? 0),
+        )) {
+          if (!concerns(isFenced, topic, message.properties)) break
+          skipped.set(queueId, message.queueOffset + 1)
+        }
+      }
+      if (skipped.size > 0) await this.#propose(offsetCommands.commit([{ topic, group, offsets: skipped }]))
+      await spend(20)
+    }
+  }
+
+  #popRetries(isFenced: (topic: string) => boolean): string[] {
+    return this.#deps.topics.namesWithPrefix(RETRY_TOPIC_PREFIX).filter((topic) => isPopRetryOf(isFenced, topic))
+  }
+
+  #isFencedBy(id: string): (topic: string) => boolean {
+    return (topic) => {
+      const closure = this.#deps.closedTopics.get(topic)
+      return closure?.kind === 'fence' && closure.id === id
+    }
+  }
+
+  async *#pending(id: string): AsyncGenerator<Pending> {
+    const { closedTopics, queueHomes, store, clock } = this.#deps
+    const isFenced = this.#isFencedBy(id)
+    const fenced = closedTopics.topicsOf(id).filter(isFenced)
+    const [spend, queueIds] = [workMeter(clock), new Set<number>()]
+    for (const topic of [...fenced, ...this.#popRetries(isFenced)]) {
+      for (const queueId of store.queueIds(topic)) {
+        const withSends = isFenced(topic) && !queueIds.has(queueId)
+        if (withSends) queueIds.add(queueId)
+        const rows = await collectPaced(
+          clock,
+          queueHomes.state.carriedRows({ topic, queueId }, clock.nowMs(), withSends),
+          (row) => row,
+        )
+        for (const chunk of chunksOf(rows, ROWS_PER_ITEM)) yield { queue: { topic, queueId, rows: chunk } }
+        await spend(20)
+      }
+    }
+    yield* this.#messages(isFenced)
+    if (!fenced.every(isFenced)) throw brokerError('BROKER_ILLEGAL_OPERATION', 'the fence was lifted during the read')
+  }
+
+  /** Half messages become delayed or timer messages, and delayed ones timer messages, always later in the log. */
+  async *#messages(isFenced: (topic: string) => boolean): AsyncGenerator<Pending> {
+    const { store, timerIndex, delayLevels, delayOffsets } = this.#deps
+    for await (const message of this.#halves(isFenced)) yield { message }
+    for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
+      const queue = { topic: SystemTopic.schedule, queueId: delayQueueId(level) }
+      for await (const message of this.#queue(queue, (at) => Math.max(at, delayOffsets.get(level))))
+        if (isDestinedFor(isFenced, message))
+          yield { message, dueMs: message.storeTimestampMs + delayLevels.delayMs(level) }
+    }
+    for (let offset = 0; ; ) {
+      const timers = await timerIndex.from(offset, READS_AT_A_TIME)
+      if (timers.length === 0) return
+      offset = (timers.at(-1)?.offset ?? 0) + 1
+      const records = await Promise.all(timers.map(async (timer) => store.recordAt(timer.offset).then(decodedCopy)))
+      for (const message of records)
+        if (message !== undefined && isDestinedFor(isFenced, message)) yield { message, dueMs: dueMsOfTimer(message) }
+    }
+  }
+
+  async *#halves(isFenced: (topic: string) => boolean): AsyncGenerator<StoredMessage> {
+    const { halfMessages } = this.#deps
+    const queue = { topic: SystemTopic.transactionHalf, queueId: 0 }
+    for await (const half of this.#queue(queue, (at) => halfMessages.next(at, Infinity) ?? Infinity))
+      if (halfMessages.isPending(half.queueOffset) && isDestinedFor(isFenced, half)) yield half
+  }
+
+  /** `skip` returns the first queue offset from `at` on that may be pending. */
+  async *#queue({ topic, queueId }: Queue, skip: (at: number) => number): AsyncGenerator<StoredMessage> {
+    const { store, clock } = this.#deps
+    for (let at = 0; ; ) {
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      at = skip(Math.max(at, min))
+      if (at >= max) return
+      const { slices, nextQueueOffset } = await store.pull({ topic, queueId, queueOffset: at, ...READ })
+      if (nextQueueOffset <= at) throw busy(`message ${at} of queue ${queueId} of ${topic} cannot be read`)
+      yield* decodeRecords(Buffer.concat(slices))
+      at = nextQueueOffset
+      await pace(clock, 2 * READ.maxCount)
+    }
+  }
+
+  #propose(command: Command): Promise<unknown> {
+    return this.#deps.proposals.commandWithRecords(command, [])
+  }
+}
+
+/** A record may be a view of a buffer that is reused. */
+const decodedCopy = (record: Buffer | undefined): StoredMessage | undefined =>
+  record && decodeRecord(Buffer.from(record), 0)
+
+function recordOf(message: StoredMessage): Buffer {
+  const record = Buffer.allocUnsafe(recordLength(message))
+  writeRecord(message, record, 0, message)
+  return record
+}

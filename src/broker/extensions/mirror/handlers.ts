@@ -1,0 +1,303 @@
+/** The handlers of the mirror operations, and what closed topics change in the operations of other features. */
+import { present } from '../../../lib/assert.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import type { MirrorProgress, SourceAccess } from '../../../lib/mirrors.ts'
+import type { Random } from '../../../lib/prng.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import { adminOperations } from '../../management/admin/operations.ts'
+import { intercept, type Interceptor, type RequestOf } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { consumeOperations } from '../../messaging/consume/operations.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import { popOperations } from '../../messaging/pop/operations.ts'
+import { produceOperations } from '../../messaging/produce/operations.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { StaticTopics } from '../static-topics/static-topics.ts'
+import type { FencedSource } from './fenced-source.ts'
+import { type MirrorHandlers, mirrorOperations } from './operations.ts'
+import type { RunningMirror } from './running-mirror.ts'
+import { reasonOf } from './session.ts'
+import { MIRROR_GROUP, type MirrorSource, type OpenSource, type SourceTopics } from './source.ts'
+import { stagingQueue } from './staging.ts'
+import { chunksOf, isOpened, type Mirror, mirrorCommands, type Mirrors, MIRRORS_MAX, selects } from './tables.ts'
+import { obstacleTo, type TopicSyncDeps } from './topic-sync.ts'
+
+export interface MirrorHandlerDeps extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'> {
+  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
+  readonly mirrors: Mirrors
+  readonly mirrorRunner: {
+    readonly nonce: string
+    readonly running: ReadonlyMap<string, RunningMirror>
+    progressOf(mirror: Mirror): MirrorProgress
+  }
+  readonly fencedSource: FencedSource
+  readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
+  readonly openSource: OpenSource
+  readonly nameServers: () => readonly string[]
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly random: Random
+  readonly clock: Clock
+}
+
+const LISTED_MAX = 20
+const refused = (message: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', message)
+
+export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
+  const { mirrors, closedTopics, mirrorRunner, fencedSource, leadership, random } = deps
+  const propose = (command: Command): Promise<unknown> => deps.proposals.commandWithRecords(command, [])
+  // Each holds connections and a copy of a topic table.
+  const inspections = new Semaphore(1)
+
+  return {
+    inspectMirrorSource(request) {
+      if (inspections.waiting > 1) throw busy('other sources are being inspected')
+      return inspections.run(() => inspect(request))
+    },
+
+    async setMirror({ name, source, sourceBroker, otherBrokers, topics, adopts }) {
+      if (topics.length === 0 || source.namesrvs.length === 0)
+        throw brokerError('BROKER_INVALID_PARAMETER', 'a mirror needs a topic and a name server')
+      await withSource(source, sourceBroker, checkIsOther)
+      await leadership.readBarrier()
+      const previous = mirrors.get(name)
+      if (previous !== undefined && previous.phase !== 'copying')
+        throw refused(`mirror ${name} is ${previous.phase}, so it cannot be changed; delete it or use another name`)
+      const id = previous?.id ?? [0, 1].map(() => random.integer(0, 2 ** 48).toString(36)).join('')
+      await propose(mirrorCommands.define(name, id, { source, sourceBroker, otherBrokers, topics, adopts }))
+      if (mirrors.get(name) === undefined) throw refused(`this group has ${MIRRORS_MAX} mirrors; delete one`)
+      if (mirrors.get(name)?.revision === previous?.revision || mirrors.get(name)?.id !== id)
+        throw busy(`mirror ${name} has changed meanwhile`)
+    },
+
+    async deleteMirror({ name }) {
+      await leadership.readBarrier()
+      const mirror = mirrors.get(name)
+      if (mirror === undefined) return false
+      await propose(mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
+      if (mirrors.byId(mirror.id) !== undefined)
+        throw refused(`mirror ${name} is being promoted; wait, or run raftmq mirror cancel ${name}`)
+      await propose(mirrorCommands.restart(stagingQueue(mirror), 0, false))
+      return true
+    },
+
+    async listMirrors() {
+      await leadership.readBarrier()
+      const fenced = new Map<string, string[]>()
+      for (const [topic, { name }] of closedTopics.fences())
+        if (fenced.get(name)?.push(topic) === undefined) fenced.set(name, [topic])
+      return {
+        mirrors: mirrors.all().map((mirror) => {
+          const { name, source, sourceBroker, topics, phase, promotion } = mirror
+          const access = {
+            namesrvs: source.namesrvs,
+            isTls: source.tls !== undefined,
+            accessKey: source.credentials?.accessKey,
+          }
+          return { name, ...access, sourceBroker, topics, phase, progress: mirrorRunner.progressOf(mirror), promotion }
+        }),
+        fences: Array.from(fenced, ([name, topics]) => ({
+          name,
+          topicCount: topics.length,
+          topics: topics.sort().slice(0, LISTED_MAX),
+        })),
+      }
+    },
+
+    async checkMirrorPromotion({ name }) {
+      const mirror = await existing(name)
+      if (mirror.phase !== 'copying') return []
+      return runningOf(mirror)
+        .promoter.check()
+        .catch((error: unknown) => [`the source cannot be read: ${reasonOf(error)}`])
+    },
+
+    async promoteMirror({ name, force = false }) {
+      const { id, phase } = await existing(name)
+      if (phase === 'cancelling' && !force)
+        throw refused(`the promotion of mirror ${name} is being cancelled; wait, or force it`)
+      const promotion = { atMs: deps.clock.nowMs(), obstacles: [], isComplete: false }
+      if (phase === 'copying')
+        await propose(mirrorCommands.change(id, ['copying'], { phase: 'preparing', isForced: force, promotion }))
+      else if (force)
+        await propose(mirrorCommands.change(id, ['preparing', 'fencing', 'cancelling'], { isForced: true }))
+    },
+
+    async cancelMirrorPromotion({ name }) {
+      const { id } = await existing(name)
+      const promotion = { atMs: deps.clock.nowMs(), obstacles: ['it was cancelled'], isComplete: false }
+      await propose(
+        mirrorCommands.change(id, ['preparing', 'fencing', 'cancelling'], {
+          phase: 'cancelling',
+          isForced: false,
+          promotion,
+        }),
+      )
+      const mirror = mirrors.byId(id)
+      if (mirror !== undefined && isOpened(mirror))
+        throw refused(`mirror ${name} is already promoted; to return, mirror this cluster`)
+    },
+
+    async resyncMirror({ name, topic, isDryRun }) {
+      const mirror = await existing(name)
+      if (mirror.phase !== 'copying') throw refused(`mirror ${name} is ${mirror.phase}, not copying`)
+      const stopped = [...runningOf(mirror).topics.queues()].filter(
+        ({ queue, stop }) => stop !== undefined && queue.topic === (topic ?? queue.topic),
+      )
+      const messages = stopped.reduce((sum, { bounds }) => sum + bounds.max - bounds.min, 0)
+      if (isDryRun !== true)
+        for (const chunk of chunksOf(stopped, 64)) await Promise.all(chunk.map((one) => one.resync()))
+      return { queues: stopped.length, messages }
+    },
+
+    async describeMirrorSource() {
+      await leadership.readBarrier()
+      const { staticTopics } = deps
+      return {
+        nonce: mirrorRunner.nonce,
+        staticTopics: staticTopics.keys.slice().filter((key) => staticTopics.live(key) !== undefined),
+        fenceIds: [...new Set(Array.from(closedTopics.fences(), ([, { id }]) => id))],
+      }
+    },
+    fenceTopics: ({ id, name, topics, isDryRun = false }) => fencedSource.fence(id, name, topics, isDryRun),
+    unfenceTopics: ({ name, id }) => fencedSource.unfence(name, id),
+    readFencedPending: ({ id, cursor }) => fencedSource.read(id, cursor),
+    retireFencedPending: ({ id }) => fencedSource.retire(id),
+  }
+
+  async function existing(name: string): Promise<Mirror> {
+    await leadership.readBarrier()
+    const mirror = mirrors.get(name)
+    if (mirror === undefined) throw brokerError('BROKER_NOT_FOUND', `this group has no mirror ${name}`)
+    return mirror
+  }
+
+  function runningOf({ id, name }: Mirror): RunningMirror {
+    const running = mirrorRunner.running.get(id)
+    if (running === undefined) throw busy(`mirror ${name} is not running`)
+    return running
+  }
+
+  async function withSource<Result>(
+    access: SourceAccess,
+    brokerName: string,
+    use: (source: MirrorSource) => Promise<Result>,
+  ) {
+    if (access.namesrvs.some((address) => deps.nameServers().includes(address)))
+      throw brokerError('BROKER_INVALID_PARAMETER', 'the source uses a name server of this cluster; each needs its own')
+    const source = deps.openSource(access, brokerName)
+    try {
+      return await use(source)
+    } catch (error) {
+      if (errorCode(error) === 'BROKER_INVALID_PARAMETER') throw error
+      throw brokerError('BROKER_REJECTED', `the source cannot be read: ${reasonOf(error)}`)
+    } finally {
+      source.close()
+    }
+  }
+
+  async function checkIsOther(source: MirrorSource): Promise<void> {
+    await source.locate()
+    const described = await source.call(mirrorOperations.describeMirrorSource, {}).catch((error: unknown) => {
+      if (errorCode(error) !== 'BROKER_UNSUPPORTED') throw error
+    })
+    if (described?.nonce === mirrorRunner.nonce)
+      throw brokerError(
+        'BROKER_INVALID_PARAMETER',
+        'the source is this cluster; name the name servers of the other one',
+      )
+    await source.offsets()
+  }
+
+  /** Why this group would refuse the attributes of a source's topic, such as a retention that it cannot provide. */
+  function refusalOf({ configs }: SourceTopics, topicName: string): string | undefined {
+    const own = deps.topics.get(topicName)
+    const attributes = { ...own?.attributes, ...configs.get(topicName)?.attributes }
+    try {
+      deps.retentionPolicy.check({ topicName, attributes }, own)
+      return undefined
+    } catch (error) {
+      return reasonOf(error)
+    }
+  }
+
+  function inspect({
+    name,
+    source: access,
+    topics: patterns,
+    adopts,
+  }: RequestOf<typeof mirrorOperations.inspectMirrorSource>) {
+    const mirror = { id: mirrors.get(name)?.id, adopts }
+    return withSource(access, '', async (source) => {
+      const found = []
+      for (const brokerName of await source.brokerNames()) {
+        try {
+          const theirs = await source.topics(brokerName)
+          const selected = [...theirs.configs.keys()].filter((topic) => selects(patterns, topic))
+          const obstacles = selected.flatMap(
+            (topic) => obstacleTo(deps, mirror, theirs, topic)?.message ?? refusalOf(theirs, topic) ?? [],
+          )
+          const topics = patterns.filter((pattern) => selected.some((topic) => selects([pattern], topic)))
+          found.push({ brokerName, topics, obstacles: obstacles.slice(0, LISTED_MAX) })
+        } catch (error) {
+          found.push({ brokerName, topics: [], obstacles: [], error: reasonOf(error) })
+        }
+      }
+      return found
+    })
+  }
+}
+
+export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: MirrorHandlerDeps): Interceptor[] {
+  function checkReadable({ topic, group }: { readonly topic: string; readonly group: string }): void {
+    // What a consumer of the source took now would be delivered again by the standby.
+    if (closedTopics.get(topic)?.kind === 'fence' && group !== MIRROR_GROUP)
+      throw present(closedTopics.refusal(topic), 'a fence')
+  }
+  /** The standby would deliver the message again although its consumer was told that it is settled. */
+  function checkSettleable({ topic }: { readonly topic: string }): void {
+    const fenced = closedTopics.fencedOrigin(topic)
+    if (fenced !== undefined) throw present(closedTopics.refusal(fenced), 'a fence')
+  }
+  return [
+    intercept(popOperations.ack, (next) => (request, context, done) => {
+      checkSettleable(request)
+      return next(request, context, done)
+    }),
+    intercept(popOperations.ackBatch, (next) => (request, context, done) => {
+      for (const ack of request.acks) checkSettleable(ack)
+      return next(request, context, done)
+    }),
+    intercept(popOperations.changeInvisibility, (next) => (request, context, done) => {
+      checkSettleable(request)
+      return next(request, context, done)
+    }),
+    intercept(consumeOperations.pull, (next) => (request, context, done) => {
+      checkReadable(request)
+      return next(request, context, done)
+    }),
+    intercept(popOperations.pop, (next) => (request, context, done) => {
+      checkReadable(request)
+      return next(request, context, done)
+    }),
+    // The message may be waiting in the other cluster.
+    intercept(produceOperations.recall, (next) => (request, context, done) => {
+      const refusal = closedTopics.refusal(request.topic)
+      if (refusal !== undefined) throw refusal
+      return next(request, context, done)
+    }),
+    intercept(adminOperations.deleteTopic, (next) => (request, context, done) => {
+      const { topic } = request
+      const mirror = mirrors.byId(closedTopics.get(topic)?.id)
+      const source = mirror && mirrorRunner.running.get(mirror.id)?.topics.source
+      if (mirror !== undefined && source?.configs.has(topic) !== false)
+        throw refused(
+          `topic ${topic} belongs to mirror ${mirror.name}; delete it in the source first, or leave it out of the mirror`,
+        )
+      return next(request, context, done)
+    }),
+  ]
+}

@@ -1,0 +1,34 @@
+/**
+ * A scheduled message or a committed transaction whose topic is closed waits as a timer message until the topic is open, or until a
+ * promotion has carried it over. Delivering it would make the queue differ from its copy.
+ */
+import { errorCode } from '../../../lib/errors.ts'
+import { encodeProperties, findProperty, PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
+import type { RecordDraft } from '../../../message/record.ts'
+import { timerDraft } from '../../messaging/schedule/timer-messages.ts'
+
+/** Its value is the due time of the hold, so it means nothing on a message that a consumer sends again. */
+const HELD = 'RAFTMQ_HELD_UNTIL_MS'
+/** A fence usually lasts seconds, and a mirror for months. Each period rewrites the held messages once. */
+const PERIODS_MS = { fence: 60_000, mirror: 600_000 }
+
+/** All messages of a period get the same due time, which keeps them in order. */
+export function heldTimer(message: RecordDraft, kind: keyof typeof PERIODS_MS, nowMs: number): RecordDraft {
+  const dueMs = (Math.floor(nowMs / PERIODS_MS[kind]) + 1) * PERIODS_MS[kind]
+  let timer: RecordDraft
+  try {
+    timer = timerDraft(message, dueMs)
+  } catch (error) {
+    if (errorCode(error) !== 'MESSAGE_BAD_PROPERTIES') throw error
+    // Only a dead letter can lack the room. It keeps its id and body, because failing would block all other messages.
+    const uniqueKey = findProperty(message.properties, PropertyName.UNIQ_KEY)?.slice(0, 1_024) ?? ''
+    timer = timerDraft({ ...message, properties: encodeProperties([[PropertyName.UNIQ_KEY, uniqueKey]]) }, dueMs)
+  }
+  return { ...timer, properties: setPropertyIfFits(timer.properties, HELD, String(dueMs)) }
+}
+
+/** When a timer message is due; 0 if it is overdue and only held. */
+export function dueMsOfTimer({ properties }: RecordDraft): number {
+  const dueMs = findProperty(properties, PropertyName.TIMER_OUT_MS)
+  return dueMs === findProperty(properties, HELD) ? 0 : Math.max(0, Math.trunc(Number(dueMs)) || 0)
+}

@@ -1,0 +1,120 @@
+/** The operations of mirrors (docs/operations/mirroring.md): those of the target, and those that it calls in a RaftMQ source. */
+import * as field from '../../foundation/api/fields.ts'
+import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import { isMirrorName, MirrorState, SourceAccess } from '../../../lib/mirrors.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import { onCluster } from '../../foundation/api/permissions.ts'
+import { noFields, none } from '../../foundation/api/shapes.ts'
+import { MirrorDefinition, QueueRows } from './tables.ts'
+
+const toRead = { placement: 'leader', isPublic: true, permissions: onCluster('Get') } as const
+/** A mirror writes any topic, and a fence closes and reads any. */
+const toChange = { ...toRead, permissions: onCluster('Update'), needsAdminAccount: true } as const
+const named = { name: isMirrorName }
+const ofFence = { id: field.keyword }
+const topicNames = arrayOf(field.name, 500)
+
+/** One of them is present. `record` is a timer, delayed or half message as it is stored, in base64. */
+const PendingItem = shape({ record: maybe(isString), dueMs: maybe(isCount), queue: maybe(QueueRows) })
+
+export const mirrorOperations = defineOperations({
+  /**
+   * The brokers of a source that have selected topics, or cannot be asked. `topics` are the patterns that match there, and
+   * `obstacles` says why this group could not copy that broker.
+   */
+  inspectMirrorSource: operation({
+    request: shape({ ...named, source: SourceAccess, topics: MirrorDefinition.fields.topics, adopts: isBoolean }),
+    result: arrayOf(
+      shape({ brokerName: isString, topics: arrayOf(isString), error: maybe(isString), obstacles: arrayOf(isString) }),
+    ),
+    ...toChange,
+    audit: () => undefined,
+  }),
+  /** Creates a mirror in this group, or replaces the definition of one that is copying. */
+  setMirror: operation({
+    request: shape({ ...named, ...MirrorDefinition.fields }),
+    result: none,
+    ...toChange,
+    audit: ({ name, source, topics }) => ['mirror set', { mirror: name, source: source.namesrvs, topics }],
+  }),
+  /** Stops copying, and makes the topics ordinary ones. The source is not changed. Returns whether the mirror existed. */
+  deleteMirror: operation({
+    request: shape(named),
+    result: isBoolean,
+    ...toChange,
+    audit: ({ name }) => ['mirror deleted', { mirror: name }],
+  }),
+  /** `fences` are the topics of this group that the promotion of a standby has closed, by the name of its mirror. */
+  listMirrors: operation({
+    request: noFields,
+    result: shape({
+      mirrors: arrayOf(MirrorState),
+      fences: arrayOf(shape({ name: isString, topicCount: isCount, topics: arrayOf(isString) })),
+    }),
+    ...toRead,
+  }),
+  /** What would block a promotion now. */
+  checkMirrorPromotion: operation({ request: shape(named), result: arrayOf(isString), ...toRead }),
+  /** Begins a promotion, or forces one that has begun. `listMirrors` shows its phase and outcome. It is safe to repeat. */
+  promoteMirror: operation({
+    request: shape({ ...named, force: maybe(isBoolean) }),
+    result: none,
+    ...toChange,
+    audit: ({ name, force = false }) => ['mirror promotion requested', { mirror: name, force }],
+  }),
+  cancelMirrorPromotion: operation({
+    request: shape(named),
+    result: none,
+    ...toChange,
+    audit: ({ name }) => ['mirror promotion cancelled', { mirror: name }],
+  }),
+  /** Discards the messages of the queues that have stopped, and copies them again. Returns their number, and that of the messages. */
+  resyncMirror: operation({
+    request: shape({ ...named, topic: maybe(field.name), isDryRun: maybe(isBoolean) }),
+    result: shape({ queues: isCount, messages: isCount }),
+    ...toChange,
+    audit: ({ name, topic, isDryRun }) =>
+      isDryRun === true ? undefined : ['mirror resynced', { mirror: name, topic }],
+  }),
+
+  /** `nonce` is unique to the leader. `fenceIds` are the mirrors whose fences this group has. */
+  describeMirrorSource: operation({
+    request: noFields,
+    result: shape({ nonce: isString, staticTopics: arrayOf(isString), fenceIds: arrayOf(isString) }),
+    ...toRead,
+  }),
+  /**
+   * Closes the topics to clients, and holds back their scheduled messages. Their queues do not change once it has returned.
+   * With `isDryRun`, it only fails if it would.
+   */
+  fenceTopics: operation({
+    request: shape({ ...ofFence, ...named, topics: topicNames, isDryRun: maybe(isBoolean) }),
+    result: none,
+    ...toChange,
+    audit: ({ name, topics, isDryRun }) =>
+      isDryRun === true ? undefined : ['topics fenced', { mirror: name, topics }],
+  }),
+  /** Opens the topics that the mirror `name` has fenced, or only those of the fence `id`. Returns their number. */
+  unfenceTopics: operation({
+    request: shape({ ...named, id: maybe(field.keyword) }),
+    result: isCount,
+    ...toChange,
+    audit: ({ name }) => ['topics unfenced', { mirror: name }],
+  }),
+  /** A page of what is pending for the fenced topics. Pass `cursor` to continue; it is absent on the last page. */
+  readFencedPending: operation({
+    request: shape({ ...ofFence, cursor: maybe(field.shortText) }),
+    result: shape({ items: arrayOf(PendingItem), cursor: maybe(isString) }),
+    ...toChange,
+    audit: () => undefined,
+  }),
+  /** Drops what is pending for the fenced topics, because the standby has it. */
+  retireFencedPending: operation({
+    request: shape(ofFence),
+    result: none,
+    ...toChange,
+    audit: ({ id }) => ['pending messages of fenced topics dropped', { fence: id }],
+  }),
+})
+
+export type MirrorHandlers = Handlers<typeof mirrorOperations>

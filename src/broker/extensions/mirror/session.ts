@@ -1,0 +1,124 @@
+/** One leader's connection to the source of a mirror. It ends with that leader's term, or when the definition changes. */
+import { type Clock, sleep } from '../../../lib/clock.ts'
+import { deferred } from '../../../lib/deferred.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { MirrorPhase } from '../../../lib/mirrors.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import type { RecordDraft } from '../../../message/record.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import type { MirrorSource, OpenSource } from './source.ts'
+import { type Mirror, type MirrorChange, mirrorCommands, type Mirrors } from './tables.ts'
+
+export interface SessionDeps {
+  readonly mirrors: Mirrors
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly openSource: OpenSource
+  readonly clock: Clock
+}
+
+/** How often the source is asked whether it is there. */
+const CONTACT_MS = 500
+/** Queues that are being written wait for the same moment, so that their messages share log entries. */
+const BATCH_MS = 20
+/** Bounds the pages in memory. */
+const READS_MAX = 32
+
+export class MirrorSession {
+  readonly source: MirrorSource
+  readonly reads = new Semaphore(READS_MAX)
+  /** Why the last attempt to reach the source has failed. */
+  failure: string | undefined
+  readonly #deps: SessionDeps
+  readonly #abort = new AbortController()
+  readonly #first: Mirror
+  readonly #startedMs: number
+  #contact = deferred<void>()
+  #batch: Promise<void> | undefined
+
+  constructor(deps: SessionDeps, mirror: Mirror) {
+    this.#deps = deps
+    this.#first = mirror
+    this.#startedMs = deps.clock.monotonicMs()
+    this.source = deps.openSource(mirror.source, mirror.sourceBroker)
+  }
+
+  get mirror(): Mirror {
+    return this.#deps.mirrors.byId(this.#first.id) ?? this.#first
+  }
+
+  get isOpen(): boolean {
+    return !this.#abort.signal.aborted
+  }
+
+  get hasContact(): boolean {
+    return this.source.respondedMs > -Infinity
+  }
+
+  /** How long the source has not responded to this leader. */
+  get silentMs(): number {
+    return this.#deps.clock.monotonicMs() - Math.max(this.source.respondedMs, this.#startedMs)
+  }
+
+  /** Locates the source again and again, until the session ends. */
+  async keepContact(): Promise<void> {
+    for (; this.isOpen; await this.sleep(CONTACT_MS)) {
+      try {
+        await this.source.locate()
+      } catch (error) {
+        this.failure = reasonOf(error)
+        continue
+      }
+      this.failure = undefined
+      this.#wake()
+    }
+  }
+
+  /** Resolves when the source has next responded, or the session has ended. Work that has failed is repeated then. */
+  nextContact(): Promise<void> {
+    return this.isOpen ? this.#contact.promise : Promise.resolve()
+  }
+
+  nextBatch(): Promise<void> {
+    return (this.#batch ??= this.sleep(BATCH_MS).then(() => (this.#batch = undefined)))
+  }
+
+  /** Resolves early if the session ends. */
+  sleep(delayMs: number): Promise<void> {
+    return sleep(this.#deps.clock, delayMs, this.#abort.signal).catch(() => undefined)
+  }
+
+  /** Between two terms of this node, another leader may have done anything, so every change begins with this. */
+  checkOpen(): void {
+    if (!this.isOpen) throw notLeader('this node no longer runs the mirror')
+  }
+
+  async propose(command: Command, drafts: readonly RecordDraft[] = []): Promise<void> {
+    this.checkOpen()
+    await this.#deps.proposals.commandWithRecords(command, drafts)
+  }
+
+  /** Changes the mirror if it is in one of the phases `from`. */
+  change(from: readonly MirrorPhase[], change: MirrorChange): Promise<void> {
+    return this.propose(mirrorCommands.change(this.#first.id, from, change))
+  }
+
+  close(): void {
+    this.#abort.abort()
+    this.source.close()
+    this.#wake()
+  }
+
+  #wake(): void {
+    this.#contact.resolve()
+    this.#contact = deferred()
+  }
+}
+
+const REASON_LENGTH_MAX = 500
+
+/** The text of a failure that is reported and retried. It may quote the source. A failed assertion is rethrown. */
+export function reasonOf(error: unknown): string {
+  if (errorCode(error) === 'RMQ_ASSERTION') throw error
+  return errorMessage(error).slice(0, REASON_LENGTH_MAX)
+}

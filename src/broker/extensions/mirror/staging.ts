@@ -1,0 +1,188 @@
+/**
+ * What a promotion carries over waits in a queue of its own until the promotion is certain. An attempt that fails therefore leaves
+ * nothing behind. Each message then leaves the queue in the entry that stores it, so a failover neither repeats nor skips one.
+ */
+import { createHash } from 'node:crypto'
+import { assert } from '../../../lib/assert.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { withStockListings } from '../../../message/logical-queues.ts'
+import { findProperty, PropertyName, removeProperty } from '../../../message/properties.ts'
+import { draftFrom, realDestination } from '../../../message/real-destination.ts'
+import { bodyCrc, decodeRecord, decodeRecords, type RecordDraft } from '../../../message/record.ts'
+import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
+import { isRetryTopic, STAGING_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import { enclosed } from '../../messaging/outbox/envelope.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { timerDraft } from '../../messaging/schedule/timer-messages.ts'
+import { halfDraft } from '../../messaging/transaction/half-messages.ts'
+import { dueMsOfTimer } from './hold.ts'
+import type { MirrorSession } from './session.ts'
+import { type Mirror, mirrorCommands, QueueRows } from './tables.ts'
+
+export interface StagingDeps {
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'byKey'>
+  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
+  readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly uniqueId: () => string
+  readonly clock: Clock
+}
+
+/** The `flag` of a staged record. */
+const Staged = { message: 0, unlessCopied: 1, queueRows: 2 } as const
+const PAGE = { maxCount: 1_024, maxBytes: 512 * 1024 }
+/** Beyond this, a message that is read twice while it moves within the source is carried twice. */
+const IDENTITIES_MAX = 2_000_000
+/** Allows for the clocks of the two clusters. */
+const SKEW_MS = 300_000
+const NO_PROPERTIES = Buffer.alloc(0)
+
+export const stagingQueue = ({ name }: Pick<Mirror, 'name'>): Queue => ({
+  topic: STAGING_TOPIC_PREFIX + name,
+  queueId: 0,
+})
+
+/**
+ * The same in all the forms that a message takes on its way. The id alone would not do: some clients set none, and a Java producer
+ * keeps that of a message object which it sends several times.
+ */
+function identityOf({ topic, queueId, properties, bornTimestampMs, reconsumeTimes, body }: RecordDraft): string {
+  const labels = [PropertyName.UNIQ_KEY, PropertyName.TAGS, PropertyName.KEYS].map((name) =>
+    findProperty(properties, name),
+  )
+  const text = JSON.stringify([topic, queueId, labels, bornTimestampMs, reconsumeTimes, bodyCrc(body)])
+  return createHash('sha1').update(text).digest().toString('latin1', 0, 12)
+}
+
+/** One attempt to fill the queue. */
+export class Stager {
+  readonly carried = { scheduled: 0, transactions: 0, retries: 0, popped: 0 }
+  /** The messages whose properties have no room for what the broker adds. */
+  unfit = 0
+  readonly #deps: StagingDeps
+  readonly #session: MirrorSession
+  readonly #identities = new Set<string>()
+  #drafts: RecordDraft[] = []
+  #bytes = 0
+  #isRestarted = false
+
+  constructor(deps: StagingDeps, session: MirrorSession) {
+    this.#deps = deps
+    this.#session = session
+  }
+
+  /** `message` has its real destination. It is a half message without `dueMs`. */
+  async addMessage(message: RecordDraft, dueMs: number | undefined, mayBeCopied: boolean): Promise<void> {
+    const { identity, autoCreate, uniqueId } = this.#deps
+    if (this.#isRepeated(identityOf(message), dueMs)) return
+    const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
+    const own = draftFrom(message, {
+      storeHost: identity.storeHost,
+      preparedTransactionOffset: 0,
+      ...withStockListings({ sysFlag: message.sysFlag, properties }, true),
+    })
+    let draft: RecordDraft
+    try {
+      const uniqueKey = findProperty(properties, PropertyName.UNIQ_KEY)
+      draft = dueMs === undefined ? halfDraft(own, uniqueKey ?? uniqueId()) : timerDraft(own, dueMs)
+    } catch (error) {
+      if (errorCode(error) !== 'MESSAGE_BAD_PROPERTIES') throw error
+      return void this.unfit++
+    }
+    const isRetry = isRetryTopic(message.topic)
+    if (isRetry) await autoCreate.topicWithQueues(message.topic, 1, BROKER_OWNER)
+    this.carried[isRetry ? 'retries' : dueMs === undefined ? 'transactions' : 'scheduled']++
+    await this.#add({ ...enclosed(draft, '', 0), flag: mayBeCopied && !isRetry ? Staged.unlessCopied : Staged.message })
+  }
+
+  async addRows(queue: QueueRows): Promise<void> {
+    const { storeHost } = this.#deps.identity
+    for (const row of queue.rows) if (row.kind === 'pop') this.carried.popped += row.offsets.length
+    const head = { sysFlag: 0, bornTimestampMs: 0, bornHost: storeHost, storeHost, reconsumeTimes: 0 }
+    const content = { flag: Staged.queueRows, body: Buffer.from(JSON.stringify(queue)), properties: NO_PROPERTIES }
+    await this.#add({ ...stagingQueue(this.#session.mirror), ...head, ...content, preparedTransactionOffset: 0 })
+  }
+
+  /** What an earlier attempt has staged is kept until this one has something to replace it with. */
+  async flush(): Promise<void> {
+    const session = this.#session
+    if (!this.#isRestarted) await session.propose(mirrorCommands.restart(stagingQueue(session.mirror), 0, false))
+    this.#isRestarted = true
+    const drafts = this.#drafts
+    ;[this.#drafts, this.#bytes] = [[], 0]
+    await session.propose(mirrorCommands.advance(session.mirror.id, 0, []), drafts)
+  }
+
+  /**
+   * Whether this is a later form of a message that has been added. A half message may get any due time. A scheduled one keeps its
+   * own until it is due, and then has 0. Any other due time therefore belongs to another message.
+   */
+  #isRepeated(identity: string, dueMs: number | undefined): boolean {
+    const identities = this.#identities
+    if (identities.has(`${identity}${dueMs}`) || identities.has(`${identity}undefined`)) return true
+    if (identities.size >= IDENTITIES_MAX) return false
+    identities.add(`${identity}${dueMs}`)
+    if (dueMs !== undefined && dueMs <= this.#deps.clock.nowMs() + SKEW_MS) identities.add(`${identity}0`)
+    return false
+  }
+
+  async #add(draft: RecordDraft): Promise<void> {
+    this.#drafts.push({ ...draft, ...stagingQueue(this.#session.mirror) })
+    if ((this.#bytes += draft.body.length) >= PAGE.maxBytes || this.#drafts.length >= PAGE.maxCount) await this.flush()
+  }
+}
+
+/** Moves the staged messages to where they wait in this group. */
+export async function unstage(deps: StagingDeps, session: MirrorSession): Promise<void> {
+  const { store } = deps
+  const queue = stagingQueue(session.mirror)
+  // An earlier attempt may have timed out, and its entry must not be repeated.
+  await session.propose(mirrorCommands.barrier())
+  for (;;) {
+    const { min, max } = store.queueBounds(queue.topic, 0) ?? { min: 0, max: 0 }
+    const queueOffset = Math.max(min, session.mirror.staged)
+    if (queueOffset >= max) return
+    const { slices, nextQueueOffset } = await store.pull({ ...queue, queueOffset, ...PAGE })
+    if (nextQueueOffset <= queueOffset) throw busy(`staged message ${queueOffset} cannot be read`)
+    const [drafts, queues]: [RecordDraft[], QueueRows[]] = [[], []]
+    for (const { flag, body } of decodeRecords(Buffer.concat(slices))) {
+      if (flag === Staged.queueRows) {
+        const rows: unknown = JSON.parse(body.toString())
+        assert(QueueRows(rows), 'staged rows must be valid')
+        queues.push(rows)
+        continue
+      }
+      const draft = draftFrom(decodeRecord(body, 0))
+      if (flag === Staged.message || !(await isCopied(deps, draft))) drafts.push(draft)
+    }
+    await session.propose(mirrorCommands.advance(session.mirror.id, nextQueueOffset, queues), drafts)
+  }
+}
+
+/** Whether the source has delivered the timer message, or committed the half message, after it was read as pending. */
+async function isCopied({ store, clock }: StagingDeps, draft: RecordDraft): Promise<boolean> {
+  const [destination, key] = [realDestination(draft), findProperty(draft.properties, PropertyName.UNIQ_KEY)]
+  const earliestMs = draft.topic === SystemTopic.timer ? dueMsOfTimer(draft) : draft.bornTimestampMs
+  if (destination === undefined || key === undefined || earliestMs > clock.nowMs() + SKEW_MS) return false
+  const identity = identityOf({ ...draft, ...destination })
+  const { records } = await store.byKey({
+    topic: destination.topic,
+    key,
+    isUnique: true,
+    maxCount: 1,
+    beginMs: earliestMs - SKEW_MS,
+    endMs: Number.MAX_SAFE_INTEGER,
+    accept(record) {
+      const copy = decodeRecord(record, 0)
+      // Due times and store times are both from the source's clock, so an earlier look-alike is not taken for this timer.
+      const isEarly = draft.topic === SystemTopic.timer && copy.storeTimestampMs < earliestMs - 2 * STOCK_TIMER_SLOT_MS
+      return !isEarly && identityOf(copy) === identity
+    },
+  })
+  return records.length > 0
+}

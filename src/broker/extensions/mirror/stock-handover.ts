@@ -1,0 +1,220 @@
+/**
+ * A stock broker as the source of a promotion. It has no fence of its own: a topic's permission only changes its routes. A topic
+ * without queues, however, refuses every send and pull, and its messages can still be read by their offsets.
+ *
+ * What is pending is reconstructed from the system topics, as RocketMQ does when it restarts.
+ */
+import { realDestination } from '../../../message/real-destination.ts'
+import {
+  endedHalves,
+  recallKeysOf,
+  REVIVE_GROUP,
+  REVIVE_TOPIC_PREFIX,
+  STOCK_TIMER_SLOT_MS,
+  StockPops,
+  stockTimerOf,
+  TRANSACTION_GROUP,
+} from '../../../message/stock-state.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { delays } from '../../foundation/config/options-values.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import { clampQueueCount, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { originalQueueOffset } from '../../messaging/transaction/half-messages.ts'
+import { type Handover, isDestinedFor, type Pending } from './pending.ts'
+import type { MirrorSession } from './session.ts'
+import { scan, type SourceOffsets, unreadable } from './source.ts'
+import { chunksOf } from './tables.ts'
+
+/** The settings under which pending state is in RocksDB or in memory, where no request can read it. */
+const UNREADABLE: Readonly<Record<string, string>> = {
+  timerRocksDBEnable: 'timer messages',
+  transRocksDBEnable: 'open transactions',
+  popConsumerKVServiceEnable: 'unacknowledged POP messages',
+}
+/** A send that was accepted just before the fence is in the log after this time. */
+const SETTLE_MS = 300
+/** With DLedger or a controller, it may wait for its replicas until `maxWaitAckTimeMs` or `slaveTimeout`. */
+const REPLICATED_SETTLE_MS = 3_100
+/** The broker's read time has passed a slot shortly before its timers are in their queues. */
+const TIMER_MARGIN_MS = 3_000
+const DISPATCH_POLL_MS = 20
+const DISPATCH_POLLS_MAX = 150
+const TOPICS_AT_A_TIME = 4
+const TIMERS: Queue = { topic: SystemTopic.timer, queueId: 0 }
+const HALVES: Queue = { topic: SystemTopic.transactionHalf, queueId: 0 }
+
+/** The part of the timer topic that has been read. It holds days of delivered timers, so most of it is read before the fence. */
+interface TimerScan {
+  readonly checkpoint: { readonly readTimeMs: number; readonly queueOffset: number }
+  next: number
+  readonly queueOffsets: number[]
+  /** `dueMs` and a key of `recallKeysOf`. */
+  readonly recalls: Set<string>
+  readonly pops: StockPops
+}
+
+export class StockHandover implements Handover {
+  readonly keepsDelivering = true
+  readonly #session: MirrorSession
+  readonly #isSelected: (topic: string) => boolean
+  #prepared: { readonly epoch: number; readonly timers: TimerScan | undefined } | undefined
+
+  constructor(session: MirrorSession, isSelected: (topic: string) => boolean) {
+    this.#session = session
+    this.#isSelected = isSelected
+  }
+
+  async obstacles(): Promise<string[]> {
+    const settings = await this.#session.source.stock.settings()
+    return Object.entries(UNREADABLE).flatMap(([setting, what]) =>
+      settings.get(setting) === 'true' ? `the source has ${setting}=true, so its ${what} cannot be carried over` : [],
+    )
+  }
+
+  async prepare(): Promise<void> {
+    const { epoch } = this.#session.source
+    this.#prepared = { epoch, timers: await this.#scanTimers(undefined) }
+  }
+
+  async fence(configs: readonly TopicConfig[]): Promise<void> {
+    const settings = await this.#session.source.stock.settings()
+    await this.#update(configs.map((config) => ({ ...config, readQueueNums: 0, writeQueueNums: 0 })))
+    const isReplicated = ['enableDLegerCommitLog', 'enableControllerMode'].some((name) => settings.get(name) === 'true')
+    await this.#session.sleep(isReplicated ? REPLICATED_SETTLE_MS : SETTLE_MS)
+    await this.#dispatched()
+  }
+
+  async unfence(configs: readonly TopicConfig[]): Promise<void> {
+    const theirs = (await this.#session.source.topics()).configs
+    const isFenced = ({ topicName }: TopicConfig): boolean => {
+      const config = theirs.get(topicName)
+      return config?.readQueueNums === 0 && config.writeQueueNums === 0
+    }
+    await this.#update(configs.filter(isFenced))
+  }
+
+  async *pending(offsets: SourceOffsets): AsyncGenerator<Pending> {
+    const settings = await this.#session.source.stock.settings()
+    yield* this.#halves(offsets)
+    yield* this.#delayed(settings)
+    const prepared = this.#prepared?.epoch === this.#session.source.epoch ? this.#prepared.timers : undefined
+    this.#prepared = undefined
+    const timers = await this.#scanTimers(prepared)
+    if (timers !== undefined) yield* this.#timers(timers)
+    await this.#dispatched()
+    yield* this.#popped(timers?.pops ?? new StockPops(), offsets, settings)
+    await this.#dispatched()
+  }
+
+  async #update(configs: readonly TopicConfig[]): Promise<void> {
+    for (const chunk of chunksOf(configs, TOPICS_AT_A_TIME))
+      await Promise.all(chunk.map((config) => this.#session.source.stock.updateTopic(config)))
+  }
+
+  /** Resolves once the queues have every message that is in the broker's log now. */
+  async #dispatched(): Promise<void> {
+    let end: number | undefined
+    for (let polls = 0; polls < DISPATCH_POLLS_MAX; polls++) {
+      const runtime = await this.#session.source.stock.runtime()
+      const valueOf = (name: string): number => Number(runtime.get(name)) || 0
+      // A send that waits for a stalled disk holds the lock of the log.
+      if (valueOf('pageCacheLockTimeMills') < SETTLE_MS) end ??= valueOf('commitLogMaxOffset')
+      if (valueOf('commitLogMaxOffset') - valueOf('dispatchBehindBytes') >= (end ?? Infinity)) return
+      await this.#session.sleep(DISPATCH_POLL_MS)
+    }
+    throw busy('the source has not dispatched its log to its queues yet')
+  }
+
+  async *#halves(offsets: SourceOffsets): AsyncGenerator<Pending> {
+    const { source } = this.#session
+    const fromOf = (topic: string): number => offsets.get(`${topic}@${TRANSACTION_GROUP}`)?.get(0) ?? 0
+    const ended = new Set<number>()
+    for await (const op of scan(
+      source,
+      { topic: SystemTopic.transactionOp, queueId: 0 },
+      fromOf(SystemTopic.transactionOp),
+    ))
+      for (const queueOffset of endedHalves(op)) ended.add(queueOffset)
+    await this.#dispatched()
+    for await (const message of scan(source, HALVES, fromOf(HALVES.topic)))
+      if (!ended.has(message.queueOffset) && !ended.has(originalQueueOffset(message))) yield { message }
+  }
+
+  async *#delayed(settings: ReadonlyMap<string, string>): AsyncGenerator<Pending> {
+    const { source } = this.#session
+    const text = settings.get('messageDelayLevel') ?? ''
+    const delaysMs = delays.fromText(text)
+    if (delaysMs === undefined)
+      throw brokerError('BROKER_REJECTED', `the source has the invalid messageDelayLevel "${text}"`)
+    const progress = await source.stock.delayOffsets()
+    for (const [queueId, delayMs] of delaysMs.entries())
+      for await (const message of scan(
+        source,
+        { topic: SystemTopic.schedule, queueId },
+        progress.get(queueId + 1) ?? 0,
+      ))
+        yield { message, dueMs: message.storeTimestampMs + delayMs }
+  }
+
+  /** Continues `before`, if there is one. Undefined if the broker has no timers. */
+  async #scanTimers(before: TimerScan | undefined): Promise<TimerScan | undefined> {
+    const { source } = this.#session
+    const checkpoint = before?.checkpoint ?? (await source.stock.timerCheckpoint())
+    if (checkpoint === undefined) return undefined
+    const timers = before ?? { checkpoint, next: 0, queueOffsets: [], recalls: new Set(), pops: new StockPops() }
+    await this.#dispatched()
+    for await (const message of scan(source, TIMERS, timers.next)) {
+      const { queueOffset, properties } = message
+      const timer = stockTimerOf(properties)
+      timers.next = queueOffset + 1
+      if (timer === undefined) continue
+      if (timer.dueMs < checkpoint.readTimeMs - TIMER_MARGIN_MS && queueOffset < checkpoint.queueOffset) continue
+      if (timer.recalls !== undefined) timers.recalls.add(`${timer.dueMs} ${timer.recalls}`)
+      else if (realDestination(message)?.topic.startsWith(REVIVE_TOPIC_PREFIX) === true) timers.pops.add(message)
+      else if (isDestinedFor(this.#isSelected, message)) timers.queueOffsets.push(queueOffset)
+    }
+    return timers
+  }
+
+  async *#timers({ queueOffsets, recalls }: TimerScan): AsyncGenerator<Pending> {
+    const { source } = this.#session
+    const wanted = new Set(queueOffsets)
+    let next = 0
+    for (const [at, queueOffset] of queueOffsets.entries()) {
+      if (queueOffset < next) continue
+      // Timers that are far apart are read one by one.
+      const page = await source.read(
+        TIMERS,
+        queueOffset,
+        (queueOffsets[at + 1] ?? Infinity) - queueOffset > 32 ? 1 : undefined,
+      )
+      if (page.next <= queueOffset || page.min > queueOffset) throw unreadable(TIMERS, queueOffset)
+      ;({ next } = page)
+      for (const message of page.messages) {
+        const [destination, timer] = [realDestination(message), stockTimerOf(message.properties)]
+        if (!wanted.has(message.queueOffset) || destination === undefined || timer === undefined) continue
+        const isRecalled = recallKeysOf(message.properties, destination).some((key) =>
+          recalls.has(`${timer.dueMs} ${key}`),
+        )
+        if (!isRecalled) yield { message, dueMs: timer.dueMs + STOCK_TIMER_SLOT_MS }
+      }
+    }
+  }
+
+  async *#popped(
+    pops: StockPops,
+    offsets: SourceOffsets,
+    settings: ReadonlyMap<string, string>,
+  ): AsyncGenerator<Pending> {
+    const { source } = this.#session
+    const topic = REVIVE_TOPIC_PREFIX + source.clusterName
+    const revived = offsets.get(`${topic}@${REVIVE_GROUP}`)
+    for (let queueId = clampQueueCount(Number(settings.get('reviveQueueNum')) || 0); queueId-- > 0; )
+      for await (const message of scan(source, { topic, queueId }, (revived?.get(queueId) ?? -1) + 1)) pops.add(message)
+    for (const { topic: popped, queueId, ...checkpoint } of pops.unacknowledged())
+      yield { queue: { topic: popped, queueId, rows: [{ kind: 'pop', owner: BROKER_OWNER, ...checkpoint }] } }
+  }
+}

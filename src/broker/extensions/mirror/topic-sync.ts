@@ -1,0 +1,194 @@
+/** Finds the selected topics of the source, gives them the same definition here, and keeps a follower for each queue. */
+import { toError } from '../../../lib/errors.ts'
+import type { MirrorProblem } from '../../../lib/mirrors.ts'
+import { collectPaced, pace } from '../../../lib/pacing.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import { topicNameError } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import {
+  isTransientFailure,
+  type LocalChanges,
+  localChanges,
+  type LocalChangesDeps,
+} from '../../management/definitions/local-changes.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
+import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import { type FollowerDeps, QueueFollower } from './follower.ts'
+import { MergedCopy } from './merged-copy.ts'
+import { type MirrorSession, reasonOf } from './session.ts'
+import type { SourceTopics } from './source.ts'
+import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.ts'
+
+export interface TopicSyncDeps extends FollowerDeps, LocalChangesDeps {
+  readonly topics: Topics
+  readonly store: FollowerDeps['store'] & Pick<MessageStore, 'queueIds'>
+  readonly closedTopics: ClosedTopics
+  readonly staticTopics: { live(topic: string): unknown }
+  readonly fatal: (error: Error) => void
+}
+
+const TOPICS_AT_A_TIME = 64
+
+/** Why this group cannot take `topic` from a source, if it cannot. */
+export function obstacleTo(
+  { closedTopics, staticTopics, store }: Pick<TopicSyncDeps, 'closedTopics' | 'staticTopics' | 'store'>,
+  { id, adopts }: { readonly id: string | undefined; readonly adopts: boolean },
+  source: SourceTopics,
+  topic: string,
+): MirrorProblem | undefined {
+  const problem = (kind: MirrorProblem['kind'], text: string) => ({ kind, topic, message: `topic ${topic} ${text}` })
+  const invalid = topicNameError(topic)
+  if (invalid !== undefined) return problem('unsupported', `has an invalid name: ${invalid}`)
+  if (source.staticTopics.has(topic) || staticTopics.live(topic) !== undefined)
+    return problem('unsupported', 'is static, and static topics cannot be mirrored; leave it out of the selection')
+  const closure = closedTopics.get(topic)
+  if (closure?.kind === 'mirror')
+    return closure.id === id ? undefined : problem('conflict', `belongs to mirror ${closure.name}; select it only once`)
+  const hasMessages = store.queueIds(topic).some((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
+  if (adopts || closure !== undefined || !hasMessages) return undefined
+  return problem('conflict', 'already has messages here; delete it, or make it read-only and continue it with --adopt')
+}
+
+export class TopicSync {
+  /** By topic, then by queue id. */
+  readonly followers = new Map<string, QueueFollower[]>()
+  problems: readonly MirrorProblem[] = []
+  /** As of the last `sync`. */
+  source: SourceTopics | undefined
+  readonly #deps: TopicSyncDeps
+  readonly #session: MirrorSession
+  readonly #local: LocalChanges
+  readonly #merged = new Map<string, MergedCopy>()
+  readonly #turns = new Semaphore(1)
+
+  constructor(deps: TopicSyncDeps, session: MirrorSession) {
+    this.#deps = deps
+    this.#session = session
+    this.#local = localChanges(deps).topic
+  }
+
+  *queues(): Generator<QueueFollower> {
+    for (const followers of this.followers.values()) yield* followers
+  }
+
+  /** Concurrent calls take turns. */
+  sync(): Promise<void> {
+    if (this.#turns.waiting > 1) throw busy('the topics are being compared')
+    return this.#turns.run(() => this.#sync())
+  }
+
+  async #sync(): Promise<void> {
+    const { closedTopics, clock } = this.#deps
+    const { mirror } = this.#session
+    const source = await this.#session.source.topics()
+    const problems: MirrorProblem[] = []
+    const selected = await collectPaced(clock, source.configs.values(), (config) =>
+      selects(mirror.topics, config.topicName) ? config : undefined,
+    )
+    const copied = new Set<string>()
+    for (const configs of chunksOf(selected, TOPICS_AT_A_TIME)) {
+      await pace(clock, 10 * configs.length)
+      if (isOpened(this.#session.mirror)) return
+      const usable = configs.filter(({ topicName }) => {
+        const obstacle = obstacleTo(this.#deps, mirror, source, topicName)
+        return obstacle === undefined || (problems.push(obstacle) && false)
+      })
+      await this.#close(
+        usable.flatMap(({ topicName }) => (closedTopics.get(topicName)?.id === mirror.id ? [] : topicName)),
+      )
+      for (const problem of await Promise.all(usable.map((config) => this.#define(config))))
+        if (problem !== undefined) problems.push(problem)
+      const absent = usable.flatMap(({ topicName }) => (this.#deps.topics.has(topicName) ? [] : topicName))
+      if (absent.length > 0) await this.#session.propose(mirrorCommands.open(absent))
+      for (const { topicName } of usable) if (this.#follow(topicName)) copied.add(topicName)
+    }
+    for (const topic of closedTopics.topicsOf(mirror.id)) {
+      if (source.configs.has(topic)) continue
+      const message = `topic ${topic} was deleted in the source; its copy is kept until you delete it here`
+      problems.push({ kind: 'deleted', topic, message })
+    }
+    for (const topic of this.followers.keys()) if (!copied.has(topic)) this.forget(topic)
+    this.source = source
+    this.problems = problems
+  }
+
+  close(): void {
+    for (const topic of this.followers.keys()) this.forget(topic)
+  }
+
+  /** Stops following a topic, as when it is deleted here. */
+  forget(topic: string): void {
+    for (const follower of this.followers.get(topic) ?? []) follower.close()
+    this.followers.delete(topic)
+    this.#merged.delete(topic)
+  }
+
+  async #close(topics: readonly string[]): Promise<void> {
+    if (topics.length === 0) return
+    const { id, name } = this.#session.mirror
+    await this.#session.propose(mirrorCommands.close({ kind: 'mirror', id, name }, topics))
+    // Sends that were admitted before the topics were closed must not take the queue offsets of copies.
+    await this.#session.propose(mirrorCommands.barrier())
+  }
+
+  /** Attributes that the source does not have are kept, so that a copy can have its own retention. */
+  async #define({ topicName: topic, attributes, ...theirs }: TopicConfig): Promise<MirrorProblem | undefined> {
+    const own = this.#deps.topics.get(topic)
+    const isFenced = theirs.readQueueNums === 0 && theirs.writeQueueNums === 0
+    const { readQueueNums, writeQueueNums } = isFenced && own !== undefined ? own : theirs
+    const config = { ...theirs, readQueueNums, writeQueueNums }
+    const before = Object.keys(this.source?.configs.get(topic)?.attributes ?? {})
+    const changes = Object.fromEntries([
+      ...Object.entries(attributes).flatMap(([name, value]) =>
+        own?.attributes[name] === value ? [] : [[`+${name}`, value] as const],
+      ),
+      ...before.flatMap((name) => (name in attributes ? [] : [[`-${name}`, ''] as const])),
+    ])
+    if (own !== undefined && Object.keys(changes).length === 0 && includes(own, config)) return undefined
+    try {
+      this.#session.checkOpen()
+      await this.#local.define(topic, { revision: 0, config: JSON.stringify(config), changes }, BROKER_OWNER)
+      return undefined
+    } catch (error) {
+      if (isTransientFailure(error)) throw error
+      return {
+        kind: 'unsupported',
+        topic,
+        message: `this group refuses the definition of topic ${topic}: ${reasonOf(error)}`,
+      }
+    }
+  }
+
+  /** Returns false if the topic does not exist here. Queues that the source has removed may still get scheduled messages. */
+  #follow(topic: string): boolean {
+    const { topics, clock, fatal } = this.#deps
+    const config = topics.get(topic)
+    if (config === undefined) return false
+    const followers = this.followers.get(topic) ?? []
+    this.followers.set(topic, followers)
+    const merged = this.#merged.get(topic) ?? new MergedCopy(this.#deps.queueCopier, this.#session, followers)
+    this.#merged.set(topic, merged)
+    const { contactAtMs = clock.nowMs(), lagMs } = this.#session.mirror.progress
+    const sinceMs = this.source === undefined ? contactAtMs - lagMs : clock.nowMs()
+    while (followers.length < Math.max(config.readQueueNums, config.writeQueueNums, config.peakQueueNums ?? 0)) {
+      const follower = new QueueFollower(
+        this.#deps,
+        this.#session,
+        { topic, queueId: followers.length },
+        sinceMs,
+        merged,
+      )
+      followers.push(follower)
+      follower.run().catch((error: unknown) => fatal(toError(error)))
+    }
+    return true
+  }
+}
+
+/** Whether `row` has the same value for every field of `fields`. */
+export const includes = (row: object, fields: object): boolean =>
+  Object.entries(fields).every(
+    ([name, value]) => canonicalRow([name, value]) === canonicalRow([name, Reflect.get(row, name)]),
+  )

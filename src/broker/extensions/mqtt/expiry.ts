@@ -1,0 +1,57 @@
+/**
+ * On the leader: finds the disconnected sessions whose will or expiry is due. All sessions are examined only now and then, because a
+ * fleet has very many. In between, only those that are due soon are.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { forEachPaced } from '../../../lib/pacing.ts'
+import type { MqttTable, Session } from './table.ts'
+
+export interface DueSessionsDeps {
+  readonly table: Pick<MqttTable, 'sessions' | 'onDisconnected'>
+  readonly dueAtMs: (session: Session) => number
+  readonly clock: Clock
+  readonly options: { readonly mqttMaxSessionExpirySeconds: number }
+}
+
+const SCAN_INTERVAL_MS = 60_000
+
+export class DueSessions {
+  readonly #deps: DueSessionsDeps
+  /** Has every session that is due before the horizon of the last scan. */
+  readonly #soon = new Set<Session>()
+  #scan: { readonly horizonMs: number; readonly limitSeconds: number } | undefined
+
+  constructor(deps: DueSessionsDeps) {
+    this.#deps = deps
+    deps.table.onDisconnected = (session) => this.#watch(session)
+  }
+
+  /** Called after a change of leadership. */
+  reset(): void {
+    this.#scan = undefined
+    this.#soon.clear()
+  }
+
+  /** Calls must not overlap. A session is visited by every call until it is no longer due. */
+  async forEach(visit: (session: Session) => void): Promise<void> {
+    const { table, dueAtMs, clock, options } = this.#deps
+    const [nowMs, limitSeconds] = [clock.nowMs(), options.mqttMaxSessionExpirySeconds]
+    if (this.#scan === undefined || nowMs >= this.#scan.horizonMs || limitSeconds !== this.#scan.limitSeconds) {
+      this.#scan = { horizonMs: nowMs + SCAN_INTERVAL_MS, limitSeconds }
+      await forEachPaced(clock, table.sessions.values(), (session) => this.#watch(session), 0.1)
+    }
+    const check = (session: Session): void => {
+      if (table.sessions.get(session.clientId) !== session || !this.#isSoon(session)) this.#soon.delete(session)
+      else if (dueAtMs(session) <= nowMs) visit(session)
+    }
+    await forEachPaced(clock, this.#soon, check, 0.25)
+  }
+
+  #isSoon(session: Session): boolean {
+    return this.#deps.dueAtMs(session) < (this.#scan?.horizonMs ?? -Infinity)
+  }
+
+  #watch(session: Session): void {
+    if (this.#isSoon(session)) this.#soon.add(session)
+  }
+}

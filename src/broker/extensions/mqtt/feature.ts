@@ -1,0 +1,42 @@
+/** MQTT sessions, shared subscriptions, retained messages and wills (docs/client/mqtt.md). */
+import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
+import { mqttOperations } from './operations.ts'
+import { MqttTable } from './table.ts'
+import type { Holdings } from '../protocol-state/holdings.ts'
+
+export const mqttFeature = defineFeature({
+  featureLevel: 1,
+  operations: mqttOperations,
+  tables: ({ owners, holdings }: TableDeps & { readonly holdings: Holdings }) => ({
+    mqttTable: holdings.register('mqtt', new MqttTable((owner) => owners.chargeTo(owner))),
+  }),
+  services: (deps: BasicDeps & Omit<MqttServicesDeps, 'table'> & { readonly mqttTable: MqttTable }) => ({
+    mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })),
+  }),
+  handlers: ({ mqtt }) => mqtt.handlers,
+  remains: ({ mqtt }) => mqtt.shardHost.remains,
+  budgets: {
+    mqttSessions: {
+      size: 'mqttMaxSessionBytes',
+      remedy: 'end unused MQTT sessions',
+      deleteRow: (clientId, { mqtt }) => mqtt.endSession(clientId),
+    },
+    mqttDeliveries: {
+      size: 1 / 2,
+      remedy: 'acknowledge MQTT messages',
+      deleteRow: (clientId, { mqtt }) => mqtt.endSession(clientId),
+    },
+    mqttShares: {
+      size: 1 / 8,
+      remedy: 'unsubscribe from unused shared subscriptions',
+      deleteRow: (key, { mqtt }) => mqtt.endShare(key),
+    },
+    mqttRetained: {
+      size: 'mqttMaxRetainedBytes',
+      isSeparate: true,
+      remedy: 'clear unused retained messages',
+      deleteRow: (topic, { mqtt }) => mqtt.deleteRetained(topic),
+    },
+  },
+})

@@ -1,0 +1,347 @@
+/** The MQTT operations of a node, and the leader's timers for wills, expiry and failed gateways. */
+import { oncePerTurn } from '../../../lib/clock.ts'
+import { forEachPaced } from '../../../lib/pacing.ts'
+import { MQTT_TOPIC } from '../../../message/topic-name.ts'
+import { pollDeadline } from '../../foundation/api/context.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import { DEFERRED } from '../../foundation/api/operation.ts'
+import type { MqttHandlers } from './operations.ts'
+import { hasIdempotencyKey, type MqttAction } from './shapes.ts'
+import { ShardHost, type ShardHostDeps } from './shard-host.ts'
+import { ShardWatcher, type ShardWatcherDeps } from './shard-watcher.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { PLACEMENT_TABLE } from '../protocol-state/placement-table.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Admitted, WritePath } from '../../messaging/produce/write-path.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { DueSessions } from './expiry.ts'
+import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
+import { listSessions } from './listing.ts'
+import { MqttQueue, type MqttQueueDeps } from './queue.ts'
+import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
+import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
+import { ShareDispatcher } from './shares.ts'
+import { deliveryBytes, sessionBytes } from './table.ts'
+import { isReserved } from './topics.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import { HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
+import type { Placements } from '../protocol-state/placements.ts'
+
+export type MqttServicesDeps = MqttQueueDeps &
+  SequencerDeps &
+  Omit<GatewayRegistryDeps, 'checked'> &
+  Omit<ShardHostDeps, 'queue' | 'rules'> &
+  Omit<ShardWatcherDeps, 'isActive' | 'onArrival'> &
+  Omit<SessionRulesDeps, 'queue' | 'shards'> & {
+    readonly cluster: Pick<Cluster, 'watch'>
+    readonly machine: { readonly appliedIndex: number }
+    readonly leadership: Pick<Leadership, 'isReady'>
+    readonly writePath: WritePath
+    readonly placements: Placements
+    readonly owners: Pick<RowOwners, 'ownerOf'>
+  }
+
+/** Limits the jobs of one sweep, so that the failure of a node with many connections leaves room in the log for clients. */
+const JOBS_PER_SWEEP = 4_000
+/** A record without its body and its MQTT properties. */
+const ACTION_BYTES = 192
+/** The cost of authorizing a filter, in the units of `pace`. */
+const FILTER_UNITS = 5
+/** Makes subscriptions count towards the size of an entry that ends or resumes their session. */
+const SUBSCRIPTION_BYTES = 64
+
+function bytesOf(action: MqttAction): number {
+  if (action.kind === 'subscribe') return ACTION_BYTES + action.subscription.filter.length
+  if (action.kind === 'unsubscribe') return ACTION_BYTES + action.filter.length
+  if (action.kind === 'deliver') return ACTION_BYTES + deliveryBytes(action.delivery)
+  if (action.kind !== 'publish') return ACTION_BYTES
+  const { topic, payload, contentType = '', responseTopic = '', correlationData, userProperties = [] } = action.message
+  let bytes = ACTION_BYTES + topic.length + payload.length + contentType.length + responseTopic.length
+  for (const [name, value] of userProperties) bytes += 8 + name.length + value.length
+  return bytes + (correlationData?.length ?? 0)
+}
+
+export class MqttServices implements Lifecycle {
+  readonly handlers: MqttHandlers
+  readonly shardHost: ShardHost
+  readonly #shards: ShardWatcher
+  readonly #deps: MqttServicesDeps
+  readonly #queue: MqttQueue
+  readonly #sequencer: Sequencer
+  readonly #gateways: GatewayRegistry
+  readonly #rules: SessionRules
+  readonly #due: DueSessions
+  readonly #shares: ShareDispatcher
+  readonly #dispatchShares: () => void
+  #sweepJobs = 0
+  #isClosed = false
+
+  constructor(deps: MqttServicesDeps) {
+    this.#deps = deps
+    const queue = (this.#queue = new MqttQueue(deps))
+    const sequencer = (this.#sequencer = new Sequencer(deps))
+    this.#gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
+    const isActive = (): boolean => this.#isLeading
+    const shards = (this.#shards = new ShardWatcher({ ...deps, isActive, onArrival: () => this.#dispatchShares() }))
+    deps.cluster.watch(PLACEMENT_TABLE, () => shards.update())
+    this.#rules = new SessionRules({ ...deps, queue, shards })
+    this.shardHost = new ShardHost({ ...deps, queue, rules: this.#rules })
+    this.#due = new DueSessions({ ...deps, dueAtMs: (session) => this.#rules.dueAtMs(session) })
+    this.#shares = new ShareDispatcher({ ...deps, queue, shards, sequencer, isActive })
+    this.#dispatchShares = oncePerTurn(deps.clock, () => this.#shares.dispatch())
+    this.handlers = { ...queue.handlers, ...this.shardHost.handlers, ...this.#sessionHandlers() }
+  }
+
+  arrived(topic: string): void {
+    if (topic === MQTT_TOPIC) this.#shares.dispatch()
+  }
+
+  applied(command: Command): void {
+    if (command.table !== HOLDINGS_TABLE || command.op !== 'change') return
+    // The gateways must get the full state, because events may have been missed while another group held it.
+    this.roleChanged()
+  }
+
+  roleChanged(): void {
+    this.#gateways.reset()
+    this.#shares.reset()
+    this.#shards.update()
+    this.#due.reset()
+    this.#updateSweeper()
+  }
+
+  /** Ends a session on an administrator's request, and closes its connection. Its will is discarded. */
+  endSession(clientId: string): Promise<void> {
+    return this.#submit(clientId, 0, ({ changes }) => changes.push(['end', clientId]))
+  }
+
+  /** A shared subscription ends with the sessions of its members. */
+  async endShare(key: string): Promise<void> {
+    await Promise.all(Array.from(this.#deps.table.members.get(key) ?? [], ({ clientId }) => this.endSession(clientId)))
+  }
+
+  deleteRetained(topic: string): Promise<void> {
+    return this.#submit(undefined, 0, ({ changes }) => changes.push(['unretain', topic]))
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.roleChanged()
+  }
+
+  #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers'] | keyof ShardHost['handlers']> {
+    const { table, writePath, leadership, placements, clock } = this.#deps
+    const { throttle } = writePath
+    const [queue, rules, shards] = [this.#queue, this.#rules, this.#shards]
+    return {
+      mqttConnect: async (request, context) => {
+        placements.require('mqtt', 'write')
+        const { will } = request
+        const clientId = rules.sessionKey(request.clientId, context)
+        const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
+        if (willAction !== undefined) checkAction(willAction)
+        if (will !== undefined && isReserved(will.message.topic, request.clientId))
+          throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
+        // A will cannot be refused when it is due, so a user who is over its quota has to wait before it sets another.
+        if (will !== undefined && throttle.isActive) await throttle.awaitCredit(context, [MQTT_TOPIC])
+        await queue.create()
+        const previous = table.sessions.get(clientId)
+        if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
+          await this.#gateways.evict(previous.owner)
+        // The client's messages, and a will that this connect publishes, follow those of its earlier connections.
+        await shards.refresh()
+        await this.#submit(
+          clientId,
+          clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
+          (entry) => {
+            // After the deadline the client may have connected elsewhere, and this request must not take over that session.
+            if (clock.monotonicMs() > (context.deadlineMs ?? Infinity))
+              throw brokerError('BROKER_BUSY', 'the connect timed out')
+            rules.connect(entry, request, context)
+          },
+          ownerOf(context),
+        )
+        this.#updateSweeper()
+        const session = table.sessionOf(request)
+        if (session === undefined) throw takenOver()
+        const { username, isResumed, expirySeconds, cursor, cursors } = session
+        const [subscriptions, inflight] = [[...session.subscriptions.values()], [...session.inflight.values()]]
+        const generation = [placements.holderOf('mqtt').epoch, this.#deps.machine.appliedIndex] as const
+        const queues = { end: queue.end, shards: shards.view }
+        return { username, isResumed, expirySeconds, cursor, cursors, subscriptions, inflight, generation, ...queues }
+      },
+
+      mqttUpdate: (request, context, done) => {
+        placements.require('mqtt', 'write')
+        const { actions } = request
+        const clientId = table.sessionOf(request)?.clientId
+        let [bytes, publishes, publishedBytes] = [0, 0, 0]
+        let [subscribes, isKeyed] = [false, false]
+        for (const action of actions) {
+          checkAction(action)
+          bytes += bytesOf(action)
+          subscribes ||= action.kind === 'subscribe'
+          if (action.kind !== 'publish') continue
+          isKeyed ||= hasIdempotencyKey(action.message.userProperties)
+          publishes++
+          publishedBytes += bytesOf(action)
+        }
+        const enqueue = (admitted: Admitted | undefined): void =>
+          this.#sequencer.submit({
+            clientId,
+            isKeyed,
+            owner: ownerOf(context),
+            bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
+            plan(entry) {
+              if (clientId === undefined) throw takenOver()
+              rules.update(entry, request, context)
+            },
+            done: (error) => {
+              const session = table.sessionOf(request)
+              if (error !== undefined || session === undefined) {
+                const failure = error ?? takenOver()
+                return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
+              }
+              const { end } = queue
+              const starts = (subscribes ? actions : []).flatMap((action) => {
+                if (action.kind !== 'subscribe') return []
+                const subscription = session.subscriptions.get(action.subscription.filter)
+                return { from: subscription?.from ?? end, starts: subscription?.starts }
+              })
+              const result = {
+                rejections: session.rejections,
+                starts,
+                shards: subscribes ? shards.view : undefined,
+                end,
+                batchLimit: throttle.batchLimit(context, MQTT_TOPIC),
+              }
+              if (publishes < actions.length) this.#dispatchShares()
+              if (admitted === undefined) return done(undefined, result)
+              writePath.confirm(admitted, (status) => {
+                // MQTT cannot report that no slave has the messages, so the gateway gets an error and repeats the request until
+                // one does.
+                if (status === 'stored') done(undefined, result)
+                else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
+              })
+            },
+          })
+        const submit = (admitted: Admitted | undefined): void => {
+          // A subscription must not match what was acknowledged before it, in any shard.
+          const refreshed = subscribes ? shards.refresh() : undefined
+          if (refreshed === undefined) enqueue(admitted)
+          else void refreshed.then(() => enqueue(admitted))
+        }
+        if (publishes === 0) submit(undefined)
+        else {
+          const usage = { topic: MQTT_TOPIC, messages: publishes, bytes: publishedBytes }
+          writePath.admit(context, [usage], (admitted) =>
+            admitted instanceof Error ? done(admitted) : submit(admitted),
+          )
+        }
+        return DEFERRED
+      },
+
+      mqttDisconnect: async (request) => {
+        placements.require('mqtt', 'write')
+        const session = table.sessionOf(request)
+        if (session === undefined) return leadership.readBarrier().then(() => undefined)
+        if (session.will !== undefined && request.discardsWill !== true) await shards.refresh()
+        await this.#submit(session.clientId, 0, (entry) => rules.disconnect(entry, request))
+        return undefined
+      },
+
+      listMqttSessions: async (request) => {
+        await leadership.readBarrier()
+        if (!placements.allows('mqtt', 'read')) return undefined
+        return placements.reading('mqtt', () => listSessions(this.#deps, rules, request))
+      },
+
+      mqttAuthorize: async ({ filters }, context) => {
+        let isAllowed = true
+        await forEachPaced(
+          clock,
+          filters,
+          (filter) => (isAllowed &&= rules.maySubscribe(context, filter)),
+          FILTER_UNITS,
+        )
+        return isAllowed
+      },
+
+      mqttPoll: ({ gateway, receipt, waitMs, idle }, context) =>
+        placements.reading('mqtt', async () => {
+          if (receipt === undefined) await queue.create()
+          if (idle !== undefined) {
+            const { tokens, cursor } = idle
+            const plan = ({ changes }: Entry): unknown => changes.push(['advance', gateway, tokens, cursor])
+            this.#sequencer.submit({ clientId: undefined, bytes: 4 * tokens.length, plan, done: () => {} })
+          }
+          const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
+          this.#updateSweeper()
+          return { end: queue.end, shards: shards.view, ...events }
+        }),
+    }
+  }
+
+  #submit(
+    clientId: string | undefined,
+    bytes: number,
+    plan: (entry: Entry) => unknown,
+    owner = this.#deps.owners.ownerOf('mqttSessions', clientId ?? ''),
+  ): Promise<void> {
+    // Any of these jobs may publish the session's will, and visit its subscriptions.
+    const session = clientId === undefined ? undefined : this.#deps.table.sessions.get(clientId)
+    const ownBytes =
+      session === undefined
+        ? 0
+        : sessionBytes(session.clientId, session) + SUBSCRIPTION_BYTES * session.subscriptions.size
+    return new Promise((resolve, reject) => {
+      const done = (error: Error | undefined): void => {
+        if (error !== undefined) return reject(error)
+        this.#dispatchShares()
+        resolve()
+      }
+      this.#sequencer.submit({ clientId, owner, bytes: bytes + ownBytes, plan, done })
+    })
+  }
+
+  get #isLeading(): boolean {
+    return !this.#isClosed && this.#deps.leadership.isReady && this.#deps.placements.allows('mqtt', 'write')
+  }
+
+  /** Only a leader with MQTT state needs a timer. */
+  #updateSweeper(): void {
+    const { liveness, size } = this.#gateways
+    if (this.#isLeading && (this.#deps.table.isInUse || size > 0)) liveness.start()
+    else liveness.stop()
+  }
+
+  #sweep(dead: readonly string[]): void {
+    this.#shares.dispatch()
+    if (this.#sweepJobs > 0) return
+    this.#sweepJobs++
+    void this.#submitDue(dead).finally(() => this.#sweepJobs--)
+  }
+
+  /** Each job checks its condition again when it is planned. */
+  async #submitDue(dead: readonly string[]): Promise<void> {
+    const { table, clock } = this.#deps
+    let count = 0
+    // A job that fails is repeated by a later sweep.
+    const submit = (clientId: string | undefined, plan: (entry: Entry) => unknown): void => {
+      if (count++ >= JOBS_PER_SWEEP || !this.#isLeading) return
+      this.#sweepJobs++
+      const ended = (): void => void this.#sweepJobs--
+      this.#submit(clientId, 0, plan).then(ended, ended)
+    }
+    for (const gateway of dead) {
+      for (const [token, { clientId }] of table.gateways.get(gateway) ?? [])
+        submit(clientId, (entry) => this.#rules.disconnect(entry, { gateway, token }))
+    }
+    await this.#due.forEach(({ clientId }) => submit(clientId, (entry) => this.#rules.expire(entry, clientId)))
+    const expired = table.retained.expired(clock.nowMs(), JOBS_PER_SWEEP)
+    if (expired.length > 0)
+      submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
+  }
+}

@@ -1,0 +1,209 @@
+/** The operations of the MQTT gateway. */
+import * as field from '../../foundation/api/fields.ts'
+import {
+  arrayOf,
+  between,
+  isBoolean,
+  isCount,
+  isInteger,
+  isNumber,
+  isString,
+  maybe,
+  shape,
+} from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import {
+  byHandler,
+  forAnyUser,
+  noPermissions,
+  onCluster,
+  onMqttTopic,
+  toConnectMqtt,
+} from '../../foundation/api/permissions.ts'
+import { bytes, none, pairs } from '../../foundation/api/shapes.ts'
+import {
+  MqttAction,
+  mqttConnection,
+  MqttEvents,
+  MqttMessage,
+  MqttRejection,
+  MqttSessionState,
+  MqttShards,
+  MqttStart,
+  positions,
+  seconds,
+} from './shapes.ts'
+import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import { Attempt } from '../protocol-state/shapes.ts'
+
+const outcomes = {
+  rejections: pairs(isCount, MqttRejection),
+  /** The request's messages are before this queue offset. */
+  end: isCount,
+  /** Under a quota: how much the next request should publish at most. */
+  batchLimit: maybe(shape({ messages: isCount, bytes: isCount })),
+}
+/** For a read of a shard other than the holder's. */
+const ofShard = { shard: maybe(isCount) }
+
+export const mqttOperations = defineOperations({
+  /** Creates, resumes or takes over the user's session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
+  mqttConnect: operation({
+    request: shape({
+      ...mqttConnection,
+      clientId: field.clientId,
+      isClean: isBoolean,
+      /** The client's Maximum Packet Size. */
+      packetBytesMax: maybe(isCount),
+      expirySeconds: seconds,
+      will: maybe(shape({ message: MqttMessage, delaySeconds: seconds })),
+    }),
+    result: MqttSessionState,
+    placement: 'leader',
+    permissions: ({ will }) => (will === undefined ? [toConnectMqtt] : onMqttTopic(will.message.topic, 'Pub')),
+  }),
+  /**
+   * Applies a connection's actions atomically, once for each `sequence`. Each is authorized on its own: `rejections` are by
+   * position in `actions`. `starts` has one item for each subscription. The publishes follow `after` in other shards.
+   * `BROKER_NOT_FOUND`: the session was taken over.
+   */
+  mqttUpdate: operation({
+    request: shape({
+      ...mqttConnection,
+      sequence: isCount,
+      actions: arrayOf(MqttAction, 4_096),
+      after: maybe(positions),
+    }),
+    result: shape({ ...outcomes, starts: arrayOf(MqttStart), shards: maybe(MqttShards) }),
+    placement: 'leader',
+    ...byHandler('a session of the connection, and the permission for each action'),
+  }),
+  /**
+   * Stores publishes in a shard, once for each `sendId`. `BROKER_QUEUE_MOVED`: they are not stored, and the shard takes no more.
+   * `BROKER_NOT_FOUND`: a later `generation` of the client has published.
+   */
+  mqttPublish: operation({
+    request: shape({
+      shard: isCount,
+      clientId: field.clientId,
+      generation: Attempt,
+      sendId: field.name,
+      after: positions,
+      messages: arrayOf(MqttMessage, 4_096),
+    }),
+    result: shape(outcomes),
+    placement: 'leader',
+    ...byHandler('the permission for each message'),
+  }),
+  /**
+   * The holder asks a shard for its end, and waits up to `waitMs` while that is `queueOffset`. With `closing`, it also asks whether the
+   * end is final, and whether the shard's consumer groups or `groups` have unread messages. `remedy` is for the shard's operator.
+   */
+  mqttPollShard: operation({
+    request: shape({
+      shard: isCount,
+      queueOffset: isCount,
+      waitMs: isInteger,
+      /** The holder's topic, whose settings a new shard gets. */
+      config: maybe(isTopicConfig),
+      closing: maybe(shape({ groups: arrayOf(field.name, field.LIST_LENGTH_MAX), remedy: maybe(field.shortText) })),
+    }),
+    result: shape({ start: isCount, end: isCount, isSealed: isBoolean, isUnread: isBoolean }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /**
+   * A page of the sessions whose key contains `search`, in any case. Absent unless this group holds the sessions. `key` names a row of
+   * the budget `mqttSessions`. `filters` are the starts of the first few subscriptions.
+   */
+  listMqttSessions: operation({
+    request: shape({ search: field.shortText, offset: isCount, limit: between(0, 200) }),
+    result: maybe(
+      shape({
+        total: isCount,
+        connected: isCount,
+        sessions: arrayOf(
+          shape({
+            key: isString,
+            clientId: isString,
+            username: isString,
+            disconnectedAtMs: maybe(isNumber),
+            expiresAtMs: maybe(isNumber),
+            subscriptions: isCount,
+            filters: arrayOf(isString),
+            unacknowledged: isCount,
+            hasWill: isBoolean,
+          }),
+        ),
+      }),
+    ),
+    placement: 'leader',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+  /** Whether the user may still subscribe to all `filters`. */
+  mqttAuthorize: operation({
+    request: shape({ filters: arrayOf(field.mqttString, field.LIST_LENGTH_MAX) }),
+    result: isBoolean,
+    placement: 'node',
+    ...forAnyUser("it only reports the user's own permissions"),
+  }),
+  mqttDisconnect: operation({
+    request: shape({
+      ...mqttConnection,
+      discardsWill: maybe(isBoolean),
+      expirySeconds: maybe(seconds),
+      /** One for each shard, the holder's included. */
+      cursors: maybe(positions),
+    }),
+    result: none,
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** Renews a gateway's lease and waits for its events. The sessions in `idle` have nothing to receive before `cursor`. */
+  mqttPoll: operation({
+    request: shape({
+      gateway: field.name,
+      receipt: maybe(field.shortText),
+      waitMs: isInteger,
+      idle: maybe(shape({ tokens: arrayOf(isCount, 1_048_576), cursor: isCount })),
+    }),
+    result: MqttEvents,
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** Reads the MQTT queue. At its end, waits up to `waitMs`. With `filters`, it may skip messages that match none of them. */
+  mqttRead: operation({
+    request: shape({
+      ...ofShard,
+      queueOffset: isCount,
+      waitMs: maybe(isInteger),
+      filters: maybe(arrayOf(field.mqttString, field.LIST_LENGTH_MAX)),
+    }),
+    result: shape({ slices: arrayOf(bytes), nextQueueOffset: isCount, end: isCount }),
+    placement: 'replica',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** The records at the first few `queueOffsets`; undefined for one that no longer exists. */
+  mqttFetch: operation({
+    request: shape({ ...ofShard, queueOffsets: arrayOf(isCount, 1_024) }),
+    result: shape({ records: arrayOf(maybe(bytes)) }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** A page of the queue offsets in `[from, to)` of the retained messages that match `filter`. `next` continues it. */
+  mqttListRetained: operation({
+    request: shape({ filter: field.mqttString, from: isCount, to: isCount }),
+    result: shape({ queueOffsets: arrayOf(isCount), next: maybe(isCount) }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+})
+
+export type MqttHandlers = Handlers<typeof mqttOperations>

@@ -1,0 +1,179 @@
+/**
+ * Turns MQTT requests into log entries. Whether a record is appended depends on the client's session: a repeated QoS 2 publish and a
+ * will that was already sent must not be. A request is therefore planned only while no entry in flight changes that session. The
+ * requests of other clients do not wait for it, and those that arrive while the pipeline is full share the next entry.
+ */
+import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { FairShares } from '../../../lib/fair-shares.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { SharedEntry, WritePath } from '../../messaging/produce/write-path.ts'
+import { type Change, mqttCommand } from './table.ts'
+import type { Growth } from '../../foundation/common/budgets.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { Reservation, RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Placements } from '../protocol-state/placements.ts'
+
+export interface Entry {
+  readonly changes: Change[]
+  readonly records: SharedEntry
+  /** Holds room for the current job in its owner's budgets. Returns `BROKER_LIMIT_EXCEEDED` if there is none. */
+  readonly reserve: (growth: Growth) => Error | undefined
+}
+
+export interface Job {
+  /** The session that it changes, if any. */
+  readonly clientId: string | undefined
+  /** It depends on the deduplication window, which the keyed jobs of other clients change too. */
+  readonly isKeyed?: boolean
+  /** Who is charged for what it adds. Owners share the queue and each entry equally. */
+  readonly owner?: string | undefined
+  readonly bytes: number
+  /** Adds to `entry`. It may throw only before it has done so. */
+  plan(entry: Entry): void
+  /** Without an error, the entry is applied and no later job of its session is planned yet. */
+  done(error: Error | undefined): void
+}
+
+export interface SequencerDeps {
+  readonly writePath: Pick<WritePath, 'openEntry'>
+  readonly owners: Pick<RowOwners, 'reserve'>
+  readonly placements: Pick<Placements, 'refusal'>
+  readonly clock: Clock
+  readonly fatal: (error: Error) => void
+  readonly options: { readonly maxInFlightBytes: number }
+}
+
+const ENTRY_BYTES = 1 << 20
+/** Makes small jobs count, so that an entry's size bounds the time to plan it. */
+const JOB_BYTES = 512
+/** Every entry has a fixed cost on each replica, so a deeper pipeline only makes them smaller. */
+const ENTRIES_MAX = 2
+
+export class Sequencer {
+  readonly #deps: SequencerDeps
+  readonly #schedule: () => void
+  #jobs: Job[] = []
+  #bytes = new FairShares()
+  /** The jobs of each entry in flight. */
+  readonly #inFlight = new Set<readonly Job[]>()
+  /** An entry has timed out and may still commit. */
+  #isUncertain = false
+
+  constructor(deps: SequencerDeps) {
+    this.#deps = deps
+    this.#schedule = oncePerTurn(deps.clock, () => {
+      if (this.#mayStart) this.#run().catch((error: unknown) => deps.fatal(toError(error)))
+    })
+  }
+
+  submit(job: Job): void {
+    const { owner = BROKER_OWNER } = job
+    if (!this.#bytes.fits(owner, 0, this.#deps.options.maxInFlightBytes))
+      return job.done(brokerError('BROKER_BUSY', `${this.#bytes.total} bytes of MQTT requests are waiting for the log`))
+    this.#jobs.push(job)
+    this.#bytes.add(owner, JOB_BYTES + job.bytes)
+    this.#schedule()
+  }
+
+  /** An entry that is much smaller than the one in flight would cost more than it saves. */
+  get #mayStart(): boolean {
+    if (this.#inFlight.size >= (this.#isUncertain ? 1 : ENTRIES_MAX)) return false
+    const [first] = this.#inFlight
+    return this.#jobs.length > 0 && (this.#jobs.length >= (first?.length ?? 0) || this.#bytes.total >= ENTRY_BYTES)
+  }
+
+  async #run(): Promise<void> {
+    const refusal = this.#deps.placements.refusal('mqtt', 'write')
+    if (refusal !== undefined) return this.#failAll(refusal)
+    const isUncertain = this.#isUncertain
+    const jobs = isUncertain ? [] : this.#take()
+    if (jobs.length === 0 && !isUncertain) return
+    this.#inFlight.add(jobs)
+    if (isUncertain) {
+      // Once an empty entry is applied, every earlier one is either applied or lost.
+      const failure = await this.#propose([], this.#deps.writePath.openEntry())
+      if (failure === undefined) this.#isUncertain = false
+      else this.#failAll(failure)
+    } else {
+      if (this.#jobs.length > 0) this.#schedule()
+      await this.#commit(jobs)
+    }
+    this.#inFlight.delete(jobs)
+    this.#schedule()
+  }
+
+  #failAll(error: Error): void {
+    this.#bytes = new FairShares()
+    for (const job of this.#jobs.splice(0)) job.done(error)
+  }
+
+  async #commit(jobs: readonly Job[]): Promise<void> {
+    const reservations: Reservation[] = []
+    let [owner, payer] = [BROKER_OWNER, BROKER_OWNER]
+    const reserve = (growth: Growth): Error | undefined => {
+      const reservation = this.#deps.owners.reserve(owner, growth)
+      if (reservation instanceof Error) return reservation
+      reservations.push(reservation)
+      return undefined
+    }
+    const entry: Entry = { changes: [], records: this.#deps.writePath.openEntry(), reserve }
+    const rejections = new Map<Job, Error>()
+    for (const job of jobs) {
+      owner = job.owner ?? BROKER_OWNER
+      if (owner !== payer) entry.changes.push(['charge', (payer = owner)])
+      try {
+        job.plan(entry)
+      } catch (error) {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        rejections.set(job, toError(error))
+      }
+    }
+    // Even an empty entry is proposed: it confirms that the jobs saw the state of the current leader.
+    const failure = await this.#propose(entry.changes, entry.records)
+    // Releasing is safe even if the outcome is unknown, because no further job is planned until it is known.
+    for (const reservation of reservations) reservation.release()
+    for (const job of jobs) job.done(failure ?? rejections.get(job))
+  }
+
+  async #propose(changes: readonly Change[], records: SharedEntry): Promise<Error | undefined> {
+    try {
+      await records.store(mqttCommand(changes))
+      return undefined
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      if (errorCode(error) === 'BROKER_OUTCOME_UNKNOWN') this.#isUncertain = true
+      return toError(error)
+    }
+  }
+
+  #take(): Job[] {
+    const taken: Job[] = []
+    const left: Job[] = []
+    const clients = new Set<string | undefined>()
+    let isKeyedInFlight = false
+    for (const jobs of this.#inFlight) {
+      for (const { clientId, isKeyed = false } of jobs) {
+        clients.add(clientId)
+        isKeyedInFlight ||= isKeyed
+      }
+    }
+    const bytes = new FairShares()
+    const shareBytes = ENTRY_BYTES / this.#bytes.owners
+    for (const job of this.#jobs) {
+      const { clientId, owner = BROKER_OWNER } = job
+      // A large job gets an entry of its own, so that no other fails with it if it is too large.
+      const fits = taken.length === 0 || bytes.total + JOB_BYTES + job.bytes <= ENTRY_BYTES
+      const mustWait = (clientId !== undefined && clients.has(clientId)) || (isKeyedInFlight && job.isKeyed === true)
+      if (!fits || bytes.of(owner) >= shareBytes || mustWait) left.push(job)
+      else {
+        taken.push(job)
+        bytes.add(owner, JOB_BYTES + job.bytes)
+        this.#bytes.add(owner, -JOB_BYTES - job.bytes)
+      }
+      if (bytes.total < ENTRY_BYTES) clients.add(clientId)
+    }
+    this.#jobs = left
+    return taken
+  }
+}

@@ -1,0 +1,266 @@
+/** On the leader: assigns the messages of each shared subscription to its connected members in turn (MQTT 5 §4.8.2). */
+import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { forEachPaced, pace } from '../../../lib/pacing.ts'
+import { awaitedQueueOffset, cursorIn, positionOf, shardOf } from './positions.ts'
+import type { ShardQueue, ShardWatcher } from './shard-watcher.ts'
+import type { MqttQueue } from './queue.ts'
+import { MqttRecord, recordsIn } from './records.ts'
+import type { Sequencer } from './sequencer.ts'
+import type { Change, MqttTable, Session, Share } from './table.ts'
+import { filterOfShare, matches, matchUnits, plainFilter } from './topics.ts'
+
+export interface ShareDispatcherDeps {
+  readonly table: MqttTable
+  readonly queue: MqttQueue
+  readonly shards: Pick<ShardWatcher, 'all'>
+  readonly sequencer: Sequencer
+  /** Whether this node leads the group that holds the MQTT state. */
+  readonly isActive: () => boolean
+  readonly clock: Clock
+  readonly fatal: (error: Error) => void
+}
+
+interface Progress {
+  /** By shard: no message from the share's cursor up to this queue offset matches. */
+  readonly scanned: Map<number, number>
+  turn: number
+  isRunning: boolean
+  /** Something may have changed since the current pass over the shards began. */
+  isStale: boolean
+}
+
+type Queue = Omit<ShardQueue, 'endAtMs'>
+
+type Heading = Pick<MqttRecord, 'queueOffset' | 'after' | 'storedMs'> & { readonly topic: string }
+
+function headingOf(record: Buffer): Heading {
+  const { queueOffset, topic = '', after, storedMs } = new MqttRecord(record)
+  return { queueOffset, topic, after, storedMs }
+}
+
+interface Topics {
+  readonly topics: readonly Heading[]
+  readonly next: number
+}
+
+/** Assignments that a member has not taken yet. A slow member holds back no more than these. */
+const ASSIGNMENTS_MAX = 64
+/** Limits the size of an `assign` change, which repeats the client id for each message. A client id may have 65,535 bytes. */
+const CHANGE_BYTES = 65_536
+const assignmentBytes = ({ clientId }: Session): number => 32 + clientId.length
+/** The cursor of a share without matching messages is stored at this interval, which bounds a new leader's scan. */
+const CURSOR_LAG_MAX = 10_000
+/** The cost of starting a share, in the units of `pace`. */
+const START_UNITS = 5
+const SCAN_COUNT = 512
+const CACHE_BYTES = 1 << 20
+/** The cost of a cache entry in addition to its topic. */
+const TOPIC_BYTES = 256
+
+export class ShareDispatcher {
+  readonly #deps: ShareDispatcherDeps
+  /** Keyed by the member set, which lives as long as its share. */
+  #progress = new WeakMap<ReadonlySet<Session>, Progress>()
+  /** Recent topics by position, so that a message is decoded once for all shares. */
+  readonly #topics = new Map<number, Heading>()
+  #cacheBytes = 0
+  #dispatch: 'idle' | 'running' | 'repeat' = 'idle'
+  #lastRead: Promise<unknown> = Promise.resolve()
+
+  constructor(deps: ShareDispatcherDeps) {
+    this.#deps = deps
+  }
+
+  reset(): void {
+    this.#progress = new WeakMap()
+    this.#clearCache()
+  }
+
+  /** Starts the shares that have messages and a member with capacity. */
+  dispatch(): void {
+    const { table, isActive, clock } = this.#deps
+    if (table.members.size === 0) return this.#clearCache()
+    if (!isActive()) return
+    if (this.#dispatch !== 'idle') return void (this.#dispatch = 'repeat')
+    this.#dispatch = 'running'
+    void forEachPaced(clock, table.members, ([key, members]) => this.#start(key, members), START_UNITS).finally(() => {
+      const isRepeated = this.#dispatch === 'repeat'
+      this.#dispatch = 'idle'
+      if (isRepeated) this.dispatch()
+    })
+  }
+
+  #start(key: string, members: ReadonlySet<Session>): void {
+    const progress = this.#progress.get(members) ?? { scanned: new Map(), turn: 0, isRunning: false, isStale: false }
+    progress.isStale = true
+    if (progress.isRunning) return
+    this.#progress.set(members, progress)
+    // A failed read or proposal is retried by the next periodic call.
+    this.#run(key, members, progress).catch((error: unknown) => {
+      if (errorCode(error) === 'RMQ_ASSERTION') this.#deps.fatal(toError(error))
+    })
+  }
+
+  async #run(key: string, members: ReadonlySet<Session>, progress: Progress): Promise<void> {
+    const { queue, shards } = this.#deps
+    progress.isRunning = true
+    try {
+      while (progress.isStale) {
+        progress.isStale = false
+        if (await this.#step(key, members, progress, 0, queue)) progress.isStale = true
+        for (const [id, shard] of shards.all)
+          if (shard.isReachable && (await this.#step(key, members, progress, id, shard))) progress.isStale = true
+      }
+    } finally {
+      progress.isRunning = false
+    }
+  }
+
+  /** Assigns the next messages of one shard. Returns false if there was nothing to do. */
+  async #step(
+    key: string,
+    members: ReadonlySet<Session>,
+    progress: Progress,
+    shard: number,
+    queue: Queue,
+  ): Promise<boolean> {
+    const { table, sequencer, isActive, clock } = this.#deps
+    const share = table.shares.get(key)
+    if (!isActive() || table.members.get(key) !== members || share === undefined) return false
+    const scanned = scannedIn(share, progress, shard)
+    if (share.returned.length === 0 && scanned >= queue.end) return false
+    const slots = slotsOf(members, progress.turn)
+    if (slots.length === 0) return false
+    const topics = await this.#topicsFrom(shard, queue, scanned, plainFilter(filterOfShare(key)), slots.length)
+    const change = this.#plan(key, share, slots, progress, shard, topics)
+    if (change === undefined) {
+      if (scannedIn(share, progress, shard) === scanned) return false
+      await nextTurn(clock)
+      return true
+    }
+    await new Promise<void>((resolve, reject) => {
+      const done = (error: Error | undefined): void => (error === undefined ? resolve() : reject(error))
+      sequencer.submit({
+        clientId: undefined,
+        bytes: slots.reduce((sum, member) => sum + assignmentBytes(member), key.length),
+        plan: ({ changes }) => changes.push(change),
+        done,
+      })
+    })
+    return true
+  }
+
+  #plan(
+    key: string,
+    share: Share,
+    slots: readonly Session[],
+    progress: Progress,
+    shard: number,
+    { topics, next }: Topics,
+  ): Change | undefined {
+    const free = [...slots]
+    const messages: (readonly [clientId: string, queueOffset: number])[] = []
+    const assign = (queueOffset: number, bytes: number): boolean => {
+      const at = free.findIndex(({ packetBytesMax }) => packetBytesMax >= bytes)
+      return at >= 0 && messages.push([free.splice(at, 1)[0]?.clientId ?? '', queueOffset]) > 0
+    }
+    // A returned message waits for a member whose packet size limit allows it. If none is left, another member discards it.
+    const bytesMax = share.returned.length === 0 ? 0 : this.#deps.table.packetBytesMaxOf(key)
+    const isBlocked = !share.returned.every(([queueOffset, bytes]) => assign(queueOffset, Math.min(bytes, bytesMax)))
+    const filter = plainFilter(filterOfShare(key))
+    let end = next
+    for (const heading of topics) {
+      const { queueOffset, topic } = heading
+      if (topic === '' || !matches(filter, topic)) continue
+      if (isBlocked || !this.#isDue(heading, share, progress) || !assign(positionOf(shard, queueOffset), 0)) {
+        end = queueOffset
+        break
+      }
+    }
+    const cursor = cursorIn(share, shard)
+    if (messages.length === 0) {
+      progress.scanned.set(shard, end)
+      if (end - cursor < CURSOR_LAG_MAX) return undefined
+    }
+    progress.turn += messages.length
+    return ['assign', key, positionOf(shard, cursor), positionOf(shard, end), messages]
+  }
+
+  /** Whether the earlier messages of its publisher in other shards have been assigned. */
+  #isDue({ after, storedMs }: Heading, share: Share, progress: Progress): boolean {
+    const { queue, shards, clock } = this.#deps
+    return after.every((position) => {
+      const shard = shardOf(position)
+      const known = shard === 0 ? { end: queue.end, endAtMs: clock.nowMs() } : shards.all.get(shard)
+      return known === undefined || scannedIn(share, progress, shard) >= awaitedQueueOffset(position, storedMs, known)
+    })
+  }
+
+  /** One read at a time: the shares that wait for the same messages then find them in the cache. */
+  #topicsFrom(shard: number, queue: Queue, from: number, filter: string, wanted: number): Promise<Topics> {
+    const { clock } = this.#deps
+    const topics = this.#lastRead.then(async () => {
+      await pace(clock, START_UNITS + Math.min(SCAN_COUNT, Math.max(0, queue.end - from)) * matchUnits(filter, ''))
+      return queue.end - from > SCAN_COUNT
+        ? this.#findTopics(queue, from, filter, wanted)
+        : this.#readTopics(shard, queue, from)
+    })
+    this.#lastRead = topics.catch(() => undefined)
+    return topics
+  }
+
+  /** For a share that is far behind, and so has no use for what the others have read. */
+  async #findTopics(queue: Queue, from: number, filter: string, wanted: number): Promise<Topics> {
+    const count = Math.min(SCAN_COUNT, Math.max(ASSIGNMENTS_MAX, wanted))
+    const { slices, nextQueueOffset } = await queue.readMatching(from, [filter], count)
+    return { topics: Array.from(recordsIn(slices), headingOf), next: nextQueueOffset }
+  }
+
+  async #readTopics(shard: number, queue: Queue, from: number): Promise<Topics> {
+    const topics: Heading[] = []
+    const first = positionOf(shard, from)
+    for (let next; topics.length < SCAN_COUNT && (next = this.#topics.get(first + topics.length)) !== undefined; )
+      topics.push(next)
+    if (topics.length > 0) return { topics, next: from + topics.length }
+    const { slices, nextQueueOffset } = await queue.read(from, SCAN_COUNT)
+    for (const [position, { topic }] of this.#topics) {
+      if (this.#cacheBytes <= CACHE_BYTES) break
+      this.#topics.delete(position)
+      this.#cacheBytes -= TOPIC_BYTES + topic.length
+    }
+    for (const heading of Array.from(recordsIn(slices), headingOf)) {
+      const position = positionOf(shard, heading.queueOffset)
+      topics.push(heading)
+      if (!this.#topics.has(position)) this.#cacheBytes += TOPIC_BYTES + heading.topic.length
+      this.#topics.set(position, heading)
+    }
+    return { topics, next: nextQueueOffset }
+  }
+
+  #clearCache(): void {
+    this.#topics.clear()
+    this.#cacheBytes = 0
+  }
+}
+
+const scannedIn = (share: Share, { scanned }: Progress, shard: number): number =>
+  Math.max(scanned.get(shard) ?? 0, cursorIn(share, shard))
+
+/** The member for each of the next messages: round robin among those with capacity. */
+function slotsOf(members: ReadonlySet<Session>, turn: number): Session[] {
+  const connected = [...members].filter(({ owner }) => owner !== undefined)
+  const first = turn % Math.max(1, connected.length)
+  const rotated = [...connected.slice(first), ...connected.slice(0, first)]
+  const slots: Session[] = []
+  let bytes = 0
+  for (let round = 0; round < ASSIGNMENTS_MAX; round++) {
+    for (const member of rotated) {
+      if (member.assignments.length + round >= ASSIGNMENTS_MAX) continue
+      slots.push(member)
+      bytes += assignmentBytes(member)
+      if (bytes >= CHANGE_BYTES) return slots
+    }
+  }
+  return slots
+}

@@ -1,0 +1,31 @@
+/** Which group holds the MQTT and JMS state of a cluster. The feature `placement` changes that. */
+import { defineFeature } from '../../foundation/api/feature.ts'
+import { Holdings, type HoldingsDeps } from './holdings.ts'
+import { holderOperations } from './operations.ts'
+import { placementCommands, PlacementTable } from './placement-table.ts'
+import { Placements, type PlacementsDeps } from './placements.ts'
+import { PLACEMENT_NAMES } from './shapes.ts'
+
+export const holderFeature = defineFeature({
+  featureLevel: 1,
+  operations: holderOperations,
+  tables: (deps: HoldingsDeps) => ({ placementTable: new PlacementTable(), holdings: new Holdings(deps) }),
+  services: (deps: PlacementsDeps) => ({ placements: new Placements(deps) }),
+  handlers: ({ proposals }) => ({
+    async reportShard({ id, state }) {
+      await proposals.command(placementCommands.advanceShard(id, state))
+    },
+  }),
+  metrics: [
+    {
+      name: 'raftmq_placement_state',
+      type: 'gauge',
+      help: 'Always 1. `state` is what this group does with the MQTT or JMS state that `placement` names, such as `held` or `vacant`.',
+      samples: ({ placements }) =>
+        PLACEMENT_NAMES.map((name) => ({
+          labels: { placement: name, state: placements.holdingOf(name).state },
+          value: 1,
+        })),
+    },
+  ],
+})

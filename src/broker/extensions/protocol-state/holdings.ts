@@ -1,0 +1,209 @@
+/**
+ * The replicated table of what this group does with each placement (`HoldingState`), and the contract with the tables that move.
+ *
+ * Only the holder starts a new epoch, and it names the next holder in its own log before that one serves anything. There is
+ * therefore at most one holder at any time, however stale the cluster-wide table is.
+ */
+import { assert, present } from '../../../lib/assert.ts'
+import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import type { TableDeps } from '../../foundation/api/feature.ts'
+import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from './shapes.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+
+/** `value` is JSON data. `owner` is charged for it. */
+export type MovedRow = readonly [key: string, owner: string, value: unknown]
+
+/**
+ * Starts the keys of the rows that carry what other features keep for a topic, such as consumer offsets. The topic and a space
+ * follow. The keys of a `Movable` must sort after these.
+ */
+export const QUEUE_ROW = '0'
+
+export interface HoldingsDeps {
+  readonly owners: Pick<TableDeps['owners'], 'chargeTo'>
+  readonly topics: Pick<Topics, 'get'>
+}
+
+/** State that can move between groups: rows of a table, and topics with one queue. */
+export interface Movable {
+  /** Whether a topic of this name is part of the state. */
+  ownsTopic(topic: string): boolean
+  /** Every such name starts with it. */
+  readonly topicPrefix: string
+  /** The rows whose key is above `after`, in key order, which is also the order in which they are imported. */
+  exportRows(after: string, ownerOf: TableDeps['owners']['ownerOf']): Iterable<MovedRow>
+  /** Called during apply, after the topics are copied. */
+  importRow(key: string, value: unknown, timestampMs: number): void
+  /** The rows that do not disappear with the topics. */
+  readonly leftovers?: { keys(): Iterable<string>; discard(key: string): void }
+}
+
+export interface Holding {
+  readonly state: HoldingState
+  readonly epoch: number
+  /** See `Holder`. */
+  readonly origin: string
+  /** The group that holds the placement, or will if the move completes. */
+  readonly target: string
+}
+
+interface Row extends Holding {
+  /** While receiving. */
+  readonly attempt?: Attempt
+  /** While receiving: the key of the last imported row. */
+  readonly cursor?: string | undefined
+  /** While receiving: the first parts of a page, in base64. */
+  readonly partial?: readonly string[] | undefined
+}
+
+/** A part of a page of `MovedRow`s in JSON. A page has several parts if a single row is too large for an entry. */
+export interface PagePart {
+  readonly name: PlacementName
+  readonly epoch: number
+  /** The cursor at which the page starts. */
+  readonly after: string
+  readonly attempt: Attempt
+  readonly position: number
+  readonly isLast: boolean
+  readonly bytes: Buffer
+}
+
+interface Changes {
+  /** Returns false unless the row is `from`. */
+  change: {
+    readonly name: PlacementName
+    readonly from: Pick<Holding, 'state' | 'epoch'> | undefined
+    readonly to: Holding | undefined
+  }
+  /** Makes a later attempt the current one. */
+  attempt: { readonly name: PlacementName; readonly epoch: number; readonly attempt: Attempt }
+  /** Returns false if the part does not continue the copy. */
+  import: PagePart
+  discard: { readonly name: PlacementName; readonly keys: readonly string[] }
+  /** Changes nothing. Once it is applied, so is everything that was proposed before (`sealQueueCommand`). */
+  sealQueue: unknown
+  /** See `restartQueueCommand`. */
+  restartQueue: unknown
+}
+
+export const HOLDINGS_TABLE = 'holdings'
+
+export const holdingCommand = <Op extends keyof Changes>(op: Op, change: Changes[Op]): Command => ({
+  table: HOLDINGS_TABLE,
+  op,
+  args: [change],
+})
+
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote in a group of this cluster
+export const trusted = (value: unknown): never => value as never
+
+export class Holdings extends RowTable<Row> implements ReplicatedTable {
+  readonly name = HOLDINGS_TABLE
+  readonly budget = { exempt: 'it has one row for each placement, and imported rows were admitted by their source' }
+  /** Set by the feature that moves placements, because it needs the tables of later features. */
+  importQueueRow: (topic: string, row: unknown, at: AppliedAt) => void = () => {}
+  readonly #movables = new Map<PlacementName, Movable>()
+  readonly #deps: HoldingsDeps
+
+  constructor(deps: HoldingsDeps) {
+    super({ exempt: 'one row for each placement' }, { decode: trusted })
+    this.#deps = deps
+  }
+
+  /** Declares the state of a placement. Called while the tables are built. */
+  register<State extends Movable>(name: PlacementName, state: State): State {
+    this.#movables.set(name, state)
+    return state
+  }
+
+  movable(name: PlacementName): Movable {
+    return present(this.#movables.get(name), 'the state of a placement')
+  }
+
+  /** The placement of which the topic is a part. A topic with several queues is an ordinary one that only has such a name. */
+  placementOf(topic: string): PlacementName | undefined {
+    for (const [name, state] of this.#movables) {
+      if (!state.ownsTopic(topic)) continue
+      const { readQueueNums = 1, writeQueueNums = 1 } = this.#deps.topics.get(topic) ?? {}
+      return readQueueNums === 1 && writeQueueNums === 1 ? name : undefined
+    }
+    return undefined
+  }
+
+  closesQueue(topic: string): boolean {
+    const name = this.stored.size === 0 ? undefined : this.placementOf(topic)
+    const { state = 'held' } = (name && this.stored.get(name)) ?? {}
+    return state !== 'held' && state !== 'copying'
+  }
+
+  /** Undefined if this group has taken part in no move. */
+  get(name: PlacementName): Row | undefined {
+    return this.stored.get(name)
+  }
+
+  /** The command that replaces the current row. Its result is false if another change is applied first. */
+  commandToChange(name: PlacementName, to: Holding | undefined): Command {
+    const row = this.stored.get(name)
+    return holdingCommand('change', { name, from: row && { state: row.state, epoch: row.epoch }, to })
+  }
+
+  apply(op: string, [change]: readonly unknown[], at: { readonly timestampMs: number }): unknown {
+    const handlers: Readonly<Record<string, (change: never, timestampMs: number) => unknown>> = this.#changes
+    return (handlers[op] ?? unknownOperation(this.name, op))(trusted(change), at.timestampMs)
+  }
+
+  readonly #changes: { readonly [Op in keyof Changes]: (change: Changes[Op], timestampMs: number) => unknown } = {
+    change: ({ name, from, to }) => {
+      const row = this.stored.get(name)
+      if (row?.state !== from?.state || row?.epoch !== from?.epoch) return false
+      if (to === undefined) this.stored.delete(name)
+      else this.stored.set(name, to)
+      return true
+    },
+    attempt: ({ name, epoch, attempt }) => {
+      const row = this.stored.get(name)
+      if (row?.state === 'receiving' && row.epoch === epoch && compareAttempts(attempt, row.attempt) > 0)
+        this.stored.set(name, { ...row, attempt, partial: undefined })
+    },
+    import: ({ name, epoch, attempt, after, position, isLast, bytes }, timestampMs) => {
+      const row = this.stored.get(name)
+      if (row?.state !== 'receiving' || row.epoch !== epoch || compareAttempts(attempt, row.attempt) !== 0) return false
+      const { cursor: expected = '', partial: parts = [] } = row
+      if (expected !== after || parts.length !== position) return false
+      if (!isLast) {
+        this.stored.set(name, { ...row, partial: [...parts, bytes.toString('base64')] })
+        return true
+      }
+      const text = Buffer.concat([...parts.map((part) => Buffer.from(part, 'base64')), bytes]).toString()
+      const rows: readonly MovedRow[] = trusted(JSON.parse(text))
+      let cursor = after
+      for (const [key, owner, value] of rows) {
+        assert(key > cursor, 'the rows of a page are in key order')
+        cursor = key
+        this.#deps.owners.chargeTo(owner)
+        const topic = key.startsWith(QUEUE_ROW) ? key.slice(QUEUE_ROW.length, key.indexOf(' ')) : undefined
+        if (topic === undefined) this.movable(name).importRow(key, value, timestampMs)
+        else if (this.#deps.topics.get(topic) !== undefined) this.importQueueRow(topic, value, { timestampMs })
+      }
+      this.stored.set(name, { ...row, cursor, partial: undefined })
+      return true
+    },
+    discard: ({ name, keys }) => {
+      if (this.stored.get(name)?.state !== 'discarding') return
+      for (const key of keys) this.movable(name).leftovers?.discard(key)
+    },
+    sealQueue() {},
+    restartQueue() {},
+  }
+}
+
+/** For `Movable.exportRows`: the items whose key is above `after`, in key order. */
+export function* inKeyOrder<Item>(
+  items: Iterable<Item>,
+  keyOf: (item: Item) => string,
+  after: string,
+): Generator<readonly [key: string, item: Item]> {
+  const keyed = Array.from(items, (item) => [keyOf(item), item] as const).filter(([key]) => key > after)
+  yield* keyed.sort(([a], [b]) => (a < b ? -1 : 1))
+}

@@ -1,0 +1,159 @@
+/** Tells features whether this group may serve the state of a placement, and who does otherwise. */
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Holding, Holdings } from './holdings.ts'
+import type { PlacementTable } from './placement-table.ts'
+import type { Holder, Placement, PlacementName, Shard } from './shapes.ts'
+
+export interface PlacementsDeps {
+  readonly holdings: Holdings
+  readonly placementTable: Pick<PlacementTable, 'get'>
+  readonly cluster: { readonly founder: string | undefined }
+  readonly leadership: { readonly isReady: boolean; readonly term: number }
+  readonly topics: Pick<Topics, 'namesWithPrefix'>
+  readonly options: { readonly brokerName: string }
+}
+
+/** A sealed group still serves what changes nothing, so that clients stay connected during a move. */
+export type Access = 'read' | 'write'
+
+export class Placements {
+  /** Called when `wasUsed` becomes true. */
+  onFirstUse: () => void = () => {}
+  readonly #deps: PlacementsDeps
+  readonly #used = new Set<PlacementName>()
+  readonly #running = new Map<PlacementName, Set<Promise<unknown>>>()
+
+  constructor(deps: PlacementsDeps) {
+    this.#deps = deps
+  }
+
+  /** The cluster-wide row. Until it is recorded, the founding group is the holder. The names are empty before this group has joined. */
+  listed(name: PlacementName): Placement {
+    const { placementTable, cluster } = this.#deps
+    const founder = cluster.founder ?? ''
+    return placementTable.get(name) ?? { brokerName: founder, epoch: 0, origin: founder, target: founder }
+  }
+
+  /** The MQTT shard that this group is. A group that has a copy of the holder's queue is none yet. */
+  get ownShard(): Shard | undefined {
+    const { placementTable, options } = this.#deps
+    const shard = placementTable.get('mqtt')?.shards?.find(({ brokerName }) => brokerName === options.brokerName)
+    return shard !== undefined && this.holdingOf('mqtt').state === 'vacant' ? shard : undefined
+  }
+
+  /** Whether this node has accepted a change of the state since it started. */
+  wasUsed(name: PlacementName): boolean {
+    return this.#used.has(name)
+  }
+
+  /** Whether removing this group would lose the state, or make the cluster believe so. */
+  dependsOnGroup(name: PlacementName): boolean {
+    const { state } = this.holdingOf(name)
+    return (
+      this.listed(name).brokerName === this.#deps.options.brokerName || (state !== 'vacant' && state !== 'discarding')
+    )
+  }
+
+  /** What this group does with the placement now. */
+  holdingOf(name: PlacementName): Holding {
+    const { holdings, options } = this.#deps
+    const [own, { brokerName, epoch, origin }] = [holdings.get(name), this.listed(name)]
+    if (own?.origin !== origin)
+      return { state: brokerName === options.brokerName ? 'held' : 'vacant', epoch, origin, target: brokerName }
+    const isCurrent = own.state === 'copying' || own.state === 'sealed' ? epoch < own.epoch : epoch <= own.epoch
+    if (isCurrent || brokerName === options.brokerName) return own
+    // The move was given up, or this group was restored from a backup or removed by force.
+    return { state: own.state === 'vacant' ? 'vacant' : 'discarding', epoch, origin, target: brokerName }
+  }
+
+  /** The latest holder that this group knows of. */
+  holderOf(name: PlacementName): Holder {
+    const { state, epoch, origin, target } = this.holdingOf(name)
+    const { options } = this.#deps
+    const listed = this.listed(name)
+    // The epoch of a move belongs to its target only once the source has released the state.
+    if (state === 'copying' || state === 'sealed') return { brokerName: options.brokerName, epoch: epoch - 1, origin }
+    const isKnown = (state === 'held' || state === 'released') && epoch > listed.epoch
+    return isKnown
+      ? { brokerName: target, epoch, origin }
+      : { brokerName: listed.brokerName, epoch: listed.epoch, origin }
+  }
+
+  allows(name: PlacementName, access: Access): boolean {
+    const { state } = this.holdingOf(name)
+    return state === 'held' || state === 'copying' || (state === 'sealed' && access === 'read')
+  }
+
+  /** `BROKER_NOT_HOLDER` unless this group may serve the placement. */
+  refusal(name: PlacementName, access: Access): Error | undefined {
+    if (this.allows(name, access)) return undefined
+    const { state, target } = this.holdingOf(name)
+    const where = state === 'sealed' || state === 'receiving' ? 'is moving to' : 'is held by'
+    return brokerError('BROKER_NOT_HOLDER', `the ${name.toUpperCase()} state ${where} ${target || 'another group'}`)
+  }
+
+  /** Throws the `refusal`. */
+  require(name: PlacementName, access: Access): void {
+    const refusal = this.refusal(name, access)
+    if (refusal !== undefined) throw refusal
+    if (access === 'read' || this.#used.has(name)) return
+    this.#used.add(name)
+    this.onFirstUse()
+  }
+
+  /** Runs a read. The state may be discarded meanwhile, and its absence must not be reported as a result. */
+  async reading<Result>(name: PlacementName, read: () => Promise<Result>): Promise<Result> {
+    this.require(name, 'read')
+    try {
+      return await read()
+    } finally {
+      this.require(name, 'read')
+    }
+  }
+
+  /** Runs a change that may wait before it proposes. A move copies nothing until it has ended. */
+  async changing<Result>(name: PlacementName, change: () => Promise<Result>): Promise<Result> {
+    this.require(name, 'write')
+    const running = this.#running.get(name) ?? new Set()
+    const { leadership } = this.#deps
+    const { term } = leadership
+    const result = change()
+    this.#running.set(name, running.add(result))
+    try {
+      const value = await result
+      if ((leadership.isReady && leadership.term === term) || this.allows(name, 'write')) return value
+      // The command may have been forwarded to a new leader that had already copied the state.
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', `the ${name.toUpperCase()} state moved during the request`)
+    } finally {
+      running.delete(result)
+    }
+  }
+
+  /** Resolves when the changes that are running have ended. */
+  async changesEnded(name: PlacementName): Promise<void> {
+    await Promise.allSettled(this.#running.get(name) ?? new Set<Promise<unknown>>())
+  }
+
+  /** The topics of a placement in this group. */
+  topicsOf(name: PlacementName): string[] {
+    const { holdings, topics } = this.#deps
+    return topics
+      .namesWithPrefix(holdings.movable(name).topicPrefix)
+      .filter((topic) => holdings.placementOf(topic) === name)
+  }
+
+  /** `BROKER_NOT_HOLDER` if a message for `topic` must not be stored here now. */
+  writeRefusal(topic: string): Error | undefined {
+    const name = this.#deps.holdings.placementOf(topic)
+    return name && this.refusal(name, 'write')
+  }
+
+  /** The other group that must store the messages of `topic`, if it belongs to a placement that is held there. */
+  homeOf(topic: string): string | undefined {
+    const name = this.#deps.holdings.placementOf(topic)
+    if (name === undefined) return undefined
+    const { brokerName } = this.holderOf(name)
+    return brokerName === this.#deps.options.brokerName || brokerName === '' ? undefined : brokerName
+  }
+}

@@ -1,0 +1,66 @@
+/** Data shapes of placements: which broker group holds the state that exists once in a cluster. */
+import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape, tupleOf } from '../../../lib/guards.ts'
+
+export const PLACEMENT_NAMES = ['mqtt', 'jms'] as const
+export const PlacementName = literal(...PLACEMENT_NAMES)
+export type PlacementName = Guarded<typeof PlacementName>
+
+/**
+ * The group that holds a placement. Of two claims, the one with the higher `epoch` is the later. `origin` is the first holder: epochs
+ * of different origins cannot be compared, because they are from clusters that were founded separately and merged afterwards.
+ */
+export const Holder = shape({ brokerName: isString, epoch: isCount, origin: isString })
+export type Holder = Guarded<typeof Holder>
+
+/** One run of a copy: the term of the source's leader, and a number that it counts up. The target follows only the latest. */
+export const Attempt = tupleOf(isCount, isCount)
+export type Attempt = Guarded<typeof Attempt>
+
+export const compareAttempts = (a: Attempt, b: Attempt = [0, 0]): number => a[0] - b[0] || a[1] - b[1]
+
+/** Every message and subscription has a position in each shard. */
+export const SHARDS_MAX = 15
+/** A shard's id is a part of the positions of its messages, so it is never used again. */
+export const SHARD_ID_MAX = 1_023
+
+/**
+ * A group that stores MQTT messages besides the holder. It is `open` to publishes, `closing` until its messages have been received, and
+ * `consumed` until it has deleted them.
+ */
+export const Shard = shape({ id: isCount, brokerName: isString, state: literal('open', 'closing', 'consumed') })
+export type Shard = Guarded<typeof Shard>
+
+/** While `target` is not the holder, a move is due. Only `mqtt` has shards. */
+export const Placement = shape({
+  ...Holder.fields,
+  target: isString,
+  shards: maybe(arrayOf(Shard)),
+  lastShardId: maybe(isCount),
+})
+export type Placement = Guarded<typeof Placement>
+
+/**
+ * What one group does with a placement. A move takes its source through `copying`, `sealed`, `released`, `discarding` and `vacant`,
+ * and its target through `receiving` to `held`.
+ *
+ * | State | Meaning |
+ * | --- | --- |
+ * | `held` | It serves the state. |
+ * | `copying` | It serves the state, and copies the messages to the target. |
+ * | `sealed` | It refuses changes, and copies the rest. It may still give up the move. |
+ * | `released` | The target has everything and is the holder, but may not know yet. |
+ * | `receiving` | It has a part of a copy. |
+ * | `discarding` | It deletes what it has. |
+ * | `vacant` | It has nothing. |
+ */
+export const HoldingState = literal('held', 'copying', 'sealed', 'released', 'receiving', 'discarding', 'vacant')
+export type HoldingState = Guarded<typeof HoldingState>
+
+/** A placement as one group sees it. `problem` is why the last step of a move failed there. */
+export const PlacementStatus = shape({
+  name: PlacementName,
+  ...Placement.fields,
+  state: HoldingState,
+  problem: maybe(isString),
+})
+export type PlacementStatus = Guarded<typeof PlacementStatus>

@@ -1,0 +1,152 @@
+/** The target's side of a move. It only stores what the source sends (`mover.ts`). */
+import { MQTT_TOPIC } from '../../../message/topic-name.ts'
+import { decodeRecords } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Command, type Proposals } from '../../foundation/common/ports.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import { restartQueueCommand } from '../../foundation/replication/queue-restarts.ts'
+import { holdingCommand, type Holdings, HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
+import type { PlacementHandlers } from './operations.ts'
+import type { Placements } from '../protocol-state/placements.ts'
+import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from '../protocol-state/shapes.ts'
+import type { PlacementTable } from '../protocol-state/placement-table.ts'
+
+export interface MoveTargetDeps {
+  readonly holdings: Holdings
+  readonly placements: Placements
+  readonly placementTable: Pick<PlacementTable, 'get'>
+  readonly topics: Topics
+  readonly store: Pick<MessageStore, 'queueBounds'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: { readonly brokerName: string }
+}
+
+export interface Move {
+  readonly name: PlacementName
+  readonly epoch: number
+  readonly attempt: Attempt
+}
+
+export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
+  const { holdings, placements, topics, proposals, leadership } = deps
+  const { brokerName } = deps.options
+
+  return {
+    async beginPlacementMove(move) {
+      if (holdings.get(move.name)?.epoch !== move.epoch) await startReceiving(move)
+      await propose(holdingCommand('attempt', move))
+      return { cursor: receiving(move).cursor ?? '' }
+    },
+
+    preparePlacedTopic({ config, owner, restartAt, ...move }) {
+      const { topicName: topic, attributes } = config
+      const queue = { topic, queueId: 0 }
+      return copier.exclusively(queue, async () => {
+        receiving(move, topic)
+        const changes = Object.fromEntries(Object.entries(attributes).map(([key, value]) => [`+${key}`, value]))
+        // Even an update that changes nothing is proposed: it follows any step of an earlier attempt that is still in the log.
+        await propose(
+          restartAt === undefined
+            ? chargedTo(owner, topics.commands.update([config], [changes]))
+            : restartQueueCommand(HOLDINGS_TABLE, { ...queue, queueOffset: restartAt }),
+        )
+        return copier.position(queue)
+      })
+    },
+
+    copyPlacedMessages({ topic, body, ...move }) {
+      const queue = { topic, queueId: 0 }
+      return copier.exclusively(queue, () => {
+        receiving(move, topic)
+        return topics.has(topic) ? copier.append(queue, decodeRecords(body)) : Promise.resolve(false)
+      })
+    },
+
+    async checkShardGroup() {
+      await leadership.readBarrier()
+      if (placements.holdingOf('mqtt').state !== 'vacant')
+        throw brokerError(
+          'BROKER_ILLEGAL_OPERATION',
+          `${brokerName} still has a copy of the MQTT state; try again later`,
+        )
+      const isUsable =
+        holdings.placementOf(MQTT_TOPIC) === 'mqtt' && (deps.store.queueBounds(MQTT_TOPIC, 0)?.max ?? 0) === 0
+      if (!isUsable) throw inTheWay(MQTT_TOPIC)
+    },
+
+    async copyPlacedRows(part) {
+      receiving(part)
+      return (await proposals.command(holdingCommand('import', part))) === true
+    },
+
+    async completePlacementMove(move) {
+      await leadership.readBarrier()
+      const own = holdings.get(move.name)
+      if ((own?.epoch ?? -1) < move.epoch) throw notReceiving(move)
+      if (own?.epoch !== move.epoch || own.state !== 'receiving') return
+      await change(move.name, 'held', move.epoch)
+    },
+  } satisfies Partial<PlacementHandlers>
+
+  async function startReceiving({ name, epoch }: Move): Promise<void> {
+    await leadership.readBarrier()
+    const own = holdings.get(name)
+    if (own?.epoch === epoch) return
+    // A move starts from the listed epoch. This also refuses one that its source has given up.
+    if (deps.placementTable.get(name)?.epoch !== epoch - 1)
+      throw busy(`${brokerName} does not have the current cluster-wide metadata`)
+    if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
+    if (name === 'mqtt' && placements.ownShard !== undefined)
+      throw busy(
+        `${brokerName} is an MQTT shard until its messages are received; see raftmq cluster drain ${brokerName} --status`,
+      )
+    const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
+    if (used !== undefined) throw inTheWay(used)
+    const [leftover] = holdings.movable(name).leftovers?.keys() ?? []
+    if (leftover === undefined) return change(name, 'receiving', epoch)
+    // These rows are from before the group joined the cluster, and no client has been able to reach them since.
+    await change(name, 'discarding', epoch - 1)
+    throw busy(`${brokerName} has not discarded its own state yet`)
+  }
+
+  /** Unlike `Proposals.command`, it is never forwarded to a later leader, for which the checks before it may not hold. */
+  function propose(command: Command): Promise<unknown> {
+    return proposals.commandWithRecords(command, [])
+  }
+
+  function notReceiving({ name, epoch }: Omit<Move, 'attempt'>): Error {
+    return brokerError(
+      'BROKER_ILLEGAL_OPERATION',
+      `${brokerName} is not receiving this copy of ${name} (epoch ${epoch})`,
+    )
+  }
+
+  /** Throws unless the move is in progress here, and `topic` is a part of it. */
+  function receiving(move: Move, topic?: string) {
+    const { name, epoch, attempt } = move
+    const own = holdings.get(name)
+    if (own?.state !== 'receiving' || own.epoch !== epoch || compareAttempts(attempt, own.attempt) !== 0)
+      throw notReceiving(move)
+    if (topic !== undefined && holdings.placementOf(topic) !== name) throw inTheWay(topic)
+    return own
+  }
+
+  async function change(name: PlacementName, state: HoldingState, epoch: number): Promise<void> {
+    const command = holdings.commandToChange(name, {
+      state,
+      epoch,
+      origin: placements.listed(name).origin,
+      target: brokerName,
+    })
+    if ((await proposals.command(command)) !== true) throw busy(`the placement ${name} changed in the meantime`)
+  }
+
+  function inTheWay(topic: string): Error {
+    return brokerError('BROKER_ILLEGAL_OPERATION', `${brokerName} has its own topic ${topic}; delete it in that group`)
+  }
+}

@@ -1,0 +1,274 @@
+/**
+ * On the leader: takes the next step that the replicated state calls for, until each placement is where it should be. Nothing else
+ * is remembered, so a new leader of any group resumes a move.
+ *
+ * The source copies the messages while it still serves, seals the state, copies the rest and releases it (`HoldingState`). The
+ * target then reports itself to the metadata group, which is needed only to start a move and to record its end.
+ */
+import { Alarm } from '../../../lib/alarm.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { holderOperations } from '../protocol-state/operations.ts'
+import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import { type Holding, holdingCommand, HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
+import { placementOperations } from './operations.ts'
+import { PLACEMENT_TABLE, placementCommands, type PlacementTable } from '../protocol-state/placement-table.ts'
+import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
+import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+
+export interface MoverDeps extends StateCopyDeps {
+  readonly placementTable: PlacementTable
+  readonly cluster: Pick<Cluster, 'isMetadataGroup' | 'watch' | 'call'>
+  readonly brokerGroups: Pick<BrokerGroups, 'name' | 'get' | 'namesIn'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly options: { readonly brokerName: string }
+  readonly clock: Clock
+  readonly log: Log
+}
+
+interface Progress {
+  isRunning: boolean
+  /** The last move whose target has confirmed that it is the holder. */
+  completedEpoch?: number
+  /** Why the last step failed. */
+  problem?: string | undefined
+  /** Monotonic. Set while the steps of a sealed move fail without copying anything. */
+  stalledSinceMs?: number | undefined
+}
+
+const RETRY_MS = 250
+/** A sealed source serves again after this time without progress. It covers an election in the target. */
+const STALL_MS = 5_000
+const DISCARDED_ROWS_MAX = 1_000
+const DISCARDED_KEY_BYTES_MAX = 256 * 1024
+/** A holder starts a move only from the listed epoch, and giving it up takes one more. A forced change must outrank both. */
+const FORCED_EPOCHS = 3
+
+export class Mover implements Lifecycle {
+  readonly #deps: MoverDeps
+  readonly #copier: QueueCopier
+  readonly #alarm: Alarm
+  readonly #warnings: RateLimitedLogger
+  readonly #progress = new Map(PLACEMENT_NAMES.map((name): [PlacementName, Progress] => [name, { isRunning: false }]))
+  #attempts = 0
+  #isClosed = false
+
+  constructor(deps: MoverDeps, copier: QueueCopier) {
+    this.#deps = deps
+    this.#copier = copier
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#alarm = new Alarm(deps.clock, () =>
+      this.#progress.forEach((progress, name) => void this.#run(name, progress)),
+    )
+    for (const table of [PLACEMENT_TABLE, deps.brokerGroups.name]) deps.cluster.watch(table, () => this.#wake())
+    deps.placements.onFirstUse = () => this.#wake()
+  }
+
+  problemOf(name: PlacementName): string | undefined {
+    return this.#progress.get(name)?.problem
+  }
+
+  roleChanged(): void {
+    for (const progress of this.#progress.values()) progress.problem = progress.stalledSinceMs = undefined
+    this.#wake()
+  }
+
+  applied({ table, op }: Command): void {
+    if (table === HOLDINGS_TABLE && op === 'change') this.#wake()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+  }
+
+  get #isActive(): boolean {
+    return this.#deps.leadership.isReady && !this.#isClosed
+  }
+
+  #wake(delayMs = 0): void {
+    if (this.#isActive) this.#alarm.fireBy(this.#deps.clock.monotonicMs() + delayMs)
+  }
+
+  async #run(name: PlacementName, progress: Progress): Promise<void> {
+    if (progress.isRunning) return
+    progress.isRunning = true
+    try {
+      for (let step; this.#isActive && (step = this.#decide(name) ?? this.#step(name, progress)) !== undefined; )
+        await step
+      progress.problem = undefined
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      progress.problem = errorMessage(error)
+      if (this.#isActive)
+        this.#warnings.warn({ placement: name, reason: progress.problem }, 'cannot move a placement yet; will retry')
+      this.#wake(RETRY_MS)
+    }
+    progress.isRunning = false
+  }
+
+  /** The metadata group's part. Undefined if there is nothing to do. */
+  #decide(name: PlacementName): Promise<unknown> | undefined {
+    const { cluster, placementTable, placements, brokerGroups, proposals } = this.#deps
+    if (!cluster.isMetadataGroup) return undefined
+    const row = placementTable.get(name)
+    if (row === undefined) {
+      // Recorded as late as possible, because a cluster without changes can still merge into another.
+      const isDue =
+        placements.wasUsed(name) ||
+        brokerGroups.namesIn('draining', 'removed').includes(placements.listed(name).brokerName)
+      return isDue ? proposals.command(placementCommands.report(name, placements.listed(name))) : undefined
+    }
+    const isActive = (brokerName: string): boolean => brokerGroups.get(brokerName)?.state === 'active'
+    const { shards = [] } = row
+    for (const { id, brokerName, state } of shards) {
+      if (brokerGroups.get(brokerName)?.state === 'removed')
+        return proposals.command(placementCommands.advanceShard(id, 'deleted'))
+      // A group has one MQTT queue, so its shard must end before it can receive the holder's.
+      if (state === 'open' && (!isActive(brokerName) || brokerName === row.target))
+        return proposals.command(placementCommands.advanceShard(id, 'closing'))
+    }
+    if (!isActive(row.target)) {
+      const active = brokerGroups.namesIn('active').toSorted()
+      const free = active.filter((one) => !shards.some(({ brokerName }) => brokerName === one))
+      const next = [row.brokerName, ...free, ...active].find(isActive)
+      return next === undefined ? undefined : proposals.command(placementCommands.target(name, next))
+    }
+    if (brokerGroups.get(row.brokerName)?.state !== 'removed') return undefined
+    this.#deps.log.warn(
+      { placement: name, from: row.brokerName, to: row.target },
+      'the holder of a placement was removed, and its state is lost',
+    )
+    return proposals.command(
+      placementCommands.report(name, { brokerName: row.target, epoch: row.epoch + FORCED_EPOCHS, origin: row.origin }),
+    )
+  }
+
+  /** Every group's part. Undefined if there is nothing to do. */
+  #step(name: PlacementName, progress: Progress): Promise<unknown> | undefined {
+    const { placementTable, placements, holdings, cluster, otherGroups, brokerGroups, proposals, clock, options } =
+      this.#deps
+    const { brokerName } = options
+    const row = placementTable.get(name)
+    if (row === undefined) return undefined
+    if ((holdings.get(name)?.origin ?? row.origin) !== row.origin)
+      return proposals.command(holdings.commandToChange(name, undefined))
+    const holding = placements.holdingOf(name)
+    const { state, epoch, origin, target } = holding
+    const change = (to: Partial<Holding>): Promise<unknown> => this.#change(name, { ...holding, ...to })
+    if (state !== 'sealed') progress.stalledSinceMs = undefined
+
+    if (state === 'discarding') return this.#discard(name).then(() => change({ state: 'vacant' }))
+    if (row.epoch > epoch) {
+      // The holder was removed by force. Whatever part of a copy has arrived here is not a consistent state.
+      const isUsable = state !== 'receiving'
+      return isUsable
+        ? change({ state: 'held', epoch: row.epoch, target: brokerName })
+        : change({ state: 'discarding' })
+    }
+    // Only the loss of the end of the log, in an asynchronous mode, leaves a listed holder in this state.
+    if (state === 'receiving' && row.epoch === epoch) return change({ state: 'held' })
+    if (state === 'vacant' && name === 'mqtt') return this.#stepOfShard(holding)
+    if (state === 'vacant' || state === 'receiving') return undefined
+    if (state === 'held') {
+      if (epoch > row.epoch)
+        return cluster
+          .call(placementOperations.reportHolder, { name, brokerName, epoch, origin })
+          .then(() => this.#untilListed(name, epoch))
+      return row.target === brokerName ? undefined : change({ state: 'copying', epoch: epoch + 1, target: row.target })
+    }
+    if (state === 'released') {
+      // The state is kept until the metadata group lists the new holder, because only then can nothing bring it back here.
+      if (row.epoch === epoch) return change({ state: 'discarding' })
+      if (brokerGroups.get(target)?.state === 'removed')
+        return change({ state: 'held', epoch: epoch + 1, target: brokerName })
+      if (progress.completedEpoch === epoch) return undefined
+      return otherGroups
+        .call(target, placementOperations.completePlacementMove, { name, epoch })
+        .then(() => (progress.completedEpoch = epoch))
+    }
+
+    const isStalled = clock.monotonicMs() - (progress.stalledSinceMs ?? Infinity) > STALL_MS
+    if (row.target !== target || isStalled) return change({ state: 'held', epoch: epoch + 1, target: brokerName })
+    const { term } = this.#deps.leadership
+    const copy = new StateCopy(
+      this.#deps,
+      this.#copier,
+      { name, epoch, target, attempt: [term, ++this.#attempts] },
+      () => {
+        this.#deps.log.debug({ placement: name, state }, 'copied a page of a placement')
+        progress.problem = progress.stalledSinceMs = undefined
+        const isCurrent = this.#isActive && this.#deps.leadership.term === term && holdings.get(name)?.epoch === epoch
+        return isCurrent && placementTable.get(name)?.target === target
+      },
+    )
+    if (state === 'copying') return copy.copyAhead().then(() => change({ state: 'sealed' }))
+    return copy.copyRest().then(
+      () => change({ state: 'released' }),
+      (error: unknown) => {
+        progress.stalledSinceMs ??= clock.monotonicMs()
+        throw error
+      },
+    )
+  }
+
+  #stepOfShard(holding: Holding): Promise<unknown> | undefined {
+    const { placements, holdings, cluster, proposals } = this.#deps
+    const shard = placements.ownShard
+    if (shard === undefined) return undefined
+    // The row from an earlier move would keep the queue closed.
+    if (shard.state !== 'consumed')
+      return holdings.get('mqtt') && proposals.command(holdings.commandToChange('mqtt', undefined))
+    if (placements.topicsOf('mqtt').length > 0) return this.#change('mqtt', { ...holding, state: 'discarding' })
+    return cluster.call(holderOperations.reportShard, { id: shard.id, state: 'deleted' }).then(() => {
+      if (placements.ownShard?.id === shard.id) throw busy('the cluster-wide metadata has not arrived yet')
+      return undefined
+    })
+  }
+
+  /** Throws while the cache lacks the report, so that it is repeated only after a pause. */
+  #untilListed(name: PlacementName, epoch: number): void {
+    if ((this.#deps.placementTable.get(name)?.epoch ?? -1) < epoch)
+      throw busy('the cluster-wide metadata has not arrived yet')
+  }
+
+  async #change(name: PlacementName, to: Holding): Promise<void> {
+    const { holdings, proposals, log } = this.#deps
+    const { state, epoch, origin, target } = to
+    if ((await proposals.command(holdings.commandToChange(name, { state, epoch, origin, target }))) === true)
+      log.info({ placement: name, state, epoch, target }, 'the state of a placement changed')
+  }
+
+  async #discard(name: PlacementName): Promise<void> {
+    const { holdings, placements, proposals, topics } = this.#deps
+    if (holdings.get(name)?.state !== 'discarding') await this.#change(name, placements.holdingOf(name))
+    await forEachTopic(placements.topicsOf(name), async (topic) => {
+      await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
+      // This form is never forwarded to a later leader, which may be receiving the topic again.
+      if (holdings.get(name)?.state === 'discarding')
+        await proposals.commandWithRecords(topics.commands.delete(topic, []), [])
+    })
+    let [keys, bytes]: [string[], number] = [[], 0]
+    for (const key of holdings.movable(name).leftovers?.keys() ?? []) {
+      if (keys.push(key) < DISCARDED_ROWS_MAX && (bytes += key.length) < DISCARDED_KEY_BYTES_MAX) continue
+      await proposals.command(holdingCommand('discard', { name, keys }))
+      ;[keys, bytes] = [[], 0]
+    }
+    if (keys.length > 0) await proposals.command(holdingCommand('discard', { name, keys }))
+  }
+}

@@ -1,0 +1,109 @@
+/** The operations that find, report and move placements. */
+import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import { noPermissions, onCluster } from '../../foundation/api/permissions.ts'
+import { none } from '../../foundation/api/shapes.ts'
+import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
+import { Attempt, Holder, PlacementName, PlacementStatus, SHARDS_MAX } from '../protocol-state/shapes.ts'
+
+const internal = { isInternal: true, permissions: noPermissions } as const
+/** The target refuses the steps of any but the current move and attempt with `BROKER_ILLEGAL_OPERATION`. */
+const move = { name: PlacementName, epoch: isCount, attempt: Attempt }
+
+export const placementOperations = defineOperations({
+  /** Names the group that should hold a placement. The leaders then move it. */
+  place: operation({
+    request: shape({ name: PlacementName, brokerName: field.name }),
+    result: none,
+    placement: 'cluster',
+    isPublic: true,
+    needsAdminAccount: true,
+    permissions: onCluster('Update'),
+    audit: ({ name, brokerName }) => ['placement changed', { placement: name, brokerName }],
+  }),
+
+  /** Names the groups that should store MQTT messages besides the holder. The shards of other groups close. */
+  spreadMqtt: operation({
+    request: shape({ brokerNames: arrayOf(field.name, SHARDS_MAX + 1) }),
+    result: none,
+    placement: 'cluster',
+    isPublic: true,
+    needsAdminAccount: true,
+    permissions: onCluster('Update'),
+    audit: ({ brokerNames }) => ['MQTT shards changed', { brokerNames }],
+  }),
+  /** Fails with `BROKER_ILLEGAL_OPERATION` if this group cannot become a shard. */
+  checkShardGroup: operation({ request: shape({}), result: none, placement: 'leader', ...internal }),
+  listPlacements: operation({
+    request: shape({}),
+    result: shape({ placements: arrayOf(PlacementStatus) }),
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+
+  /** The latest holder that this node knows of. Its name is empty until the group has joined a cluster. */
+  findHolder: operation({ request: shape({ name: PlacementName }), result: Holder, placement: 'replica', ...internal }),
+
+  /** For gateways, which have no user with the permission for `describeCluster`. */
+  listGroupStates: operation({
+    request: shape({}),
+    result: shape({ groups: arrayOf(shape({ name: isString, state: isString })) }),
+    placement: 'replica',
+    ...internal,
+  }),
+
+  reportHolder: operation({
+    request: shape({ name: PlacementName, brokerName: field.name, epoch: isCount, origin: field.name }),
+    result: none,
+    placement: 'cluster',
+    ...internal,
+  }),
+
+  // The steps of a move, which its source calls on its target. Each is safe to repeat.
+
+  /** Starts or resumes the move. `cursor` is the key of the last row that has arrived. */
+  beginPlacementMove: operation({
+    request: shape(move),
+    result: shape({ cursor: isString }),
+    placement: 'leader',
+    ...internal,
+  }),
+
+  /** Creates or updates a topic. With `restartAt`, its queue is instead emptied and continues at that queue offset. */
+  preparePlacedTopic: operation({
+    request: shape({ ...move, config: isTopicConfig, owner: field.name, restartAt: maybe(isCount) }),
+    result: CopyPosition,
+    placement: 'leader',
+    ...internal,
+  }),
+
+  /** Returns false unless the records continue the queue. */
+  copyPlacedMessages: operation({
+    request: shape({ ...move, topic: field.name, body: field.payload }),
+    result: isBoolean,
+    placement: 'leader',
+    ...internal,
+  }),
+
+  /** Returns false unless the `PagePart` continues the copy. */
+  copyPlacedRows: operation({
+    request: shape({ ...move, after: field.longText, position: isCount, isLast: isBoolean, bytes: field.payload }),
+    result: isBoolean,
+    placement: 'leader',
+    ...internal,
+  }),
+
+  /** The source has released the state, so the target may serve it. */
+  completePlacementMove: operation({
+    request: shape({ name: PlacementName, epoch: isCount }),
+    result: none,
+    placement: 'leader',
+    ...internal,
+  }),
+})
+
+export type PlacementHandlers = Handlers<typeof placementOperations>

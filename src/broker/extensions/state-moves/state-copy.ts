@@ -1,0 +1,172 @@
+/** The source's side of a move: sends the topics and rows of a placement to the target (`move-target.ts`), in bounded pages. */
+import { Semaphore } from '../../../lib/semaphore.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import { type Holdings, HOLDINGS_TABLE, type MovedRow, QUEUE_ROW } from '../protocol-state/holdings.ts'
+import { placementOperations } from './operations.ts'
+import type { Placements } from '../protocol-state/placements.ts'
+import type { Move } from './move-target.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { sealQueueCommand } from '../../foundation/replication/queue-restarts.ts'
+import type { QueueState } from '../static-topics/queue-state.ts'
+
+export interface StateCopyDeps {
+  readonly holdings: Holdings
+  readonly placements: Placements
+  readonly topics: Topics
+  readonly queueState: Pick<QueueState, 'rows'>
+  readonly store: Pick<MessageStore, 'queueBounds'>
+  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly clock: Clock
+}
+
+/** Applying a page takes a few milliseconds. */
+const PAGE_BYTES = 256 * 1024
+const TOPICS_AT_A_TIME = 64
+/** A queue with at most this many messages left is copied while the state is sealed. */
+const TAIL_MESSAGES = 1_000
+
+export class StateCopy {
+  readonly #deps: StateCopyDeps
+  readonly #copier: QueueCopier
+  readonly #move: Move
+  readonly #target: string
+  readonly #progressed: () => boolean
+
+  /** `progressed` is called after each page, and returns whether the move is still wanted. */
+  constructor(
+    deps: StateCopyDeps,
+    copier: QueueCopier,
+    { target, ...move }: Move & { readonly target: string },
+    progressed: () => boolean,
+  ) {
+    this.#deps = deps
+    this.#copier = copier
+    this.#move = move
+    this.#target = target
+    this.#progressed = progressed
+  }
+
+  /** Copies the bulk of the messages while clients are served. The topics have no permissions, so no client finds the copies. */
+  async copyAhead(): Promise<void> {
+    await this.#begin()
+    await this.#forEachTopic((config) => this.#copyTopic({ ...config, perm: 0 }, TAIL_MESSAGES))
+  }
+
+  /** Completes the copy of the sealed state. */
+  async copyRest(): Promise<void> {
+    const { placements, proposals } = this.#deps
+    await placements.changesEnded(this.#move.name)
+    // The queues are closed already. This waits for the changes that were proposed before that.
+    await proposals.commandWithRecords(sealQueueCommand(HOLDINGS_TABLE, { topic: '', queueId: 0 }), [])
+    const { cursor } = await this.#begin()
+    if (cursor === '') await this.#forEachTopic((config) => this.#copyTopic(config, 0))
+    await this.#copyRows(cursor)
+  }
+
+  #begin(): Promise<{ readonly cursor: string }> {
+    return this.#deps.otherGroups.call(this.#target, placementOperations.beginPlacementMove, this.#move)
+  }
+
+  #forEachTopic(copy: (config: TopicConfig) => Promise<void>): Promise<void> {
+    const { placements, topics } = this.#deps
+    return forEachTopic(placements.topicsOf(this.#move.name), async (topic) => {
+      const config = topics.get(topic)
+      if (config !== undefined) await copy(config)
+    })
+  }
+
+  /** Copies until at most `leftMax` messages are left. */
+  async #copyTopic(config: TopicConfig, leftMax: number): Promise<void> {
+    const { otherGroups, store, owners } = this.#deps
+    const { topicName: topic } = config
+    const queue = { topic, queueId: 0 }
+    const bounds = () => store.queueBounds(topic, 0) ?? { min: 0, max: 0 }
+    const request = { ...this.#move, config, owner: owners.ownerOf('topics', topic) }
+    const prepare = (restartAt?: number) =>
+      otherGroups.call(this.#target, placementOperations.preparePlacedTopic, { ...request, restartAt })
+    let position = await prepare()
+    if (!(await this.#copier.continues(queue, position))) position = await prepare(bounds().min)
+    for (let { end } = position; bounds().max - end > leftMax; ) {
+      const page = await this.#copier.read(queue, end)
+      const isStored =
+        page !== undefined &&
+        (await otherGroups.call(this.#target, placementOperations.copyPlacedMessages, {
+          ...this.#move,
+          topic,
+          body: page.body,
+        }))
+      this.#continue(isStored)
+      end += page?.count ?? 0
+    }
+  }
+
+  async #copyRows(cursor: string): Promise<void> {
+    let [after, last] = [cursor, cursor]
+    let [texts, length]: [string[], number] = [[], 0]
+    for (const row of this.#rows(cursor)) {
+      const text = JSON.stringify(row)
+      texts.push(text)
+      last = row[0]
+      if ((length += text.length) < PAGE_BYTES) continue
+      await this.#sendPage(after, texts)
+      ;[after, texts, length] = [last, [], 0]
+    }
+    if (texts.length > 0) await this.#sendPage(after, texts)
+  }
+
+  *#rows(after: string): Iterable<MovedRow> {
+    const { placements, holdings, queueState, owners, clock } = this.#deps
+    const { name } = this.#move
+    for (const [position, topic] of placements.topicsOf(name).entries()) {
+      const prefix = `${QUEUE_ROW}${topic} `
+      if (prefix < after && !after.startsWith(prefix)) continue
+      // Leaders list these rows in different orders, so a copy that resumes among them repeats them all, under later keys.
+      let serial = after.startsWith(prefix) ? Number(after.slice(prefix.length)) : 0
+      for (const row of queueState.rows({ topic, queueId: 0 }, clock.nowMs())) {
+        // The sends come last, and are the same for every topic.
+        if (row.kind === 'send' && position > 0) break
+        yield [prefix + String(++serial).padStart(12, '0'), row.owner, row]
+      }
+    }
+    yield* holdings.movable(name).exportRows(after, (budget, key) => owners.ownerOf(budget, key))
+  }
+
+  async #sendPage(after: string, texts: readonly string[]): Promise<void> {
+    const { otherGroups } = this.#deps
+    const all = Buffer.from(`[${texts.join()}]`)
+    const partBytes = 4 * PAGE_BYTES
+    for (let position = 0; position * partBytes < all.length; position++) {
+      const bytes = all.subarray(position * partBytes, (position + 1) * partBytes)
+      const part = { ...this.#move, after, position, isLast: (position + 1) * partBytes >= all.length, bytes }
+      this.#continue(await otherGroups.call(this.#target, placementOperations.copyPlacedRows, part))
+    }
+  }
+
+  /** Throws unless the copy may go on. The next attempt asks the target where it stands. */
+  #continue(isStored: boolean): void {
+    if (!isStored) throw busy(`the copy in ${this.#target} is at another position`)
+    if (!this.#progressed()) throw busy('the move was interrupted')
+  }
+}
+
+/** Visits several topics at a time. After a failure it starts no more, and rejects once the others have ended. */
+export async function forEachTopic(topics: readonly string[], visit: (topic: string) => Promise<void>): Promise<void> {
+  const slots = new Semaphore(TOPICS_AT_A_TIME)
+  const failures: unknown[] = []
+  await Promise.all(
+    topics.map((topic) =>
+      slots.run(async () => {
+        if (failures.length === 0) await visit(topic).catch((error: unknown) => failures.push(error))
+      }),
+    ),
+  )
+  if (failures.length > 0) throw failures[0]
+}

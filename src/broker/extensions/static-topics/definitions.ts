@@ -1,0 +1,362 @@
+/** What the metadata group does for static topics: it defines them, and decides where their queues belong. */
+
+import { Alarm } from '../../../lib/alarm.ts'
+import { type Clock, sleep } from '../../../lib/clock.ts'
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { SetMap } from '../../../lib/set-map.ts'
+import { reservedNameError } from '../../../message/logical-queues.ts'
+import {
+  isDlqTopic,
+  isRetryTopic,
+  isSystemTopic,
+  MQTT_TOPIC,
+  replyTopic,
+  topicNameError,
+} from '../../../message/topic-name.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
+import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import {
+  type StaticTopicDescription,
+  type StaticTopicHandlers,
+  staticTopicOperations as operations,
+} from './operations.ts'
+import {
+  keyOfQueue,
+  STATIC_QUEUES_MAX,
+  STATIC_TOPICS_TABLE,
+  staticTopicCommands as commands,
+  type StaticTopics,
+  TARGETS_PER_ENTRY,
+} from './static-topics.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.ts'
+import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+
+export interface DefinitionsDeps {
+  readonly staticTopics: StaticTopics
+  readonly brokerGroups: Pick<BrokerGroups, 'get' | 'namesIn'>
+  readonly cluster: Pick<Cluster, 'isMetadataGroup' | 'watch'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  /** The groups that the name servers list for a topic; undefined if none responds. */
+  readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly identity: Pick<BrokerIdentity, 'clusterName' | 'brokerName'>
+  readonly options: { readonly enableMixedMessageType: boolean }
+  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
+  readonly clock: Clock
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly fatal: (error: Error) => void
+}
+
+type Update = RequestOf<typeof operations.updateStaticTopic>
+type Handled =
+  | 'updateStaticTopic'
+  | 'applyQueueMapping'
+  | 'moveQueues'
+  | 'changeStaticTopic'
+  | 'deleteStaticTopic'
+  | 'confirmQueueHome'
+
+const DEFAULT_QUEUES = 8
+/** A request waits for the groups up to three times, and must end within the 3 s of a client. */
+const SYNC_TIMEOUT_MS = 800
+/** mqadmin has no way to follow a move, so its request waits this long for the small ones. */
+const MAPPING_WAIT_MS = 1_000
+const POLL_MS = 25
+const PLAN_PERIOD_MS = 1_000
+
+const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
+
+export function describe(staticTopics: StaticTopics, topic: string): StaticTopicDescription {
+  const queues = staticTopics.queuesOf(topic)
+  return {
+    topic,
+    queues: queues.map((queue) => ({ brokerName: queue?.home ?? '', movingTo: queue?.target || undefined })),
+  }
+}
+
+/** Chooses the group with the fewest queues of the topic, and among those the one with the fewest of all topics. */
+function homeChooser(staticTopics: StaticTopics, topic: string, candidates: readonly string[]): () => string {
+  const loads = new Map(
+    candidates.map((name) => [
+      name,
+      { own: 0, all: staticTopics.settledByHome.count(name) + staticTopics.byTarget.count(name) },
+    ]),
+  )
+  for (const queue of staticTopics.queuesOf(topic)) {
+    const load = queue && loads.get(queue.target || queue.home)
+    if (load !== undefined) load.own++
+  }
+  return () => {
+    const [name, load] = [...loads].reduce((a, b) => ((b[1].own - a[1].own || b[1].all - a[1].all) < 0 ? b : a))
+    load.own++
+    return name
+  }
+}
+
+export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandlers, Handled> {
+  const { staticTopics, brokerGroups, proposals, clock } = deps
+
+  return {
+    async updateStaticTopic(request, context) {
+      await define(request, ownerOf(context))
+      return describe(staticTopics, request.topic)
+    },
+
+    async applyQueueMapping({ topic, queueCount, brokerName, homes }, context) {
+      // The request names only the queues of one group. The others start there too, and the next requests move them while they are empty.
+      if (staticTopics.live(topic)?.config.readQueueNums !== queueCount) {
+        const brokerNames = brokerGroups.get(brokerName)?.state === 'active' ? [brokerName] : undefined
+        await define({ topic, queueCount, brokerNames }, ownerOf(context))
+      }
+      const moves = homes.map(([queueId, home]) => ({ topic, queueId, brokerName: home }))
+      await move(moves)
+      const id = staticTopics.live(topic)?.id
+      const isMoving = (): boolean => moves.some((one) => Boolean(staticTopics.queue(keyOfQueue(one), id)?.target))
+      for (let waitedMs = 0; waitedMs < MAPPING_WAIT_MS && isMoving(); waitedMs += POLL_MS) await sleep(clock, POLL_MS)
+    },
+
+    moveQueues: ({ moves }) => move(moves),
+
+    async changeStaticTopic(request) {
+      if (staticTopics.live(request.topic) === undefined) throw notStatic(request.topic)
+      await define(request, undefined)
+    },
+
+    async deleteStaticTopic({ topic }) {
+      await proposals.command(commands.delete(topic))
+      const marker = staticTopics.get(topic)
+      const { unreachable } = await syncGroups(topic)
+      if (marker !== undefined && unreachable.length === 0) await proposals.command(commands.purge(topic, marker.id))
+    },
+
+    async confirmQueueHome({ id, generation, brokerName, ...queue }) {
+      await proposals.command(commands.confirm(keyOfQueue(queue), id, generation, brokerName))
+    },
+  }
+
+  async function define(request: Update, owner: string | undefined): Promise<void> {
+    const { topic, brokerNames, attributes = {} } = request
+    const problem = topicNameError(topic) ?? reservedNameError(topic)
+    if (problem !== undefined) throw invalid(problem)
+    const { clusterName } = deps.identity
+    const isReserved = isSystemTopic(topic) || isRetryTopic(topic) || isDlqTopic(topic) || isPlaced(topic)
+    if (isReserved || [clusterName, replyTopic(clusterName)].includes(topic) || brokerGroups.get(topic) !== undefined)
+      throw invalid(`${topic} is a system topic, and cannot be static`)
+    brokerNames?.forEach(requireActive)
+
+    const previous = staticTopics.get(topic)
+    const live = staticTopics.live(topic)
+    const { ordinary, unreachable } = live === undefined ? await findOrdinary(topic) : { ordinary: [], unreachable: [] }
+    if (ordinary.length > 1)
+      throw invalid(
+        `${topic} is an ordinary topic of ${ordinary.map(([name]) => name).join(' and ')}, whose queues cannot be merged; create a static topic with another name`,
+      )
+    const [convertedIn, converted, obstacle] = ordinary[0] ?? []
+    if (obstacle !== undefined) throw invalid(`${topic} has ${obstacle}, which a static topic cannot have`)
+    const current = live?.config ?? converted
+    const queueCount = checkedQueueCount(request, current)
+    checkAttributeChanges(topicAttributes, current?.attributes, attributes)
+    const base = current ?? topicConfig(topic)
+    const config: TopicConfig = {
+      topicName: topic,
+      readQueueNums: queueCount,
+      writeQueueNums: queueCount,
+      perm: request.perm ?? base.perm,
+      topicFilterType: base.topicFilterType,
+      topicSysFlag: base.topicSysFlag,
+      order: request.order ?? base.order,
+      attributes: alterAttributes(base.attributes, attributes),
+    }
+    deps.retentionPolicy.check(config, current)
+    const type = config.attributes[MESSAGE_TYPE]
+    if (type === 'PRIORITY') throw invalid('a PRIORITY topic cannot be static, because its queues are its priorities')
+    if (type === 'LITE')
+      throw invalid('a LITE topic cannot be static, because the offsets of its keys cannot move with a queue')
+    if (type === 'MIXED' && !deps.options.enableMixedMessageType) throw invalid('MIXED message type is not supported.')
+
+    const candidates = brokerNames ?? brokerGroups.namesIn('active').filter((name) => !unreachable.includes(name))
+    const added = queueCount - (live?.config.readQueueNums ?? 0)
+    if (added > 0 && candidates.length === 0) throw busy(`no active broker group can take the queues of ${topic}`)
+    const choose = homeChooser(staticTopics, topic, candidates)
+    const homes = Array.from({ length: added }, () => convertedIn ?? choose())
+    const isAgeChanged = live !== undefined && limitsOf(config).maxAgeMs !== limitsOf(live.config).maxAgeMs
+    const holders = isAgeChanged ? staticTopics.queuesOf(topic).flatMap((one) => one?.target || one?.home || []) : []
+    await requireRetention(config, [...homes, ...holders])
+    const row =
+      live === undefined
+        ? {
+            id: Math.max(Math.floor(clock.nowMs()), (previous?.id ?? 0) + 1),
+            version: 0,
+            config,
+            convertedIn,
+            isDeleted: false,
+          }
+        : { ...live, version: live.version + 1, config }
+    const command = commands.define(row, previous, homes)
+    if ((await proposals.command(owner === undefined ? command : chargedTo(owner, command))) !== true)
+      throw busy(`topic ${topic} was changed at the same time; retry`)
+    await syncGroups(topic)
+  }
+
+  async function move(moves: RequestOf<typeof operations.moveQueues>['moves']): Promise<void> {
+    const arrivals = new SetMap()
+    for (const { topic, queueId, brokerName } of moves) {
+      const queue = staticTopics.queue(keyOfQueue({ topic, queueId }), staticTopics.live(topic)?.id)
+      if (queue !== undefined && queue.home !== brokerName) arrivals.add(topic, brokerName)
+    }
+    await Promise.all(
+      Array.from(new Set(moves.map(({ topic }) => topic)), (topic) =>
+        requireRetention(staticTopics.live(topic)?.config, arrivals.get(topic)),
+      ),
+    )
+    const targets = moves.flatMap(({ topic, queueId, brokerName }) => {
+      const key = keyOfQueue({ topic, queueId })
+      const { id, config } = staticTopics.live(topic) ?? {}
+      if (config === undefined) throw notStatic(topic)
+      const queue = staticTopics.queue(key, id)
+      if (queue === undefined) throw invalid(`${topic} has the queues 0 to ${config.readQueueNums - 1}, got ${queueId}`)
+      if ((queue.target || queue.home) === brokerName) return []
+      requireActive(brokerName)
+      return [[key, queue.id, brokerName] as const]
+    })
+    if (targets.length > 0) await proposals.command(commands.target(targets))
+  }
+
+  /** A group that does not respond is given the queues anyway. It then keeps its log for as long as they need (`log-guard.ts`). */
+  async function requireRetention(config: TopicConfig | undefined, names: readonly string[]): Promise<void> {
+    if (config === undefined || limitsOf(config).maxAgeMs === undefined) return
+    const request = { topic: config.topicName, attributes: config.attributes }
+    const ask = (name: string) => deps.otherGroups.call(name, operations.checkStaticRetention, request, SYNC_TIMEOUT_MS)
+    for (const result of await Promise.allSettled([...new Set(names)].map(ask)))
+      if (result.status === 'fulfilled' && result.value.problem !== undefined) throw invalid(result.value.problem)
+  }
+
+  function requireActive(name: string): void {
+    const state = brokerGroups.get(name)?.state ?? 'not a member of this cluster'
+    if (state !== 'active') throw invalid(`broker group ${name} cannot take queues, because it is ${state}`)
+  }
+
+  /** An ordinary topic that is overlooked would be hidden behind the static one, with its messages. */
+  async function findOrdinary(topic: string) {
+    const [found, listed] = await Promise.all([syncGroups(topic), deps.brokersOf(topic)])
+    const members = brokerGroups.namesIn('active', 'draining')
+    const foreign = listed?.find((name) => !members.includes(name))
+    if (foreign !== undefined)
+      throw invalid(`${foreign}, which is not a member of this cluster, has a topic ${topic}; choose another name`)
+    const silent = found.unreachable.find((name) => listed?.includes(name) !== false)
+    if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`)
+    return found
+  }
+
+  /** A group that does not respond catches up by itself. */
+  async function syncGroups(topic: string) {
+    const [ordinary, unreachable]: [(readonly [name: string, TopicConfig, obstacle: string | undefined])[], string[]] =
+      [[], []]
+    const names = brokerGroups.namesIn('active', 'draining')
+    const ask = (name: string) => deps.otherGroups.call(name, operations.syncStaticTopic, { topic }, SYNC_TIMEOUT_MS)
+    for (const [at, result] of (await Promise.allSettled(names.map(ask))).entries()) {
+      const name = names[at] ?? ''
+      if (result.status === 'rejected') unreachable.push(name)
+      else if (result.value.ordinary !== undefined) ordinary.push([name, result.value.ordinary, result.value.obstacle])
+    }
+    return { ordinary, unreachable }
+  }
+}
+
+function checkedQueueCount({ topic, queueCount: requested }: Update, current: TopicConfig | undefined): number {
+  const existing = current && Math.max(current.readQueueNums, current.writeQueueNums)
+  const queueCount = requested ?? existing ?? DEFAULT_QUEUES
+  if (queueCount < 1 || queueCount > STATIC_QUEUES_MAX)
+    throw invalid(`a static topic must have 1 to ${STATIC_QUEUES_MAX} queues, got ${queueCount}`)
+  if (queueCount < (existing ?? 0))
+    throw invalid(`${topic} has ${existing} queues, and a static topic cannot lose any; got ${queueCount}`)
+  return queueCount
+}
+
+const isPlaced = (topic: string): boolean => topic === MQTT_TOPIC || topic.startsWith('JMS_TEMP_')
+
+const notStatic = (topic: string): Error =>
+  brokerError('BROKER_TOPIC_NOT_EXIST', `${topic} is not a static topic; see raftmq topic create --static`)
+
+/** On the leader of the metadata group, finds new homes for the queues of groups that are draining or removed. */
+export class Evacuation implements Lifecycle {
+  readonly #deps: DefinitionsDeps
+  readonly #alarm: Alarm
+  #isRunning = false
+  #isClosed = false
+
+  constructor(deps: DefinitionsDeps) {
+    this.#deps = deps
+    this.#alarm = new Alarm(deps.clock, () => void this.#run())
+    for (const table of ['brokerGroups', STATIC_TOPICS_TABLE]) deps.cluster.watch(table, () => this.roleChanged())
+  }
+
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady && !this.#isClosed) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+  }
+
+  async #run(): Promise<void> {
+    const { staticTopics, brokerGroups, cluster, leadership, clock, warnings, fatal } = this.#deps
+    const leaving = brokerGroups.namesIn('draining', 'removed')
+    const hasQueues = (name: string): boolean => staticTopics.byHome.count(name) + staticTopics.byTarget.count(name) > 0
+    if (!leadership.isReady || !leaving.some(hasQueues)) return
+    // This group may become the metadata group, and a round may fail, without a change of any row.
+    this.#alarm.fireBy(clock.monotonicMs() + PLAN_PERIOD_MS)
+    if (this.#isRunning || !cluster.isMetadataGroup) return
+    this.#isRunning = true
+    try {
+      for (const name of leaving) await this.#evacuate(name)
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+      warnings.warn({ reason: errorMessage(error) }, 'failed to find new homes for static queues; will retry')
+    }
+    this.#isRunning = false
+  }
+
+  async #evacuate(name: string): Promise<void> {
+    const { staticTopics, brokerGroups, proposals } = this.#deps
+    const active = brokerGroups.namesIn('active')
+    if (active.length === 0) return
+    const isRemoved = brokerGroups.get(name)?.state === 'removed'
+    const keys = [
+      ...(isRemoved ? staticTopics.byHome : staticTopics.settledByHome).get(name),
+      ...staticTopics.byTarget.get(name),
+    ]
+    const choosers = new Map<string, () => string>()
+    const planned = keys.slice(0, TARGETS_PER_ENTRY).flatMap((key) => {
+      const [topic] = keyParts(key)
+      const queue = staticTopics.queue(key, staticTopics.live(topic)?.id)
+      if (queue === undefined) return []
+      const choose = choosers.get(topic) ?? homeChooser(staticTopics, topic, active)
+      choosers.set(topic, choose)
+      // The target of a move that was interrupted may already hold the queue.
+      const to = [queue.home, queue.target].find((group) => active.includes(group)) ?? choose()
+      return { key, queue, to, isLost: isRemoved && queue.home === name }
+    })
+    const lost = planned
+      .filter(({ isLost }) => isLost)
+      .map(({ key, queue, to }) => [key, queue.id, queue.generation, to] as const)
+    const moved = planned.filter(({ isLost }) => !isLost).map(({ key, queue, to }) => [key, queue.id, to] as const)
+    if (lost.length > 0) await proposals.command(commands.recover(lost))
+    if (moved.length > 0) await proposals.command(commands.target(moved))
+  }
+}

@@ -1,0 +1,176 @@
+/** Static topics: a fixed number of queues, each of which can move between broker groups (docs/operations/scaling.md). */
+
+import type { MessageStore } from '../../../store/index.ts'
+import { adminOperations } from '../../management/admin/operations.ts'
+import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
+import { callAsync } from '../../foundation/api/broker-api.ts'
+import { defineFeature, type BasicDeps } from '../../foundation/api/feature.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { definitionHandlers, type DefinitionsDeps, describe, Evacuation } from './definitions.ts'
+import { staticTopicOperations, type StaticTopicHandlers } from './operations.ts'
+import { QueueHomes, type QueueHomesDeps } from './queue-homes.ts'
+import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
+import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
+import { type InterceptorDeps, QueueRouter, type QueueRouterDeps, staticTopicInterceptors } from './routing.ts'
+import { StaticTopics } from './static-topics.ts'
+import { QueueCopier, type QueueCopierDeps } from '../../foundation/replication/queue-copier.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+
+export type StaticTopicDeps = Omit<ReconcilerDeps, 'queueCopier' | 'deleteHere'> &
+  DefinitionsDeps &
+  QueueRouterDeps &
+  QueueCopierDeps &
+  TopicDeletionDeps & { readonly cluster: Pick<Cluster, 'call'> }
+
+export interface StatusDeps extends Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics' | 'identity'> {
+  readonly store: ReconcilerDeps['store'] & Pick<MessageStore, 'logical'>
+  readonly staticReconciler: Reconciler
+  readonly jmsTable: { hasSubscriptionsTo(topic: string): boolean }
+  readonly closedTopics: { get(topic: string): unknown }
+  readonly cluster: Pick<Cluster, 'sync'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly retentionPolicy: Pick<RetentionPolicy, 'ageProblem'>
+}
+
+/** Rows, of topics and their queues. A page ends with the topic that reaches this number. */
+const ROWS_PER_LISTING = 8_192
+const MOVES_LISTED_MAX = 1_000
+
+export const staticTopicFeature = defineFeature({
+  featureLevel: 1,
+  operations: staticTopicOperations,
+  tables(deps: Omit<QueueHomesDeps, 'staticTopics'>) {
+    const staticTopics = new StaticTopics()
+    return { staticTopics, queueHomes: new QueueHomes({ ...deps, staticTopics }) }
+  },
+  services(deps: Pick<BasicDeps, 'listen'> & StaticTopicDeps) {
+    const { listen } = deps
+    const queueCopier = new QueueCopier(deps)
+    listen(new Evacuation(deps))
+    const deleteHere = (topic: string) => deleteLocalTopic(deps, topic, BROKER_OWNER)
+    return {
+      queueCopier,
+      queueRouter: listen(new QueueRouter(deps)),
+      staticReconciler: listen(new Reconciler({ ...deps, queueCopier, deleteHere })),
+    }
+  },
+  handlers: (deps: DefinitionsDeps & ReceiverDeps & StatusDeps & InterceptorDeps) => ({
+    ...definitionHandlers(deps),
+    ...receiverHandlers(deps),
+    ...statusHandlers(deps),
+  }),
+  interceptors: (deps) => staticTopicInterceptors(deps),
+  budgets: {
+    staticTopics: {
+      size: 1,
+      remedy: 'delete unused static topics',
+      deleteRow: (key, { broker }, context) =>
+        callAsync(broker, adminOperations.deleteTopic, context, { topic: keyParts(key)[0] }),
+    },
+  },
+  remains({ staticTopics, queueHomes, identity: { brokerName } }) {
+    const held = ['held', 'sealed', 'released'].flatMap((state) => queueHomes.byState.get(state))
+    const counts = new Map<string, number>()
+    for (const key of new Set([
+      ...held,
+      ...staticTopics.byHome.get(brokerName),
+      ...staticTopics.byTarget.get(brokerName),
+    ])) {
+      const [topic] = keyParts(key)
+      counts.set(topic, (counts.get(topic) ?? 0) + 1)
+    }
+    return Array.from(counts, ([name, count]) => ({ kind: 'static queues', name, count }))
+  },
+  metrics: [
+    {
+      name: 'raftmq_static_queues',
+      type: 'gauge',
+      help: 'Queues of static topics whose home is this broker group',
+      samples: ({ staticTopics, identity }) => [{ value: staticTopics.byHome.count(identity.brokerName) }],
+    },
+    {
+      name: 'raftmq_static_queues_leaving',
+      type: 'gauge',
+      help: 'Queues of static topics that are to move from this broker group to another',
+      samples: ({ staticTopics: { byHome, settledByHome }, identity: { brokerName } }) => [
+        { value: byHome.count(brokerName) - settledByHome.count(brokerName) },
+      ],
+    },
+    {
+      name: 'raftmq_static_topic_problems',
+      type: 'gauge',
+      help: 'On the leader: static topics and queues whose last step failed, such as a move to a group that is down',
+      samples: ({ staticReconciler }) => [{ value: staticReconciler.problems.size }],
+    },
+  ],
+})
+
+type Reports = 'listStaticTopics' | 'listQueueMoves' | 'getTopic' | 'syncStaticTopic' | 'checkStaticRetention'
+
+function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
+  const { staticTopics, queueHomes, topics, staticReconciler: reconciler, identity } = deps
+  return {
+    listStaticTopics({ topic, after = '' }) {
+      const keys = topic === undefined ? staticTopics.keys.after(after, ROWS_PER_LISTING) : [topic]
+      const names = keys.filter((key) => staticTopics.live(key) !== undefined)
+      return {
+        topics: names.map((name) => describe(staticTopics, name)),
+        next: keys.length === ROWS_PER_LISTING ? keys.at(-1) : undefined,
+      }
+    },
+
+    listQueueMoves: () =>
+      [...new Set([...reconciler.moves.keys(), ...reconciler.problems.keys()])]
+        .slice(0, MOVES_LISTED_MAX)
+        .map((key) => {
+          const [topic, queue] = keyParts(key)
+          const [problem, move] = [reconciler.problems.get(key), reconciler.moves.get(key)]
+          if (queue === '') return { topic, problem }
+          const { min, max } = deps.store.queueBounds(topic, Number(queue)) ?? { min: 0, max: 0 }
+          return {
+            topic,
+            queueId: Number(queue),
+            copied: move && Math.max(0, move.position - min),
+            total: max - min,
+            problem,
+          }
+        }),
+
+    async getTopic({ topic }) {
+      await deps.leadership.readBarrier()
+      const config = topics.get(topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
+      const { brokerName } = identity
+      const epoch = queueHomes.adoption(topic)?.id
+      // mqadmin refuses to work unless each queue is in exactly one group, so this is the view that all groups share.
+      const queueIds = staticTopics
+        .queuesOf(topic)
+        .flatMap((queue, queueId) => (queue?.home === brokerName ? queueId : []))
+      return { config, mapping: epoch === undefined ? undefined : { brokerName, epoch, queueIds } }
+    },
+
+    async syncStaticTopic({ topic }) {
+      await deps.cluster.sync()
+      await reconciler.settle(topic)
+      return {
+        ordinary: queueHomes.isStatic(topic) ? undefined : topics.get(topic),
+        obstacle: obstacleOf(deps, topic),
+      }
+    },
+
+    checkStaticRetention: ({ topic, attributes }) => ({
+      problem: deps.retentionPolicy.ageProblem({ topicName: topic, attributes }),
+    }),
+  }
+}
+
+/** What an ordinary topic has here that could not move with a static queue. */
+function obstacleOf({ jmsTable, store, closedTopics }: StatusDeps, topic: string): string | undefined {
+  if (jmsTable.hasSubscriptionsTo(topic)) return 'JMS subscriptions'
+  if (store.logical.count(topic) > 0) return 'logical queues'
+  return closedTopics.get(topic) === undefined ? undefined : 'a mirror'
+}

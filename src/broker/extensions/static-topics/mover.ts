@@ -1,0 +1,212 @@
+/**
+ * The source's side of a move (`queue-homes.ts`). The messages are copied while the queue is in use, so it is closed only for the
+ * last of them and for its consumers' state. Every step follows from replicated rows, so the next leader continues where this one stopped.
+ */
+
+import type { Clock } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Operation } from '../../foundation/api/operation.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import { dataBytes } from '../../foundation/common/budgets.ts'
+import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
+import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
+import type { QueueRow } from './queue-state.ts'
+import { keyOfQueue, type StaticTopics } from './static-topics.ts'
+import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+
+export interface QueueMoveDeps {
+  readonly staticTopics: StaticTopics
+  readonly queueHomes: QueueHomes
+  readonly queueCopier: QueueCopier
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly commits: Pick<OffsetCommits, 'flushed'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'localMin'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly uniqueId: () => string
+  readonly clock: Clock
+  readonly log: Log
+}
+
+/** The queue is sealed once no more than this many messages are left to copy, or a page has reached its end. */
+const TAIL_MESSAGES = 256
+/** A call of a sealed queue is given up after this time, and the queue is opened again. */
+const SEALED_CALL_MS = 1_000
+const ROWS_WHILE_SEALED = 200
+const PAGE_BYTES = 512 * 1024
+
+/** One attempt, within one term. */
+export class QueueMove {
+  /** The queue offset that the target needs next. */
+  position = 0
+  readonly target: string
+  readonly #deps: QueueMoveDeps
+  readonly #move: Move
+  readonly #term: number
+  /** The consumer groups whose settings the target has. */
+  readonly #knownGroups = new Set<string>()
+  /** The target has the deduplication keys that were stored before this time. */
+  #keysFromMs = -Infinity
+  /** `QueueCopier.markersFrom` before the copy was opened. */
+  readonly #markersFrom: number
+  #timeoutMs: number | undefined
+
+  constructor(deps: QueueMoveDeps, move: Move, target: string) {
+    this.#deps = deps
+    this.#move = move
+    this.#term = deps.leadership.term
+    this.target = target
+    this.#markersFrom = deps.queueCopier.markersFrom(move)
+  }
+
+  /** Moves a queue that is held here, unless its move is cancelled first. After a rejection it may be sealed or released. */
+  async run(): Promise<void> {
+    const { queueHomes, clock, log } = this.#deps
+    const { topic, queueId, id, generation } = this.#move
+    if (!(await this.#open())) throw busy(`${this.target} has a later generation of the queue`)
+    await this.#catchUp()
+    if (this.#isWanted && (await this.#copyEarlyState())) await this.#catchUp()
+    if (!this.#isWanted || queueHomes.closesQueue(topic, queueId)) return
+    const sealedMs = clock.monotonicMs()
+    this.#timeoutMs = SEALED_CALL_MS
+    await this.#propose(queueHomeCommands.seal(this.#move, { id, state: 'sealed', generation: generation - 1 }))
+    const delivered = await this.#deliver()
+    this.#requireState('sealed')
+    await this.#propose(queueHomeCommands.set(this.#move, { id, state: 'released', generation, peer: this.target }))
+    this.#timeoutMs = undefined
+    this.#requireState('released')
+    await this.#call(operations.activateQueue, delivered)
+    await this.#drop()
+    log.info(
+      { topic, queueId, to: this.target, pausedMs: Math.round(clock.monotonicMs() - sealedMs) },
+      'moved a static queue',
+    )
+  }
+
+  /** Finishes the move of a queue that has been released. */
+  async resume(): Promise<void> {
+    if (await this.#open()) await this.#call(operations.activateQueue, await this.#deliver())
+    await this.#drop()
+  }
+
+  get #end(): number {
+    return this.#deps.store.queueBounds(this.#move.topic, this.#move.queueId)?.max ?? 0
+  }
+
+  get #isWanted(): boolean {
+    const listed = this.#deps.staticTopics.queue(keyOfQueue(this.#move), this.#move.id)
+    return listed?.target === this.target && listed.generation === this.#move.generation - 1
+  }
+
+  /** Finds where the copy continues. Returns false if the target already serves the queue. */
+  async #open(): Promise<boolean> {
+    const { queueCopier, store } = this.#deps
+    let { isActive, position } = await this.#call(operations.openQueueCopy, this.#move)
+    if (!isActive && (position === undefined || !(await queueCopier.continues(this.#move, position)))) {
+      const start = store.queueBounds(this.#move.topic, this.#move.queueId)?.min ?? 0
+      const outlivesLog = start < store.localMin(this.#move.topic, this.#move.queueId)
+      ;({ isActive, position } = await this.#call(operations.openQueueCopy, { start, outlivesLog, ...this.#move }))
+    }
+    this.position = position?.end ?? 0
+    return !isActive
+  }
+
+  async #catchUp(): Promise<void> {
+    while (this.#isWanted && this.#end - this.position > TAIL_MESSAGES) {
+      const end = this.#end
+      await this.#copyPage()
+      if (this.position >= end && this.#end - this.position <= 16 * TAIL_MESSAGES) return
+    }
+  }
+
+  async #copyPage(): Promise<void> {
+    const { queueCopier } = this.#deps
+    const from = this.position
+    const page = await queueCopier.read(this.#move, from)
+    if (page === undefined || page.next <= from) throw busy('retention has overtaken the copy, which starts again')
+    const markersFrom = queueCopier.markersFrom(this.#move)
+    if (markersFrom > Math.max(from, this.#markersFrom))
+      throw busy('compaction has removed deletion markers that the copy needs, so it starts again')
+    const request = { from, next: page.next, body: page.body, ...this.#move }
+    this.position = await this.#call(operations.copyQueueRecords, request)
+  }
+
+  /** Sends the rest of a closed queue, and returns the request that activates it. */
+  async #deliver() {
+    const { queueHomes, commits, clock } = this.#deps
+    await commits.flushed()
+    const end = this.#end
+    while (this.position < end) await this.#copyPage()
+    if (this.position > end) throw busy(`the copy ends at ${this.position}, after the queue, and starts again`)
+    return this.#copyState(queueHomes.state.rows(this.#move, clock.nowMs(), this.#keysFromMs))
+  }
+
+  /** Sends rows as a new attempt, which replaces those of any earlier one. */
+  async #copyState(all: Iterable<QueueRow>) {
+    const request = { end: this.position, attempt: this.#deps.uniqueId(), ...this.#move }
+    let [rows, bytes, pages]: [QueueRow[], number, number] = [[], 0, 0]
+    for (const found of all) {
+      const row =
+        found.kind === 'offset' && this.#knownGroups.has(found.group) ? { ...found, settings: undefined } : found
+      rows.push(row)
+      if ((bytes += dataBytes(row)) < PAGE_BYTES && rows.length < ROWS_PER_PAGE) continue
+      await this.#call(operations.copyQueueState, { page: pages++, rows, ...request })
+      ;[rows, bytes] = [[], 0]
+    }
+    await this.#call(operations.copyQueueState, { page: pages++, rows, ...request })
+    return { pages, ...request }
+  }
+
+  /** Sends large numbers of consumer groups and deduplication keys while the queue is still open. Returns whether it did. */
+  async #copyEarlyState(): Promise<boolean> {
+    const { queueHomes, clock } = this.#deps
+    const offsets = [...queueHomes.state.offsetRows(this.#move)]
+    const keys = await collectPaced(
+      clock,
+      queueHomes.state.keyRows(this.#move, clock.nowMs(), -Infinity),
+      (row) => row,
+      0.25,
+    )
+    if (offsets.length + keys.length <= ROWS_WHILE_SEALED) return false
+    await this.#copyState([...offsets, ...keys])
+    for (const { group } of offsets) this.#knownGroups.add(group)
+    this.#keysFromMs = keys.at(-1)?.storedMs ?? -Infinity
+    return true
+  }
+
+  /** The queue keeps its end, so that a consumer's late request does not look like evidence of lost messages. */
+  async #drop(): Promise<void> {
+    const { id, generation } = this.#move
+    this.#requireState('released')
+    await this.#propose(
+      queueHomeCommands.restart(this.#move, this.#end, { id, state: 'gone', generation, peer: this.target }),
+    )
+  }
+
+  #requireState(state: Holding['state']): void {
+    const holding = this.#deps.queueHomes.holding(keyOfQueue(this.#move))
+    if (holding?.id !== this.#move.id || holding.state !== state) throw busy('the topic was deleted during the move')
+  }
+
+  #call<Request, Result>(operation: Operation<Request, Result>, request: NoInfer<Request>): Promise<Result> {
+    this.#requireTerm()
+    return this.#deps.otherGroups.call(this.target, operation, request, this.#timeoutMs)
+  }
+
+  #propose(command: Command): Promise<unknown> {
+    this.#requireTerm()
+    return this.#deps.proposals.commandWithRecords(command, [])
+  }
+
+  /** Between two terms of this node, another leader may have opened the queue and stored more messages. */
+  #requireTerm(): void {
+    const { leadership } = this.#deps
+    if (!leadership.isReady || leadership.term !== this.#term) throw notLeader(`term ${this.#term} has ended`)
+  }
+}

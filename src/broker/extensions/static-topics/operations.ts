@@ -1,0 +1,188 @@
+/** The operations of static topics: those of administrators, and those with which groups move a queue. */
+
+import {
+  arrayOf,
+  between,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isInteger,
+  isString,
+  maybe,
+  shape,
+  tupleOf,
+} from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
+import { noFields, none } from '../../foundation/api/shapes.ts'
+import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
+import { QueueRow } from './queue-state.ts'
+import { STATIC_QUEUES_MAX } from './static-topics.ts'
+import { BROKER_GROUPS_MAX } from '../../foundation/cluster/broker-groups.ts'
+import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
+
+/** The rows of consumers' state in one request and one log entry. */
+export const ROWS_PER_PAGE = 1_000
+
+const queueId = between(0, STATIC_QUEUES_MAX - 1)
+const ofTopic = shape({ topic: field.name })
+/** `id` is that of the topic, and `generation` that of the queue at its next home. */
+const move = { topic: field.name, id: isCount, queueId, generation: isCount }
+const Move = shape(move)
+export type Move = Guarded<typeof Move>
+/** What the target must have: the messages before `end`, and the pages of `attempt`. */
+const delivered = { ...move, end: isCount, attempt: field.shortText }
+const betweenGroups = { placement: 'leader', isInternal: true, permissions: noPermissions } as const
+const settings = {
+  perm: maybe(between(0, 15)),
+  order: maybe(isBoolean),
+  /** Changes, as in `updateTopics`. */
+  attributes: maybe(field.attributes),
+}
+
+export const StaticTopicDescription = shape({
+  topic: isString,
+  /** By queue id. */
+  queues: arrayOf(shape({ brokerName: isString, movingTo: maybe(isString) })),
+})
+export type StaticTopicDescription = Guarded<typeof StaticTopicDescription>
+
+export const staticTopicOperations = defineOperations({
+  /**
+   * Creates a static topic, converts an ordinary topic that one group has, or changes the settings of a static one. New queues are
+   * spread over `brokerNames`, by default over all active groups.
+   */
+  updateStaticTopic: operation({
+    request: shape({
+      topic: field.name,
+      queueCount: maybe(isInteger),
+      brokerNames: maybe(arrayOf(field.name, BROKER_GROUPS_MAX)),
+      ...settings,
+    }),
+    result: StaticTopicDescription,
+    placement: 'cluster',
+    isPublic: true,
+    permissions: (request, cluster) => [...onNamed('Create')(request), ...toSetLimits(request.attributes, cluster)],
+    audit: (request) => ['static topic created or updated', request],
+  }),
+  /** The request that mqadmin sends to each group: the topic has `queueCount` queues, and some of them belong in these groups. */
+  applyQueueMapping: operation({
+    request: shape({
+      topic: field.name,
+      queueCount: isInteger,
+      brokerName: field.name,
+      homes: arrayOf(tupleOf<[number, string]>(queueId, field.name), STATIC_QUEUES_MAX),
+    }),
+    result: none,
+    placement: 'cluster',
+    permissions: (request, name) => [...onTopic(request.topic, 'Create'), ...onCluster('Update')(request, name)],
+    audit: ({ topic, queueCount, homes }) => ['static topic mapped', { topic, queueCount, queues: homes.length }],
+  }),
+  /** Records where queues belong. Their groups then move them. Naming a queue's present home cancels its move. */
+  moveQueues: operation({
+    request: shape({
+      moves: arrayOf(shape({ topic: field.name, queueId, brokerName: field.name }), STATIC_QUEUES_MAX),
+    }),
+    result: none,
+    placement: 'cluster',
+    isPublic: true,
+    // A move copies all messages of a queue, so owning the topic is not enough.
+    permissions: onCluster('Update'),
+    audit: ({ moves }) => ['queue moves started', { queues: moves.length, first: moves[0] }],
+  }),
+  /** One topic, or a page of all of them, as this group knows them. Pass `next` as `after` to continue. */
+  listStaticTopics: operation({
+    request: shape({ topic: maybe(field.name), after: maybe(field.name) }),
+    result: shape({ topics: arrayOf(StaticTopicDescription), next: maybe(isString) }),
+    placement: 'replica',
+    isPublic: true,
+    permissions: (request, name) =>
+      request.topic === undefined ? onCluster('Get')(request, name) : onTopic(request.topic, 'Get'),
+  }),
+  /** The moves out of this group that are running, and the topics and queues with which it cannot proceed. */
+  listQueueMoves: operation({
+    request: noFields,
+    result: arrayOf(
+      shape({
+        topic: isString,
+        queueId: maybe(isCount),
+        /** Messages. */
+        copied: maybe(isCount),
+        total: maybe(isCount),
+        problem: maybe(isString),
+      }),
+    ),
+    placement: 'leader',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+  /** The topic in this group, and the queues that it holds if it is static. */
+  getTopic: operation({
+    request: ofTopic,
+    result: shape({
+      config: isTopicConfig,
+      mapping: maybe(shape({ brokerName: isString, epoch: isCount, queueIds: arrayOf(isCount) })),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Get'),
+  }),
+
+  /** For `updateTopics` and `deleteTopic`, once they are authorized. */
+  changeStaticTopic: operation({
+    ...betweenGroups,
+    request: shape({ topic: field.name, ...settings }),
+    result: none,
+    placement: 'cluster',
+  }),
+  deleteStaticTopic: operation({ ...betweenGroups, request: ofTopic, result: none, placement: 'cluster' }),
+  confirmQueueHome: operation({
+    ...betweenGroups,
+    request: shape({ ...move, brokerName: field.name }),
+    result: none,
+    placement: 'cluster',
+  }),
+  /** Brings a group's part of a static topic up to date. Returns its ordinary topic of that name, if it has one. */
+  syncStaticTopic: operation({
+    ...betweenGroups,
+    request: ofTopic,
+    result: shape({ ordinary: maybe(isTopicConfig), obstacle: maybe(isString) }),
+  }),
+  /** Returns the reason why this group cannot keep the messages of a topic with these attributes for as long as they ask, if it cannot. */
+  checkStaticRetention: operation({
+    ...betweenGroups,
+    request: shape({ topic: field.name, attributes: field.attributes }),
+    result: shape({ problem: maybe(isString) }),
+  }),
+  /** Applies a recall that another group has accepted. */
+  recallStaticMessage: operation({
+    ...betweenGroups,
+    request: shape({ topic: field.name, dueMs: isInteger, uniqueKey: field.shortText, owner: field.name }),
+    result: none,
+  }),
+  /**
+   * Asks how far the copy has come. With `start`, it begins again there. Without a position, there is no copy yet. With
+   * `outlivesLog`, the queue has messages from before the source's log, and the target must be able to keep them.
+   */
+  openQueueCopy: operation({
+    ...betweenGroups,
+    request: shape({ ...move, start: maybe(isCount), outlivesLog: maybe(isBoolean) }),
+    result: shape({ isActive: isBoolean, position: maybe(CopyPosition) }),
+  }),
+  /** Returns the queue offset that the copy needs next. */
+  copyQueueRecords: operation({
+    ...betweenGroups,
+    request: shape({ ...move, from: isCount, next: isCount, body: field.payload }),
+    result: isCount,
+  }),
+  copyQueueState: operation({
+    ...betweenGroups,
+    request: shape({ ...delivered, page: isCount, rows: arrayOf(QueueRow, ROWS_PER_PAGE) }),
+    result: none,
+  }),
+  activateQueue: operation({ ...betweenGroups, request: shape({ ...delivered, pages: isCount }), result: none }),
+})
+
+export type StaticTopicHandlers = Handlers<typeof staticTopicOperations>

@@ -1,0 +1,226 @@
+/**
+ * The replicated table of what this group has of each static topic. A queue is handed from group to group like a token, so it never
+ * has two homes, and a move needs no third party (decision 36).
+ *
+ *     source   held ──▶ sealed ──▶ released ──▶ gone          target   incoming ──▶ held
+ *                ◀── abort ──┘     the point of no return
+ *
+ * A queue has a row only once it has moved to or from this group. That row counts unless `StaticTopics` has a later generation.
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `adopt` | `StaticTopic`, this group's name | creates or updates the topic here |
+ * | `sealQueue`, `set` | topic, queue id, `Holding` | sets the row |
+ * | `restartQueue` | queue and start, `Holding` | also empties the queue and forgets its consumers |
+ * | `stage` | topic, queue id, attempt, page, `QueueRow`s | adds consumers' state to an incoming queue |
+ * | `barrier` | | none: once it is applied, so is everything that was proposed before it |
+ */
+
+import { assert, present } from '../../../lib/assert.ts'
+import { arrayOf, either, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { restartedQueue, restartQueueCommand, sealQueueCommand } from '../../foundation/replication/queue-restarts.ts'
+import { QueueRow, QueueState, type QueueStateDeps } from './queue-state.ts'
+import { keyOfQueue, StaticTopic, type StaticTopics } from './static-topics.ts'
+
+export interface QueueHomesDeps extends QueueStateDeps {
+  readonly topics: Topics
+  readonly staticTopics: StaticTopics
+}
+
+export const QUEUE_HOMES_TABLE = 'queueHomes'
+
+/** `self` is recorded because applying an entry may not read an option. */
+const Adoption = shape({ id: isCount, version: isCount, self: isString })
+type Adoption = Guarded<typeof Adoption>
+
+const Holding = shape({
+  /** That of the topic. */
+  id: isCount,
+  state: literal('incoming', 'held', 'sealed', 'released', 'gone'),
+  /** Once it is released, that of its next home. */
+  generation: isCount,
+  /** Once it is released, its next home. */
+  peer: maybe(isString),
+  /** While it is incoming: the attempt whose consumers' state is arriving, and how many pages of that have. */
+  attempt: maybe(isString),
+  pages: maybe(isCount),
+})
+export type Holding = Guarded<typeof Holding>
+
+const Row = either(Holding, Adoption)
+type Row = Guarded<typeof Row>
+
+export const HERE = 0
+/** Nobody serves the queue for a moment. */
+export const MOVING = 1
+/** A string is the name of another group. */
+export type Place = typeof HERE | typeof MOVING | string
+
+const exemption = { exempt: 'it has at most one row for each of `staticTopics`, whose budget counts both' }
+
+export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
+  readonly name = QUEUE_HOMES_TABLE
+  readonly budget = exemption
+  readonly state: QueueState
+  readonly #deps: QueueHomesDeps
+  readonly #byTopic = this.stored.indexBy(keyPart(0))
+  /** The keys of queues by the state of their rows. */
+  readonly byState = this.stored.indexBy((row) => ('state' in row ? row.state : undefined))
+
+  constructor(deps: QueueHomesDeps) {
+    super(exemption, { decode })
+    this.#deps = deps
+    this.state = new QueueState(deps)
+  }
+
+  keys(): Iterable<string> {
+    return this.stored.keys()
+  }
+
+  adoption(topic: string): Adoption | undefined {
+    const row = this.stored.get(topic)
+    return row !== undefined && 'self' in row ? row : undefined
+  }
+
+  holding(key: string): Holding | undefined {
+    const row = this.stored.get(key)
+    return row !== undefined && 'state' in row ? row : undefined
+  }
+
+  /** An ordinary topic of the same name stays an ordinary topic here until it is adopted. */
+  isStatic(topic: string): boolean {
+    const { staticTopics, topics } = this.#deps
+    return this.stored.has(topic) || (staticTopics.live(topic) !== undefined && !topics.has(topic))
+  }
+
+  /** Who serves a queue. It is `HERE` for an ordinary topic, and for a queue id that the topic does not have. */
+  placeOf(topic: string, queueId: number): Place {
+    if (!this.isStatic(topic)) return HERE
+    const { staticTopics } = this.#deps
+    const [adoption, defined] = [this.adoption(topic), staticTopics.live(topic)]
+    if (defined === undefined || adoption?.id !== defined.id) return MOVING
+    if (queueId < 0 || queueId >= defined.config.readQueueNums) return HERE
+    const key = keyOfQueue({ topic, queueId })
+    const [listed, holding] = [staticTopics.queue(key, defined.id), this.holding(key)]
+    if (listed === undefined || queueId >= (this.#deps.topics.get(topic)?.readQueueNums ?? 0)) return MOVING
+    if (holding !== undefined && holding.generation >= listed.generation) {
+      const isNewer = holding.generation > listed.generation
+      if (holding.state === 'held') return HERE
+      if (holding.state === 'sealed' || (holding.state === 'released' && isNewer)) return MOVING
+      if (holding.state === 'gone' && isNewer) return holding.peer ?? MOVING
+    }
+    if (listed.home !== adoption.self) return listed.home
+    return listed.generation === 0 && holding === undefined ? HERE : MOVING
+  }
+
+  /** The other group that serves a queue, if one does. */
+  homeOf(topic: string, queueId: number): string | undefined {
+    const place = this.placeOf(topic, queueId)
+    return typeof place === 'string' ? place : undefined
+  }
+
+  closesQueue(topic: string, queueId: number): boolean {
+    return this.placeOf(topic, queueId) !== HERE
+  }
+
+  /**
+   * The queues that routes list for this group; undefined for an ordinary topic. A queue that has left is listed until the cluster
+   * knows its new home, because a stock client that finds it in no group cannot use it until its next refresh, 30 s later.
+   */
+  mappingOf(
+    topic: string,
+  ): { readonly topic: string; readonly epoch: number; readonly queueIds: number[] } | undefined {
+    const adoption = this.adoption(topic)
+    if (adoption === undefined) return undefined
+    const queueIds = this.#deps.staticTopics
+      .queuesOf(topic)
+      .flatMap((listed, queueId) =>
+        listed?.home === adoption.self || !this.closesQueue(topic, queueId) ? queueId : [],
+      )
+    return { topic, epoch: adoption.id, queueIds }
+  }
+
+  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
+    const [first, second, third, page, rows] = args
+    const queue = { topic: String(first), queueId: Number(second) }
+    switch (op) {
+      case 'adopt':
+        assert(StaticTopic(first) && isString(second), 'adopt must have a topic and a group')
+        return this.#adopt(first, second, at)
+      case 'sealQueue':
+      case 'set':
+        return this.#set(queue, third)
+      case 'restartQueue': {
+        const restarted = present(restartedQueue({ table: this.name, op, args }), 'the queue of a restart')
+        this.state.forget(restarted)
+        return this.#set(restarted, second)
+      }
+      case 'stage':
+        assert(
+          isString(third) && isCount(page) && arrayOf(QueueRow)(rows),
+          'stage must have an attempt, a page and rows',
+        )
+        return this.#stage(queue, third, page, rows, at)
+      case 'barrier':
+        return undefined
+      default:
+        return unknownOperation(this.name, op)
+    }
+  }
+
+  forgetTopic(topic: string): void {
+    for (const key of this.#byTopic.get(topic)) this.stored.delete(key)
+  }
+
+  #adopt({ id, version, config }: StaticTopic, self: string, at: AppliedAt): undefined {
+    const { topics } = this.#deps
+    const { topicName, attributes } = config
+    const previous = topics.get(topicName)?.attributes ?? {}
+    const changes = Object.fromEntries([
+      ...Object.keys(previous).flatMap((name) => (name in attributes ? [] : [[`-${name}`, ''] as const])),
+      ...Object.entries(attributes).map(([name, value]) => [`+${name}`, value] as const),
+    ])
+    topics.apply('update', [[config], [changes]], at)
+    this.stored.set(topicName, { id, version, self })
+    return undefined
+  }
+
+  #set(queue: Queue, holding: unknown): undefined {
+    assert(Holding(holding), 'invalid state of a static queue')
+    if (this.adoption(queue.topic)?.id === holding.id) this.stored.set(keyOfQueue(queue), holding)
+    return undefined
+  }
+
+  #stage(queue: Queue, attempt: string, page: number, rows: readonly QueueRow[], at: AppliedAt): undefined {
+    const holding = this.holding(keyOfQueue(queue))
+    if (holding?.state !== 'incoming') return undefined
+    const isFirst = page === 0 && holding.attempt !== attempt
+    if (!isFirst && (holding.attempt !== attempt || holding.pages !== page)) return undefined
+    if (isFirst) this.state.forget(queue)
+    this.state.add(queue, rows, at)
+    this.stored.set(keyOfQueue(queue), { ...holding, attempt, pages: page + 1 })
+    return undefined
+  }
+}
+
+const command = (op: string, ...args: readonly unknown[]): Command => ({ table: QUEUE_HOMES_TABLE, op, args })
+
+export const queueHomeCommands = {
+  adopt: (topic: StaticTopic, self: string) => command('adopt', topic, self),
+  seal: (queue: Queue, holding: Holding) => sealQueueCommand(QUEUE_HOMES_TABLE, queue, holding),
+  set: ({ topic, queueId }: Queue, holding: Holding) => command('set', topic, queueId, holding),
+  restart: ({ topic, queueId }: Queue, queueOffset: number, holding: Holding) =>
+    restartQueueCommand(QUEUE_HOMES_TABLE, { topic, queueId, queueOffset }, holding),
+  stage: ({ topic, queueId }: Queue, attempt: string, page: number, rows: readonly QueueRow[]) =>
+    command('stage', topic, queueId, attempt, page, rows),
+  barrier: () => command('barrier'),
+}
+
+function decode(value: unknown): Row {
+  assert(Row(value), 'invalid row of a static topic')
+  return value
+}

@@ -1,0 +1,244 @@
+/**
+ * What the replicated tables hold for one queue besides its messages, as rows that another group can take over: consumer offsets,
+ * queue locks, unacknowledged POP messages, and what recognizes a retried send.
+ */
+
+import {
+  arrayOf,
+  either,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isInteger,
+  isNumber,
+  literal,
+  maybe,
+  shape,
+} from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { DEDUPLICATION_WINDOW } from '../../../lib/topic-flags.ts'
+import type { AppliedAt } from '../../foundation/common/ports.ts'
+import { recallDigest } from '../../messaging/deduplication/message-key.ts'
+import type { SendsTable } from '../../messaging/deduplication/sends-table.ts'
+import { IN_OTHER_LOG } from '../../messaging/deduplication/topic-windows.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
+import { isSubscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+
+export interface QueueStateDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'get' | 'apply'>
+  readonly offsets: ConsumerOffsets
+  readonly floors: {
+    get(topic: string, queueId: number): number
+    restore(start: Queue & { readonly queueOffset: number }): void
+  }
+  readonly locks: QueueLocks
+  readonly checkpoints: PopCheckpoints
+  readonly sends: Pick<SendsTable, 'sessions' | 'windows'>
+  readonly owners: Pick<RowOwners, 'chargeTo' | 'ownerOf'>
+}
+
+const owner = field.name
+const ofGroup = { owner, group: field.name }
+const offsetList = arrayOf(isCount, field.LIST_LENGTH_MAX)
+const flagList = arrayOf(isBoolean, field.LIST_LENGTH_MAX)
+const popped = { popTimeMs: isInteger, invisibleMs: isInteger, offsets: offsetList }
+
+/** The target may never have seen the consumer group, so the row has its settings. */
+const OffsetRow = shape({
+  kind: literal('offset'),
+  ...ofGroup,
+  queueOffset: isCount,
+  isReset: isBoolean,
+  settings: maybe(isSubscriptionGroup),
+})
+/** Messages may have been removed after they were copied. */
+const RemovedRow = shape({ kind: literal('removed'), owner, queueOffset: isCount })
+const LockRow = shape({ kind: literal('lock'), ...ofGroup, clientId: field.clientId })
+const PopRow = shape({ kind: literal('pop'), ...ofGroup, ...popped, start: isCount, isUncounted: isBoolean })
+const OrderedPopRow = shape({
+  kind: literal('orderedPop'),
+  ...ofGroup,
+  ...popped,
+  attemptId: field.shortText,
+  counts: offsetList,
+  visibleMs: arrayOf(isInteger, field.LIST_LENGTH_MAX),
+  acked: flagList,
+  uncounted: flagList,
+})
+const SendRow = shape({
+  kind: literal('send'),
+  owner,
+  producerId: field.shortText,
+  sequence: isCount,
+  timerMs: isNumber,
+  queueOffset: isCount,
+  offsets: offsetList,
+})
+const FloorRow = shape({ kind: literal('floor'), owner, producerId: field.shortText, floor: isCount })
+const KeyRow = shape({
+  kind: literal('key'),
+  owner,
+  digest: field.keyword,
+  storedMs: isNumber,
+  timerMs: isNumber,
+  queueOffset: isCount,
+  uniqueKey: field.keyword,
+})
+export const QueueRow = either(
+  either(either(OffsetRow, RemovedRow), either(LockRow, PopRow)),
+  either(either(OrderedPopRow, FloorRow), either(SendRow, KeyRow)),
+)
+export type QueueRow = Guarded<typeof QueueRow>
+
+/**
+ * Sessions do not say which topic a send was for, so those of other topics with the same queue id come along, which is harmless. The
+ * limit keeps them from prolonging a move. A send that can still be retried is among the latest.
+ */
+const SENDS_MAX = 20_000
+/** An attempt that is still on its way comes from a producer that was active seconds ago. */
+const FLOORS_MAX = 5_000
+
+export class QueueState {
+  readonly #deps: QueueStateDeps
+
+  constructor(deps: QueueStateDeps) {
+    this.#deps = deps
+  }
+
+  /** The rows of a queue that is closed. Offsets come first, because resetting one drops the ordered pop of its group. */
+  *rows({ topic, queueId }: Queue, nowMs: number, keysFromMs = -Infinity): Generator<QueueRow> {
+    const { locks, sends, owners } = this.#deps
+    yield* this.offsetRows({ topic, queueId })
+    const queueOffset = this.#deps.floors.get(topic, queueId)
+    if (queueOffset > 0) yield { kind: 'removed', owner: owners.ownerOf('topics', topic), queueOffset }
+    for (const { key, ...lock } of locks.ofQueue({ topic, queueId }))
+      yield { kind: 'lock', owner: owners.ownerOf('queueLocks', key), ...lock }
+    yield* this.#popRows({ topic, queueId })
+    for (const floor of sends.sessions.latestFloors(FLOORS_MAX))
+      yield { kind: 'floor', owner: owners.ownerOf('producerSessions', floor.producerId), ...floor }
+    yield* this.#sendRows(queueId)
+    yield* this.keyRows({ topic, queueId }, nowMs, keysFromMs)
+  }
+
+  /**
+   * What a standby needs besides the offsets. Its consumers acquire new locks. Sends are recorded by queue id alone, so they
+   * are needed for only one topic.
+   */
+  *carriedRows(queue: Queue, nowMs: number, withSends: boolean): Generator<QueueRow> {
+    yield* this.#popRows(queue)
+    if (withSends) yield* this.#sendRows(queue.queueId)
+    yield* this.keyRows(queue, nowMs, -Infinity)
+  }
+
+  *#sendRows(queueId: number): Generator<QueueRow> {
+    const { sends, owners } = this.#deps
+    for (const { queueId: _queueId, ...send } of sends.sessions.latestTo(queueId, SENDS_MAX))
+      yield { kind: 'send', owner: owners.ownerOf('producerSessions', send.producerId), ...send }
+  }
+
+  *#popRows({ topic, queueId }: Queue): Generator<QueueRow> {
+    const { checkpoints, owners } = this.#deps
+    for (const { key, group, start, popTimeMs, invisibleMs, isUncounted, pending } of checkpoints.ofQueue({
+      topic,
+      queueId,
+    })) {
+      const owner = owners.ownerOf('popCheckpoints', key)
+      yield { kind: 'pop', owner, group, start, popTimeMs, invisibleMs, isUncounted, offsets: [...pending] }
+    }
+    for (const [
+      key,
+      { topic: _topic, queueId: _queueId, holder: _holder, releasedMs: _releasedMs, ...row },
+    ] of checkpoints.ordered.ofQueue({ topic, queueId }))
+      yield { kind: 'orderedPop', owner: owners.ownerOf('orderedPops', key), ...row }
+  }
+
+  /** The deduplication keys that were stored at `fromMs` or later, oldest first. `forget` keeps them, so they can be sent in advance. */
+  *keyRows({ topic, queueId }: Queue, nowMs: number, fromMs: number): Generator<Guarded<typeof KeyRow>> {
+    const { sends, owners } = this.#deps
+    const [windowMs, owner] = [this.#windowMs(topic), owners.ownerOf('topics', topic)]
+    for (const [digest, storedMs, offset, queueOffset, ofQueue, timerMs, uniqueKey] of sends.windows.entriesOf(topic)) {
+      if (ofQueue !== queueId || storedMs < fromMs || nowMs - storedMs >= windowMs) continue
+      const isRecalled =
+        timerMs > 0 && (sends.windows.find(topic, recallDigest(timerMs, uniqueKey))?.[2] ?? -1) >= offset
+      if (!isRecalled) yield { kind: 'key', owner, digest, storedMs, queueOffset, timerMs, uniqueKey }
+    }
+  }
+
+  *offsetRows({ topic, queueId }: Queue): Generator<Guarded<typeof OffsetRow>> {
+    const { groups, offsets, owners } = this.#deps
+    for (const group of offsets.groupsOfTopic(topic)) {
+      const queueOffset = offsets.get(topic, group, queueId)
+      if (queueOffset === undefined) continue
+      const [owner, isReset] = [owners.ownerOf('offsets', `${topic}@${group}`), offsets.isMoved(topic, group, queueId)]
+      yield { kind: 'offset', owner, group, queueOffset, isReset, settings: groups.get(group) }
+    }
+  }
+
+  /** Adds rows of another group while an entry is applied. They are not refused for lack of room, because they exist already. */
+  add(queue: Queue, rows: readonly QueueRow[], at: AppliedAt): void {
+    for (const row of rows) {
+      this.#deps.owners.chargeTo(row.owner)
+      this.#add(queue, row, at)
+    }
+    this.#deps.owners.chargeTo(BROKER_OWNER)
+  }
+
+  /** Removes the consumers' rows while an entry is applied. What is known about earlier sends stays true. */
+  forget(queue: Queue): void {
+    const { offsets, locks, checkpoints } = this.#deps
+    offsets.forgetQueue(queue)
+    locks.forgetQueue(queue)
+    checkpoints.forgetQueue(queue)
+  }
+
+  #add({ topic, queueId }: Queue, row: QueueRow, at: AppliedAt): void {
+    const { groups, offsets, locks, checkpoints, sends } = this.#deps
+    switch (row.kind) {
+      case 'offset':
+        if (row.settings?.groupName === row.group) groups.apply('create', [row.settings], at)
+        // This creates the row even for a group that was deleted without its offsets.
+        offsets.startAtBeginning(topic, row.group, queueId, queueId + 1)
+        return offsets.apply(row.isReset ? 'reset' : 'commit', [[[topic, row.group, queueId, row.queueOffset]]])
+      case 'removed':
+        return this.#deps.floors.restore({ topic, queueId, queueOffset: row.queueOffset })
+      case 'lock':
+        return locks.apply('lock', [row.group, row.clientId, [`${topic}@${queueId}`]])
+      case 'pop':
+        return checkpoints.restore({ topic, group: row.group, queueId }, row)
+      case 'orderedPop':
+        return checkpoints.ordered.restore({ topic, group: row.group, queueId }, row)
+      case 'floor':
+        return sends.sessions.raiseFloor(row.producerId, row.floor)
+      case 'send': {
+        const { producerId, sequence, timerMs, queueOffset, offsets: stored } = row
+        if (sends.sessions.find(producerId, sequence) !== undefined) return
+        const results = [queueId, timerMs, queueOffset, stored.length, ...stored]
+        return sends.sessions.add({ producerId, sequence, firstPending: 0 }, 1, results)
+      }
+      case 'key': {
+        const { digest, storedMs, queueOffset, timerMs, uniqueKey } = row
+        if ((sends.windows.find(topic, digest)?.[1] ?? -Infinity) >= storedMs) return
+        sends.windows.add(topic, this.#windowMs(topic), [
+          digest,
+          storedMs,
+          IN_OTHER_LOG,
+          queueOffset,
+          queueId,
+          timerMs,
+          uniqueKey,
+        ])
+      }
+    }
+  }
+
+  #windowMs(topic: string): number {
+    return Number(this.#deps.topics.get(topic)?.attributes[DEDUPLICATION_WINDOW] ?? 0)
+  }
+}

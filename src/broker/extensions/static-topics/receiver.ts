@@ -1,0 +1,110 @@
+/** The target's side of a move. Each step may arrive late or twice, and from a leader that has been deposed. */
+
+import { DEDUPLICATION_WINDOW } from '../../../lib/topic-flags.ts'
+import { decodeRecords } from '../../../message/record.ts'
+import { brokerError, queueMoved } from '../../foundation/common/errors.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Deduplicator } from '../../messaging/deduplication/deduplicator.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
+import type { Move, StaticTopicHandlers } from './operations.ts'
+import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
+import { keyOfQueue, type StaticTopics } from './static-topics.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+
+export interface ReceiverDeps {
+  readonly staticTopics: StaticTopics
+  readonly queueHomes: QueueHomes
+  readonly queueCopier: QueueCopier
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly counters: Pick<QueueCounters, 'peek'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly timers: Pick<TimerSchedule, 'recall'>
+  readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
+  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
+  readonly retention: { readonly rejectsSends: boolean }
+}
+
+type Steps = 'recallStaticMessage' | 'openQueueCopy' | 'copyQueueRecords' | 'copyQueueState' | 'activateQueue'
+
+export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, Steps> {
+  const { staticTopics, queueHomes, queueCopier, counters } = deps
+  // Unlike `command`, this never goes through another leader, whose state the checks here have not seen.
+  const propose = (command: Command): Promise<unknown> => deps.proposals.commandWithRecords(command, [])
+
+  return {
+    async recallStaticMessage({ owner, ...target }) {
+      const windowMs = Number(staticTopics.live(target.topic)?.config.attributes[DEDUPLICATION_WINDOW] ?? 0)
+      // The recall is marked even without the message, whose key may be here or on its way.
+      await deps.timers.recall(target, () => deps.deduplicator.recallReceipt(target, windowMs), owner)
+    },
+
+    openQueueCopy: (move) =>
+      queueCopier.exclusively(move, async () => {
+        const { id, generation, start } = move
+        // An activation that has timed out may still be in the log, and a restart after it would empty a live queue.
+        await (start === undefined ? deps.leadership.readBarrier() : propose(queueHomeCommands.barrier()))
+        if (wasActivated(move)) return { isActive: true }
+        const { state = 'gone' } = queueHomes.holding(keyOfQueue(move)) ?? {}
+        if (queueHomes.homeOf(move.topic, move.queueId) === undefined || (state !== 'gone' && state !== 'incoming'))
+          throw busy(`this group is not ready for queue ${move.queueId} of topic ${move.topic}`)
+        const config = staticTopics.live(move.topic)?.config
+        if (move.outlivesLog === true && config !== undefined) deps.retentionPolicy.check(config, undefined)
+        if (start !== undefined)
+          await propose(queueHomeCommands.restart(move, start, { id, state: 'incoming', generation }))
+        return { isActive: false, position: incoming(move) && (await queueCopier.position(move)) }
+      }),
+
+    copyQueueRecords: (move) =>
+      queueCopier.exclusively(move, async () => {
+        if (incoming(move) === undefined) throw queueMoved(move)
+        // Copies bypass the write path, which would refuse a send now.
+        if (deps.retention.rejectsSends)
+          throw brokerError('BROKER_DISK_FULL', 'the disks of the target are nearly full')
+        await queueCopier.append(move, decodeRecords(move.body), move)
+        return counters.peek(move.topic, move.queueId)
+      }),
+
+    copyQueueState: (request) =>
+      queueCopier.exclusively(request, async () => {
+        const { attempt, page, rows } = request
+        await propose(queueHomeCommands.stage(request, attempt, page, rows))
+        requireDelivered(request, page + 1)
+      }),
+
+    activateQueue: (request) =>
+      queueCopier.exclusively(request, async () => {
+        if (wasActivated(request)) return
+        // After a restart or a page that has timed out, the row is not yet what the activation will find.
+        await propose(queueHomeCommands.barrier())
+        if (wasActivated(request)) return
+        requireDelivered(request, request.pages)
+        await propose(queueHomeCommands.set(request, { id: request.id, state: 'held', generation: request.generation }))
+      }),
+  }
+
+  /** Whether this or a later generation has begun. Throws unless both groups mean the same topic. */
+  function wasActivated(move: Move): boolean {
+    const { topic, id, generation } = move
+    if (queueHomes.adoption(topic)?.id !== id) throw busy(`this group does not have the static topic ${topic} yet`)
+    const holding = queueHomes.holding(keyOfQueue(move))
+    if (holding?.state === 'incoming' && holding.generation === generation) return false
+    return Math.max(holding?.generation ?? 0, staticTopics.queue(keyOfQueue(move), id)?.generation ?? 0) >= generation
+  }
+
+  function incoming(move: Move): Holding | undefined {
+    const holding = queueHomes.holding(keyOfQueue(move))
+    const isOfMove = holding?.id === move.id && holding.generation === move.generation
+    return isOfMove && holding.state === 'incoming' ? holding : undefined
+  }
+
+  function requireDelivered(move: Move & { readonly attempt: string; readonly end: number }, pages: number): void {
+    const { topic, queueId, attempt, end } = move
+    const holding = incoming(move)
+    if (holding?.attempt !== attempt || (holding.pages ?? 0) < pages || counters.peek(topic, queueId) !== end)
+      throw busy(`the copy of queue ${queueId} of topic ${topic} is incomplete`)
+  }
+}

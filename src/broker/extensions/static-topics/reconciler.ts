@@ -1,0 +1,345 @@
+/**
+ * On the leader, makes this group's part of each static topic follow the cluster-wide table. It looks at the rows that have changed,
+ * and runs at most one step at a time for each topic and queue.
+ */
+
+import { Alarm } from '../../../lib/alarm.ts'
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import { MoveTurns } from './turns.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { PullResets } from '../../messaging/consume/pull-resets.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import { HERE, type Holding, QUEUE_HOMES_TABLE, queueHomeCommands } from './queue-homes.ts'
+import { QueueMove, type QueueMoveDeps } from './mover.ts'
+import { staticTopicOperations } from './operations.ts'
+import { keyOfQueue, STATIC_TOPICS_TABLE, type StaticQueue } from './static-topics.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+
+export interface ReconcilerDeps extends QueueMoveDeps {
+  readonly cluster: Pick<Cluster, 'watch' | 'call' | 'beforeServing'>
+  readonly brokerGroups: Pick<BrokerGroups, 'get'>
+  readonly topics: Topics
+  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'isMoved' | 'get'>
+  readonly resets: Pick<PullResets, 'set'>
+  readonly polls: Pick<LongPolls, 'wakeAll'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'queueIds' | 'localMin'>
+  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  /** Deletes the topic in this group only. */
+  readonly deleteHere: (topic: string) => Promise<unknown>
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly fatal: (error: Error) => void
+}
+
+type Step = () => Promise<unknown>
+
+const STEPS_MAX = 64
+const KEYS_PER_TURN = 500
+/** Each has one page in flight. A group that is down therefore delays only the moves to itself. */
+const MOVES_PER_TARGET = 2
+const RETRY_MS = 500
+
+/**
+ * Where a queue continues after it has lost its messages. A consumer that is ahead of the queue would be sent to its end, past new
+ * messages, so this is beyond every offset that the queue can have reached. It has at most 15 digits until 2055, as gRPC receipts require.
+ */
+const startAfterLoss = (nowMs: number): number => Math.max(1, Math.floor(nowMs / 1_000) - 1.7e9) * 1e6
+
+export class Reconciler implements Lifecycle {
+  /** By the key of their queue. */
+  readonly moves = new Map<string, QueueMove>()
+  /** Why the last step of a topic or queue failed. */
+  readonly problems = new Map<string, string>()
+  readonly #deps: ReconcilerDeps
+  readonly #due = new Set<string>()
+  readonly #running = new Map<string, Promise<void>>()
+  readonly #failed = new Set<string>()
+  readonly #waiting = new MoveTurns()
+  /** The topics whose routes may have changed. */
+  readonly #unregistered = new Set<string>()
+  readonly #alarm: Alarm
+  readonly #retryAlarm: Alarm
+  /** The term in which this node is the ready leader, or 0. */
+  #term = 0
+
+  constructor(deps: ReconcilerDeps) {
+    this.#deps = deps
+    this.#alarm = new Alarm(deps.clock, () => this.#run())
+    this.#retryAlarm = new Alarm(deps.clock, () => {
+      const failed = [...this.#failed]
+      this.#failed.clear()
+      this.#mark(failed)
+    })
+    deps.cluster.watch(STATIC_TOPICS_TABLE, (keys) => this.#changed(keys ?? this.#allKeys()))
+    deps.cluster.watch('brokerGroups', () => this.#mark(deps.staticTopics.byHome.get(deps.identity.brokerName)))
+    deps.cluster.beforeServing(async () => {
+      for (const key of this.#allKeys()) if (!key.includes('@')) await this.settle(key)
+    })
+  }
+
+  /** Runs the steps of a topic now. Rejects if one fails. */
+  async settle(topic: string): Promise<void> {
+    for (;;) {
+      if (!this.#deps.leadership.isReady) throw notLeader('this node is not the leader')
+      const step = this.#running.has(topic) ? undefined : this.#topicStep(topic)
+      const running = step === undefined ? this.#running.get(topic) : this.#start(topic, step)
+      if (running === undefined) return
+      await running
+      const problem = this.problems.get(topic)
+      if (problem !== undefined) throw brokerError('BROKER_REJECTED', problem)
+    }
+  }
+
+  roleChanged(): void {
+    const { leadership } = this.#deps
+    const term = leadership.isReady ? leadership.term : 0
+    if (term === this.#term) return
+    this.close()
+    this.#term = term
+    this.#mark(term === 0 ? [] : this.#allKeys())
+  }
+
+  applied(command: Command): void {
+    if (command.table !== QUEUE_HOMES_TABLE || (command.op !== 'set' && command.op !== 'restartQueue')) return
+    const { queueHomes, polls } = this.#deps
+    const queue = restartedQueue(command) ?? { topic: String(command.args[0]), queueId: Number(command.args[1]) }
+    const { state } = queueHomes.holding(keyOfQueue(queue)) ?? {}
+    // Held requests for a queue that has left return at once, and are passed on when they are repeated.
+    if (state === 'held' || state === 'gone') polls.wakeAll(queue.topic, state === 'held')
+    if (state === 'held' && this.#term !== 0) this.#restoreResets(queue)
+    if (state === 'held') this.#changed([keyOfQueue(queue)])
+  }
+
+  /** Deleting an ordinary topic may have made room for a static one. */
+  topicDeleted(topic: string): void {
+    if (this.#deps.staticTopics.get(topic) !== undefined) this.#mark([topic])
+  }
+
+  close(): void {
+    this.#term = 0
+    this.#alarm.cancel()
+    this.#retryAlarm.cancel()
+    for (const collection of [this.#due, this.#failed, this.#waiting, this.#unregistered, this.problems])
+      collection.clear()
+  }
+
+  #allKeys(): string[] {
+    return [...this.#deps.staticTopics.keys.slice(), ...this.#deps.queueHomes.keys()]
+  }
+
+  #changed(keys: readonly string[]): void {
+    if (this.#term === 0) return
+    const topics = new Set(keys.map((key) => keyParts(key)[0]))
+    for (const topic of topics) this.#unregistered.add(topic)
+    this.#mark([...topics, ...keys])
+  }
+
+  #mark(keys: readonly string[]): void {
+    if (this.#term === 0) return
+    for (const key of keys) this.#due.add(key)
+    if (this.#due.size > 0) this.#runSoon()
+  }
+
+  #run(): void {
+    let left = KEYS_PER_TURN
+    for (const target of Array.from(this.#waiting.targets())) {
+      // A queue whose move was cancelled while it waited takes no turn.
+      while (this.#hasRoomFor(target) && left > 0) {
+        const key = this.#waiting.take(target)
+        if (key === undefined) break
+        this.#visit(key, true)
+        left--
+      }
+    }
+    for (const key of this.#due) {
+      // A step that ends marks its key, which runs this again.
+      if (this.#running.size >= STEPS_MAX) return
+      if (left-- <= 0) break
+      this.#due.delete(key)
+      this.#visit(key, false)
+    }
+    if (left <= 0) this.#runSoon()
+  }
+
+  #runSoon(): void {
+    if (this.#term !== 0) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
+  }
+
+  #isMoving(key: string): boolean {
+    const { staticTopics, identity } = this.#deps
+    const listed = staticTopics.queue(key, staticTopics.live(keyParts(key)[0])?.id)
+    return listed?.home === identity.brokerName && listed.target !== ''
+  }
+
+  #hasRoomFor(target: string): boolean {
+    return [...this.moves.values()].filter((move) => move.target === target).length < MOVES_PER_TARGET
+  }
+
+  #visit(key: string, hasTurn: boolean): void {
+    if (this.#running.has(key)) return
+    const [topic, queueId] = keyParts(key)
+    const step = queueId === '' ? this.#topicStep(topic) : this.#queueStep({ topic, queueId: Number(queueId) }, hasTurn)
+    if (step !== undefined) void this.#start(key, step)
+    else if (!this.#failed.has(key) && !this.#isMoving(key)) this.problems.delete(key)
+  }
+
+  #start(key: string, step: Step): Promise<void> {
+    const { warnings, clock, fatal } = this.#deps
+    const failed = (error: unknown): void => {
+      if (errorCode(error) === 'RMQ_ASSERTION') return fatal(toError(error))
+      if (this.#term === 0) return
+      warnings.warn({ key, reason: errorMessage(error) }, 'a step of a static topic failed; will retry')
+      this.problems.set(key, errorMessage(error))
+      this.#failed.add(key)
+      this.#retryAlarm.fireBy(clock.monotonicMs() + RETRY_MS)
+    }
+    const running = step()
+      .then(() => void this.problems.delete(key), failed)
+      .finally(() => {
+        this.#running.delete(key)
+        this.#mark([key])
+      })
+    this.#running.set(key, running)
+    return running
+  }
+
+  #topicStep(topic: string): Step | undefined {
+    const { staticTopics, queueHomes, topics, store, identity, deleteHere } = this.#deps
+    const [defined, adoption] = [staticTopics.get(topic), queueHomes.adoption(topic)]
+    // Without a definition nothing is deleted: the metadata may have been taken over by a group that had not seen it yet.
+    if (defined === undefined || defined.id < (adoption?.id ?? 0) || this.#failed.has(topic)) return undefined
+    if (adoption !== undefined && (defined.isDeleted || defined.id > adoption.id)) return () => deleteHere(topic)
+    if (defined.isDeleted) return undefined
+    if (adoption?.version !== defined.version) {
+      const hasMessages = (queueId: number): boolean => (store.queueBounds(topic, queueId)?.max ?? 0) > 0
+      if (
+        adoption === undefined &&
+        defined.convertedIn !== identity.brokerName &&
+        store.queueIds(topic).some(hasMessages)
+      ) {
+        const problem = `${identity.brokerName} has an ordinary topic ${topic} with messages; consume them, and delete it in that group only`
+        return () => Promise.reject(brokerError('BROKER_ILLEGAL_OPERATION', problem))
+      }
+      return async () => {
+        await this.#propose(queueHomeCommands.adopt(defined, identity.brokerName))
+        this.#changed([topic, ...staticTopics.keys.withPrefix(`${topic}@`)])
+      }
+    }
+    if (!this.#unregistered.has(topic)) return undefined
+    return async () => {
+      this.#unregistered.delete(topic)
+      await this.#propose(topics.commands.touch(topic)).catch((error: unknown) => {
+        this.#unregistered.add(topic)
+        throw error
+      })
+    }
+  }
+
+  #queueStep(queue: Queue, hasTurn: boolean): Step | undefined {
+    const { staticTopics, queueHomes, brokerGroups, identity } = this.#deps
+    const key = keyOfQueue(queue)
+    const listed = staticTopics.queue(key, queueHomes.adoption(queue.topic)?.id)
+    if (listed === undefined) return undefined
+    const { id, home, target } = listed
+    const isHome = home === identity.brokerName
+    const holding = queueHomes.holding(key)
+    const { state = isHome && listed.generation === 0 ? 'held' : 'gone', generation = 0, peer = '' } = holding ?? {}
+    const set = (changed: Omit<Holding, 'id'>) => () => this.#propose(queueHomeCommands.set(queue, { id, ...changed }))
+
+    // A queue is sealed without a running move after a failure or a change of leader. It is opened without waiting for a retry.
+    if (state === 'sealed') return set({ state: 'held', generation })
+    if (this.#failed.has(key)) return undefined
+    const isOutdated = generation < listed.generation || (generation === listed.generation && state !== 'held')
+    if (isOutdated && isHome) return () => this.#takeOver(queue, listed, holding)
+    if (isOutdated) return state === 'gone' ? undefined : () => this.#abandon(queue, listed, holding)
+    if (state === 'released') {
+      if (brokerGroups.get(peer)?.state === 'removed') return set({ state: 'held', generation: generation + 1 })
+      return this.#move(key, new QueueMove(this.#deps, { id, generation, ...queue }, peer), (move) => move.resume())
+    }
+    if (state === 'incoming') return undefined
+    if (generation > listed.generation) {
+      const brokerName = state === 'held' ? identity.brokerName : peer
+      return () =>
+        this.#deps.cluster.call(staticTopicOperations.confirmQueueHome, { id, generation, brokerName, ...queue })
+    }
+    if (target === '' || brokerGroups.get(target)?.state !== 'active') return undefined
+    if (queueHomes.placeOf(queue.topic, queue.queueId) !== HERE) return undefined
+    if (!hasTurn || !this.#hasRoomFor(target)) {
+      this.#waiting.add(target, this.#deps.owners.ownerOf('staticTopics', queue.topic), key)
+      this.#runSoon()
+      return undefined
+    }
+    const move = new QueueMove(this.#deps, { id, generation: generation + 1, ...queue }, target)
+    return this.#move(key, move, () => move.run())
+  }
+
+  #move(key: string, move: QueueMove, run: (move: QueueMove) => Promise<void>): Step {
+    return async () => {
+      this.moves.set(key, move)
+      try {
+        await run(move)
+      } finally {
+        this.moves.delete(key)
+      }
+    }
+  }
+
+  /** The cluster has made this group the home of a queue whose previous home was removed, or this group has lost its rows. */
+  async #takeOver(queue: Queue, { id, generation }: StaticQueue, holding: Holding | undefined): Promise<void> {
+    const { queueCopier, clock, log } = this.#deps
+    const held = { id, state: 'held', generation } as const
+    const hasMessages = holding?.state === 'held' || holding?.state === 'released'
+    const wasCopied = holding?.state === 'incoming' && holding.generation === generation
+    if (hasMessages || wasCopied) return void (await this.#propose(queueHomeCommands.set(queue, held)))
+    const start = startAfterLoss(clock.nowMs())
+    await queueCopier.exclusively(queue, () => this.#restart(queue, holding, start, held))
+    log.error(
+      queue,
+      'a static queue continues empty, because its previous home was removed or this group was restored from an older backup',
+    )
+  }
+
+  /** Empties a copy, or a queue that the cluster knows to live elsewhere. */
+  #abandon(queue: Queue, { id, generation, home }: StaticQueue, holding: Holding | undefined): Promise<void> {
+    const { queueCopier, store } = this.#deps
+    const end = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+    return queueCopier.exclusively(queue, () =>
+      this.#restart(queue, holding, end, { id, state: 'gone', generation, peer: home }),
+    )
+  }
+
+  /** An earlier step that timed out may still be in the log, and may open the queue. */
+  async #restart(queue: Queue, expected: Holding | undefined, start: number, holding: Holding): Promise<void> {
+    const { queueHomes } = this.#deps
+    await this.#propose(queueHomeCommands.barrier())
+    if (queueHomes.holding(keyOfQueue(queue)) === expected && queueHomes.adoption(queue.topic)?.id === holding.id)
+      await this.#propose(queueHomeCommands.restart(queue, start, holding))
+  }
+
+  /** Running consumers may not have noticed a reset that the previous home had accepted. */
+  #restoreResets({ topic, queueId }: Queue): void {
+    const { offsets, resets } = this.#deps
+    for (const group of offsets.groupsOfTopic(topic)) {
+      const queueOffset = offsets.isMoved(topic, group, queueId) ? offsets.get(topic, group, queueId) : undefined
+      if (queueOffset !== undefined) resets.set(topic, group, new Map([[queueId, queueOffset]]), BROKER_OWNER)
+    }
+  }
+
+  #propose(command: Command): Promise<unknown> {
+    return this.#deps.proposals.commandWithRecords(command, [])
+  }
+}

@@ -1,0 +1,205 @@
+/**
+ * The cluster-wide table of static topics (RocketMQ RIP-21): a row for each topic, and a row `topic@queueId` with the home of each
+ * queue. It says where queues should be and where they were last seen. Who may serve one is decided by `QueueHomes`.
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `define` | topic, its previous version, homes of the added queues | creates or updates the topic; returns whether it did |
+ * | `target` | list of `[key, id, group]` | starts, redirects or cancels moves |
+ * | `confirm` | key, id, generation, group | records a finished move |
+ * | `recover` | list of `[key, id, generation, group]` | gives the queues of a removed group a new home |
+ * | `delete` | name | replaces the topic with a marker, which makes each group delete its part |
+ * | `purge` | name, id | removes the marker |
+ */
+
+import { assert } from '../../../lib/assert.ts'
+import {
+  arrayOf,
+  either,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isString,
+  maybe,
+  shape,
+  tupleOf,
+} from '../../../lib/guards.ts'
+import { dataBytes, NO_GROWTH, type TableBudget } from '../../foundation/common/budgets.ts'
+import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable, TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+
+export const STATIC_TOPICS_TABLE = 'staticTopics'
+export const STATIC_QUEUES_MAX = 4_096
+
+export const TARGETS_PER_ENTRY = 2_000
+
+export const StaticTopic = shape({
+  /** Greater for each topic of the same name. */
+  id: isCount,
+  version: isCount,
+  /** What every group has in its table of topics. Both queue counts are the number of logical queues. */
+  config: isTopicConfig,
+  /** The group in which it was an ordinary topic, whose messages it keeps. */
+  convertedIn: maybe(isString),
+  isDeleted: isBoolean,
+})
+export type StaticTopic = Guarded<typeof StaticTopic>
+
+const StaticQueue = shape({
+  /** That of its topic. */
+  id: isCount,
+  home: isString,
+  /** Increases whenever the queue gets another home. */
+  generation: isCount,
+  /** The group to which it is moving, or empty. */
+  target: isString,
+})
+export type StaticQueue = Guarded<typeof StaticQueue>
+
+const Row = either(StaticTopic, StaticQueue)
+type Row = Guarded<typeof Row>
+type Target = readonly [key: string, id: number, target: string]
+type Home = readonly [key: string, id: number, generation: number, home: string]
+const isHome = tupleOf<[...Home]>(isString, isCount, isCount, isString)
+
+export const keyOfQueue = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
+
+/** The memory of a queue in this table, and in the tables and the store of each group. */
+const QUEUE_BYTES = 800
+const bytesOf = (row: Row): number => ('config' in row ? 2 * dataBytes(row) : QUEUE_BYTES)
+const asQueue = (row: Row | undefined): StaticQueue | undefined =>
+  row !== undefined && 'home' in row ? row : undefined
+
+export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
+  readonly name = STATIC_TOPICS_TABLE
+  readonly clusterWide = this.share()
+  readonly budget: TableBudget = {
+    parts: [this.stored],
+    growth: (op, [topic, , homes]) => {
+      if (op !== 'define' || !StaticTopic(topic) || !Array.isArray(homes)) return NO_GROWTH
+      const name = topic.config.topicName
+      const queues = homes.length * TableRows.bytesOfNew(`${name}@0000`, QUEUE_BYTES)
+      return { staticTopics: this.stored.growth(name, topic) + queues }
+    },
+  }
+  /** Topics and their queues, in order. */
+  readonly keys = this.stored.indexKeys()
+  /** The keys of queues by their home, by their home unless they are moving, and by their target. */
+  readonly byHome = this.stored.indexBy((row) => asQueue(row)?.home)
+  readonly settledByHome = this.stored.indexBy((row) => (asQueue(row)?.target === '' ? asQueue(row)?.home : undefined))
+  readonly byTarget = this.stored.indexBy((row) => asQueue(row)?.target || undefined)
+
+  constructor() {
+    super({ name: 'staticTopics', bytes: bytesOf }, { decode })
+  }
+
+  /** Includes the marker of a deleted topic. */
+  get(topic: string): StaticTopic | undefined {
+    const row = this.stored.get(topic)
+    return row !== undefined && 'config' in row ? row : undefined
+  }
+
+  live(topic: string): StaticTopic | undefined {
+    const row = this.get(topic)
+    return row?.isDeleted === false ? row : undefined
+  }
+
+  /** Rows arrive from the metadata group in pages, so a queue of topic `id` may be missing for a moment. */
+  queue(key: string, id: number | undefined): StaticQueue | undefined {
+    const row = asQueue(this.stored.get(key))
+    return row?.id === id ? row : undefined
+  }
+
+  /** By queue id. Empty unless the topic is live. */
+  queuesOf(topic: string): (StaticQueue | undefined)[] {
+    const { id, config } = this.live(topic) ?? {}
+    return Array.from({ length: config?.readQueueNums ?? 0 }, (_, queueId) =>
+      this.queue(keyOfQueue({ topic, queueId }), id),
+    )
+  }
+
+  apply(op: string, args: readonly unknown[]): boolean {
+    const [first, second, third] = args
+    switch (op) {
+      case 'define':
+        assert(StaticTopic(first) && isString(second) && arrayOf(isString)(third), 'invalid static topic')
+        return this.#define(first, second, third)
+      case 'target':
+        assert(arrayOf(tupleOf<[...Target]>(isString, isCount, isString))(first), 'invalid targets')
+        for (const [key, id, target] of first)
+          this.#change(key, id, (row) => ({ ...row, target: target === row.home ? '' : target }))
+        return true
+      case 'confirm': {
+        assert(isHome(args), 'invalid home')
+        const [key, id, generation, home] = args
+        return this.#change(key, id, (row) =>
+          generation > row.generation
+            ? { ...row, home, generation, target: row.target === home ? '' : row.target }
+            : row,
+        )
+      }
+      case 'recover':
+        assert(arrayOf(isHome)(first), 'invalid homes')
+        // The removed group may have handed the queue over without saying so, which used the next generation.
+        for (const [key, id, generation, home] of first)
+          this.#change(key, id, (row) =>
+            row.generation === generation ? { id, home, generation: generation + 2, target: '' } : row,
+          )
+        return true
+      case 'delete':
+        return this.#delete(String(first))
+      case 'purge': {
+        const row = this.get(String(first))
+        return row?.isDeleted === true && row.id === second && this.stored.delete(String(first))
+      }
+      default:
+        return unknownOperation(this.name, op)
+    }
+  }
+
+  #define(row: StaticTopic, previous: string, homes: readonly string[]): boolean {
+    const { topicName: topic, readQueueNums } = row.config
+    if (versionOf(this.get(topic)) !== previous) return false
+    this.stored.set(topic, row)
+    for (const [at, home] of homes.entries()) {
+      const key = keyOfQueue({ topic, queueId: readQueueNums - homes.length + at })
+      this.stored.set(key, { id: row.id, home, generation: 0, target: '' })
+    }
+    return true
+  }
+
+  #change(key: string, id: number, change: (row: StaticQueue) => StaticQueue): boolean {
+    const row = this.queue(key, id)
+    const changed = row && change(row)
+    if (changed !== undefined && changed !== row) this.stored.set(key, changed)
+    return row !== undefined
+  }
+
+  #delete(topic: string): boolean {
+    const row = this.live(topic)
+    if (row === undefined) return false
+    for (const key of this.keys.withPrefix(`${topic}@`)) this.stored.delete(key)
+    this.stored.set(topic, { ...row, isDeleted: true })
+    return true
+  }
+}
+
+const versionOf = (row: StaticTopic | undefined): string => (row ? `${row.id} ${row.version} ${row.isDeleted}` : '')
+const command = (op: string, ...args: readonly unknown[]): Command => ({ table: STATIC_TOPICS_TABLE, op, args })
+
+export const staticTopicCommands = {
+  define: (row: StaticTopic, previous: StaticTopic | undefined, addedHomes: readonly string[]) =>
+    command('define', row, versionOf(previous), addedHomes),
+  target: (targets: readonly Target[]) => command('target', targets),
+  confirm: (...home: Home) => command('confirm', ...home),
+  recover: (homes: readonly Home[]) => command('recover', homes),
+  delete: (topic: string) => command('delete', topic),
+  purge: (topic: string, id: number) => command('purge', topic, id),
+}
+
+function decode(value: unknown): Row {
+  assert(Row(value), 'invalid static topic or queue')
+  return value
+}

@@ -1,0 +1,124 @@
+/**
+ * Decides which objects may be deleted. A group that is restored from a backup refers to the objects of the original, which may
+ * still be running. So each group publishes a *claim* next to the objects, and an object is garbage only if no claim covers it.
+ *
+ * A claim covers its roots and everything that its writer uploads later. An old claim therefore covers all that a newer one
+ * does, and a deposed leader that publishes or collects late does no harm.
+ */
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { arrayOf, type Guarded, isCount, isNumber, isString, shape } from '../../../lib/guards.ts'
+import type { Manifest } from './manifest.ts'
+import {
+  claimsDirectory,
+  type ObjectName,
+  ObjectRef,
+  objectsDirectory,
+  pageCount,
+  parseObjectKey,
+  sealPage,
+  storedLength,
+  unsealPages,
+} from './objects.ts'
+import { isDamagedObject, type Remote, tierErrors } from './remote.ts'
+import { childrenOf } from './tree.ts'
+
+const Claim = shape({
+  writer: isString,
+  brokerName: isString,
+  publishedMs: isNumber,
+  /** The objects that `writer` wrote in this epoch or later are covered. */
+  epoch: isCount,
+  roots: arrayOf(ObjectRef),
+})
+export type Claim = Guarded<typeof Claim>
+
+const CACHED_CATALOGS = 256
+const PARALLEL_DELETIONS = 8
+
+/** The oldest hold covers every state of the manifest since its backup, and so all later backups and restores to a time. */
+export function claimOf(manifest: Manifest, brokerName: string, nowMs: number): Claim {
+  const { epoch, roots } = manifest.holds[0] ?? manifest
+  return { writer: manifest.writer, brokerName, publishedMs: nowMs, epoch, roots }
+}
+
+export async function writeClaim(remote: Remote, prefix: string, claim: Claim): Promise<void> {
+  const [key, text] = [claimsDirectory(prefix) + claim.writer, JSON.stringify(claim)]
+  const length = Buffer.byteLength(text)
+  const buffer = Buffer.alloc(storedLength(length))
+  buffer.write(text)
+  for (let page = pageCount(length) - 1; page >= 0; page--) sealPage(key, buffer, length, page)
+  await (await remote.store()).put(key, buffer, { signal: remote.signal })
+}
+
+/** The claims of all writers but `own`. Rejects if one cannot be read, because nothing may be deleted then. */
+export async function otherClaims(remote: Remote, prefix: string, own: string): Promise<Claim[]> {
+  const [store, { signal }] = [await remote.store(), remote]
+  const claims: Claim[] = []
+  for await (const { key } of store.list(claimsDirectory(prefix), { signal })) {
+    if (key === claimsDirectory(prefix) + own) continue
+    const stored = await store.get(key, { signal })
+    const text = stored.length > storedLength(1) ? unsealPages(key, stored, 0)?.toString() : undefined
+    const claim: unknown = text === undefined ? undefined : JSON.parse(text)
+    if (!Claim(claim)) throw tierErrors.create('TIER_CORRUPT', `${store.url}/${key} is not a valid claim`)
+    claims.push(claim)
+  }
+  return claims
+}
+
+/** Deletes the objects that neither `own` nor another claim covers, and resolves with their number. */
+export async function collectGarbage(
+  remote: Remote,
+  prefix: string,
+  own: Claim,
+  mayContinue: () => boolean,
+): Promise<number> {
+  const [store, { signal }] = [await remote.store(), remote]
+  let claims = [own, ...(await otherClaims(remote, prefix, own.writer))]
+  const unclaimedWriters = new Set<string>()
+  /** `undefined` for a damaged catalog. */
+  const catalogs = new Map<string, readonly ObjectRef[] | undefined>()
+
+  async function isReachable(refs: readonly ObjectRef[], key: string, name: ObjectName): Promise<boolean> {
+    for (const ref of refs) {
+      if (ref.key === key) return true
+      if (ref.level === 0 || name.from < ref.from || name.from >= ref.to) continue
+      const children = catalogs.has(ref.key) ? catalogs.get(ref.key) : await readChildren(ref)
+      catalogs.delete(ref.key)
+      catalogs.set(ref.key, children)
+      evictOldest(catalogs, CACHED_CATALOGS)
+      // A damaged catalog may refer to anything in its range, and may yet be restored.
+      if (children === undefined || (await isReachable(children, key, name))) return true
+    }
+    return false
+  }
+
+  const readChildren = (catalog: ObjectRef): Promise<ObjectRef[] | undefined> =>
+    childrenOf(remote.read, catalog).catch((error: unknown) => {
+      if (!isDamagedObject(error)) throw error
+      return undefined
+    })
+
+  async function isCovered(key: string, name: ObjectName): Promise<boolean> {
+    if (!claims.some(({ writer }) => writer === name.writer) && !unclaimedWriters.has(name.writer)) {
+      // A writer publishes its claim before its first object, but may have done so since the claims were read.
+      claims = [own, ...(await otherClaims(remote, prefix, own.writer))]
+      unclaimedWriters.add(name.writer)
+    }
+    for (const { writer, epoch, roots } of claims)
+      if ((writer === name.writer && name.epoch >= epoch) || (await isReachable(roots, key, name))) return true
+    return false
+  }
+
+  let deleted = 0
+  const garbage: string[] = []
+  const flush = async (): Promise<void> => {
+    deleted += (await Promise.all(garbage.splice(0).map((key) => store.delete(key, { signal })))).length
+  }
+  for await (const { key } of store.list(objectsDirectory(prefix), { signal })) {
+    if (!mayContinue()) return deleted
+    const name = parseObjectKey(key)
+    if (name !== undefined && !(await isCovered(key, name)) && garbage.push(key) === PARALLEL_DELETIONS) await flush()
+  }
+  await flush()
+  return deleted
+}

@@ -1,0 +1,182 @@
+/** Tiered storage: topics that outlive the log in an object store (docs/operations/retention.md). */
+import type { MessageStore } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { Backups } from '../../foundation/maintenance/backups.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { Peers } from '../../foundation/peers/peers.ts'
+import { manifestCommands, ManifestTable, TieredTopics } from './manifest.ts'
+import { tierOperations } from './operations.ts'
+import { PageCache } from './page-cache.ts'
+import { TierReader } from './reader.ts'
+import { Remote, type RemoteDeps } from './remote.ts'
+import { TierService, type TierServiceDeps } from './service.ts'
+import { beginCommand } from './session.ts'
+import { ACTIVITIES, StoreAccess, type TierReport } from './report.ts'
+
+export type TierDeps = Omit<TierServiceDeps & RemoteDeps, 'remote'> &
+  Pick<BasicDeps, 'listen'> & {
+    readonly store: Pick<MessageStore, 'addOlderMessages'>
+    readonly backups: Pick<Backups, 'beforeOpen'>
+    readonly retention: Pick<RetentionService, 'addPin'>
+    readonly retentionPolicy: Pick<RetentionPolicy, 'extend'>
+    readonly peers: Pick<Peers, 'handle' | 'sendRequest' | 'ids'>
+    readonly options: {
+      readonly tierCacheBytes: number
+      readonly tierBackupHoldHours: number
+    }
+  }
+
+/** The peer RPC that returns a member's `StoreAccess`. */
+const METHOD = 'tier'
+const TIMEOUT_MS = 1_500
+const HOUR_MS = 3_600_000
+/** These suggest that a member has another store, or none, and so could not serve what is uploaded. */
+const MISCONFIGURED = new Set(['unconfigured', 'mismatch', 'unchecked'])
+
+const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0)
+
+function createTier(deps: TierDeps) {
+  const { manifest, tieredTopics, store, retention, retentionPolicy, peers, options } = deps
+  const remote = new Remote(deps)
+  const cache = new PageCache({ ...deps, remote })
+  const service = deps.listen(new TierService({ ...deps, remote }))
+  const isUsed = (): boolean => options.tierUrl !== undefined || tieredTopics.size > 0
+  const total = (field: 'objects' | 'storedBytes'): number => sum(manifest.roots.map((root) => root[field]))
+
+  /** A member that does not answer is not waited for. */
+  async function isMisconfigured(): Promise<boolean> {
+    const ask = (id: string) => peers.sendRequest(id, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
+    const all = [remote.access, ...(await Promise.all(peers.ids.map(ask))).map((response) => response?.meta)]
+    return all.some((access) => StoreAccess(access) && MISCONFIGURED.has(access.state))
+  }
+
+  const report = (): TierReport => ({
+    ...remote.access,
+    failures: remote.problems,
+    prefix: manifest.current?.prefix,
+    topics: tieredTopics.size,
+    objects: total('objects'),
+    storedBytes: total('storedBytes'),
+    pendingBytes: service.pendingBytes,
+    heldUntilMs: manifest.current?.holds.at(-1)?.untilMs,
+    otherWriters: service.otherWriters.map(({ writer, publishedMs }) => ({ writer, publishedMs })),
+  })
+
+  // A backup has the manifest but not the objects, which must therefore outlast their use by this group.
+  deps.backups.beforeOpen = async () => {
+    const { proposals, replica } = deps
+    if (options.tierUrl === undefined && manifest.current === undefined) return
+    // Only this group's own manifest keeps a hold. It has none before its first tiered topic, or just after a restore.
+    if (manifest.current?.logId !== (replica.clusterId ?? '')) await proposals.command(beginCommand(deps))
+    await proposals.command(manifestCommands.hold(options.tierBackupHoldHours * HOUR_MS))
+  }
+  peers.handle(METHOD, () => Promise.resolve({ meta: remote.access }))
+  store.addOlderMessages(new TierReader({ ...deps, remote, cache }))
+  retentionPolicy.extend({
+    name: 'tier',
+    keeps: (topic) => tieredTopics.get(topic.topicName) !== undefined || service.wants(topic),
+  })
+  retention.addPin({
+    reason: 'a member cannot read tiered storage; give all members the same tierUrl (raftmq tier status)',
+    offset: async () => (manifest.roots.length > 0 && (await isMisconfigured()) ? 0 : Infinity),
+  })
+  retention.addPin({
+    reason: 'they are not uploaded to tiered storage yet (raftmq tier status)',
+    offset: () => service.pinnedOffset(),
+  })
+  return { remote, cache, service, isUsed, total, report }
+}
+
+export const tierFeature = defineFeature({
+  featureLevel: 1,
+  operations: tierOperations,
+
+  tables() {
+    const tieredTopics = new TieredTopics()
+    return { tieredTopics, manifest: new ManifestTable(tieredTopics) }
+  },
+
+  services: (deps: TierDeps) => ({ tier: createTier(deps) }),
+
+  handlers: ({ tier }) => ({
+    releaseTierWriter: ({ writer, force = false }) => tier.service.release(writer, force),
+  }),
+
+  *remains({ tieredTopics, store, identity }) {
+    for (const [topic] of tieredTopics.all()) {
+      const counts = store.queueIds(topic).map((queueId) => {
+        const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+        return max - min
+      })
+      yield {
+        kind: 'messages of tiered topics',
+        name: topic,
+        count: sum(counts),
+        remedy: `wait until they expire, or give them up: raftmq topic purge ${topic} --to all --broker ${identity.brokerName}`,
+      }
+    }
+  },
+
+  metrics: [
+    {
+      name: 'raftmq_tier_up',
+      type: 'gauge',
+      help: 'Whether this node reaches the object store of its group. Absent without tiered storage',
+      samples: ({ tier }) =>
+        tier.isUsed() && tier.remote.access.state !== 'unchecked'
+          ? [{ value: Number(tier.remote.access.state === 'ok') }]
+          : [],
+    },
+    {
+      name: 'raftmq_tier_pending_bytes',
+      type: 'gauge',
+      help: 'Bytes in sealed segments that cannot be deleted until their tiered messages are uploaded',
+      samples: ({ tier }) => (tier.isUsed() ? [{ value: tier.service.pendingBytes }] : []),
+    },
+    {
+      name: 'raftmq_tier_stored_bytes',
+      type: 'gauge',
+      help: 'Size of the objects in the manifest of the group',
+      samples: ({ tier }) => (tier.isUsed() ? [{ value: tier.total('storedBytes') }] : []),
+    },
+    {
+      name: 'raftmq_tier_objects',
+      type: 'gauge',
+      help: 'Objects in the manifest of the group',
+      samples: ({ tier }) => (tier.isUsed() ? [{ value: tier.total('objects') }] : []),
+    },
+    {
+      name: 'raftmq_tier_cache_bytes',
+      type: 'gauge',
+      help: 'Memory of the cache of tiered storage',
+      samples: ({ tier }) => (tier.isUsed() ? [{ value: tier.cache.bytes }] : []),
+    },
+    {
+      name: 'raftmq_tier_transferred_bytes_total',
+      type: 'counter',
+      help: 'Bytes that this node has exchanged with the object store, by `direction`: upload or download',
+      samples: ({ tier }) =>
+        Object.entries(tier.isUsed() ? tier.remote.transferredBytes : {}).map(([direction, value]) => ({
+          labels: { direction },
+          value,
+        })),
+    },
+    {
+      name: 'raftmq_tier_failures_total',
+      type: 'counter',
+      help: 'Failed attempts to use tiered storage, by `activity`: upload, read or cleanup',
+      samples: ({ tier }) =>
+        (tier.isUsed() ? ACTIVITIES : []).map((activity) => ({
+          labels: { activity },
+          value: tier.remote.failures[activity],
+        })),
+    },
+    {
+      name: 'raftmq_tier_damaged_reads_total',
+      type: 'counter',
+      help: 'Reads from the object store that found an object missing or with a wrong checksum',
+      samples: ({ tier }) => (tier.isUsed() ? [{ value: tier.remote.damagedReads }] : []),
+    },
+  ],
+})

@@ -1,0 +1,205 @@
+/**
+ * A node's access to the object store: verified reads and writes, and a periodic check that the store is the one that the group's
+ * manifest refers to. A group without tiered storage never opens a store.
+ */
+import { setMaxListeners } from 'node:events'
+import type { Clock } from '../../../lib/clock.ts'
+import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
+import { pace } from '../../../lib/pacing.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { ObjectStore } from '../../../object-store/object-store.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { ManifestTable } from './manifest.ts'
+import {
+  claimsDirectory,
+  type ObjectRef,
+  PAGE_BYTES,
+  pageCount,
+  sealPage,
+  storedLength,
+  unsealPages,
+} from './objects.ts'
+import type { Activity, StoreAccess } from './report.ts'
+
+export const tierErrors = defineErrors({
+  TIER_CORRUPT: {
+    doc: 'An object of tiered storage failed its checksum. Its messages are not delivered or skipped until it is restored, or they are purged.',
+    retriable: true,
+  },
+})
+
+export interface RemoteDeps {
+  readonly manifest: Pick<ManifestTable, 'current' | 'roots'>
+  readonly openObjectStore: (url: string, options: { readonly timeoutMs: number }) => Promise<ObjectStore>
+  readonly options: { readonly tierUrl: string | undefined }
+  readonly clock: Clock
+  readonly warnings: RateLimitedLogger
+}
+
+/** A pack of 8 MiB needs a link of 2.3 Mbit/s to arrive in this time. */
+const REQUEST_TIMEOUT_MS = 30_000
+const CHECK_PERIOD_MS = 30_000
+const RECHECK_MS = 2_000
+const PAGES_PER_READ = 16
+/** The work of moving and checksumming a page (`pacing.ts`). */
+const PAGE_UNITS = 150
+/** A failure stays in the status this long, unless the activity succeeds. */
+const FAILURE_SHOWN_MS = 90_000
+
+/** Whether one object is at fault, rather than the store. */
+export const isDamagedObject = (error: unknown): boolean =>
+  errorCode(error) === 'TIER_CORRUPT' || errorCode(error) === 'OBJECT_NOT_FOUND'
+
+export class Remote {
+  readonly failures: Record<Activity, number> = { upload: 0, read: 0, cleanup: 0 }
+  readonly transferredBytes = { upload: 0, download: 0 }
+  damagedReads = 0
+  readonly #deps: RemoteDeps
+  readonly #closed = new AbortController()
+  readonly #lastFailures = new Map<Activity, { readonly reason: string; readonly atMs: number }>()
+  #store: Promise<ObjectStore> | undefined
+  #checked: { readonly subject: string; readonly access: StoreAccess; readonly atMs: number } | undefined
+  #isChecking = false
+
+  constructor(deps: RemoteDeps) {
+    this.#deps = deps
+    setMaxListeners(0, this.#closed.signal)
+  }
+
+  /** Pass it to every call of the store. */
+  get signal(): AbortSignal {
+    return this.#closed.signal
+  }
+
+  get access(): StoreAccess {
+    if (this.#deps.options.tierUrl === undefined) return { state: 'unconfigured', problem: 'tierUrl is not set' }
+    return this.#checked?.subject === this.#subject ? this.#checked.access : { state: 'unchecked' }
+  }
+
+  /** The activities whose last attempt has failed recently. */
+  get problems(): { readonly activity: Activity; readonly reason: string }[] {
+    const sinceMs = this.#deps.clock.monotonicMs() - FAILURE_SHOWN_MS
+    return [...this.#lastFailures].flatMap(([activity, { reason, atMs }]) =>
+      atMs < sinceMs ? [] : [{ activity, reason }],
+    )
+  }
+
+  failed(activity: Activity, error: unknown): void {
+    if (this.signal.aborted) return
+    const reason = errorMessage(error)
+    this.failures[activity]++
+    this.#lastFailures.set(activity, { reason, atMs: this.#deps.clock.monotonicMs() })
+    this.#deps.warnings.warn({ reason }, `tiered storage: ${activity} failed, and will be retried`)
+  }
+
+  succeeded(activity: Activity): void {
+    this.#lastFailures.delete(activity)
+  }
+
+  async store(): Promise<ObjectStore> {
+    const { options, openObjectStore } = this.#deps
+    this.signal.throwIfAborted()
+    if (options.tierUrl === undefined)
+      throw brokerError('BROKER_TIER_UNAVAILABLE', 'tierUrl is not set on this node; set it as on the other members')
+    return (this.#store ??= openObjectStore(options.tierUrl, { timeoutMs: REQUEST_TIMEOUT_MS }))
+  }
+
+  /** Call every second. */
+  checkIfDue(): void {
+    const { options, clock } = this.#deps
+    const { state } = this.access
+    const ageMs = clock.monotonicMs() - (this.#checked?.atMs ?? 0)
+    const isDue = state === 'unchecked' || ageMs >= (state === 'ok' ? CHECK_PERIOD_MS : RECHECK_MS)
+    if (options.tierUrl === undefined || this.#isChecking || !isDue) return
+    this.#isChecking = true
+    void this.check().finally(() => (this.#isChecking = false))
+  }
+
+  /** Never rejects. */
+  async check(): Promise<StoreAccess> {
+    const { manifest, clock, warnings } = this.#deps
+    const [subject, hasObjects] = [this.#subject, manifest.roots.length > 0]
+    const directory = claimsDirectory(manifest.current?.prefix ?? 'tier/none')
+    let access: StoreAccess
+    let url: string | undefined
+    try {
+      const store = await this.store()
+      url = store.url
+      let claims = 0
+      for await (const _claim of store.list(directory, { signal: this.signal })) claims++
+      const problem = `${url} lacks ${directory}, so it is not the store to which this group has uploaded`
+      access = claims > 0 || !hasObjects ? { state: 'ok', url } : { state: 'mismatch', url, problem }
+    } catch (error) {
+      access = { state: 'unavailable', url, problem: errorMessage(error) }
+    }
+    if (access.problem !== undefined && !this.signal.aborted)
+      warnings.warn({ reason: access.problem }, 'tiered storage: this node cannot use the object store')
+    this.#checked = { subject, access, atMs: clock.monotonicMs() }
+    return access
+  }
+
+  /** Reads and verifies the pages `[first, end)` in one request. Rejects with `TIER_CORRUPT` or `OBJECT_*`. */
+  async pages({ key, length }: Pick<ObjectRef, 'key' | 'length'>, first: number, end: number): Promise<Buffer> {
+    const store = await this.store()
+    const position = storedLength(first * PAGE_BYTES)
+    const range = { position, length: storedLength(Math.min(length, end * PAGE_BYTES)) - position }
+    try {
+      const stored = await store.get(key, { range, signal: this.signal })
+      this.transferredBytes.download += stored.length
+      await pace(this.#deps.clock, (end - first) * PAGE_UNITS)
+      const bytes = stored.length === range.length ? unsealPages(key, stored, first) : undefined
+      if (bytes !== undefined) return bytes
+      throw tierErrors.create('TIER_CORRUPT', `${store.url}/${key} has a wrong checksum after byte ${position}`)
+    } catch (error) {
+      if (isDamagedObject(error)) this.damagedReads++
+      throw error
+    }
+  }
+
+  /** Reads a range without the cache, for background work. */
+  readonly read = async (ref: ObjectRef, position: number, length: number): Promise<Buffer> => {
+    if (length === 0) return Buffer.alloc(0)
+    const first = Math.floor(position / PAGE_BYTES)
+    const start = position - first * PAGE_BYTES
+    return (await this.pages(ref, first, pageCount(position + length))).subarray(start, start + length)
+  }
+
+  /**
+   * Stores the first `length` bytes of `buffer`, which must have room for their checksums and is overwritten. The object is read
+   * back, because the log is deleted on the strength of this call. Resolves with whether `buffer` may be used again, which it
+   * may not if an abandoned attempt could still send it.
+   */
+  async write(key: string, buffer: Buffer, length: number): Promise<boolean> {
+    const store = await this.store()
+    const pages = pageCount(length)
+    for (let page = pages - 1; page >= 0; page--) {
+      sealPage(key, buffer, length, page)
+      await pace(this.#deps.clock, PAGE_UNITS)
+    }
+    let attempts = 0
+    await this.#retried(() => {
+      attempts++
+      return store.put(key, buffer.subarray(0, storedLength(length)), { signal: this.signal })
+    })
+    this.transferredBytes.upload += storedLength(length)
+    for (let page = 0; page < pages; page += PAGES_PER_READ)
+      await this.#retried(() => this.pages({ key, length }, page, Math.min(pages, page + PAGES_PER_READ)))
+    return attempts === 1
+  }
+
+  close(): void {
+    this.#closed.abort(brokerError('BROKER_TIER_UNAVAILABLE', 'this node is stopping'))
+    this.#store?.then((store) => store.close()).catch(() => undefined)
+  }
+
+  /** One more attempt, because a failure discards all packs of an upload step. */
+  #retried<T>(request: () => Promise<T>): Promise<T> {
+    return request().catch(request)
+  }
+
+  /** The result of a check holds until this changes. */
+  get #subject(): string {
+    const { manifest } = this.#deps
+    return manifest.roots.length === 0 ? '' : (manifest.current?.prefix ?? '')
+  }
+}

@@ -1,0 +1,31 @@
+/** What a node reports about tiered storage, in the row `raftmq.tier` of its runtime information. */
+import { arrayOf, type Guarded, isCount, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+
+/** `unchecked` is transient. `mismatch`: the store works, but has nothing of this group, which has uploaded objects. */
+export const StoreAccess = shape({
+  state: literal('ok', 'unchecked', 'unconfigured', 'mismatch', 'unavailable'),
+  url: maybe(isString),
+  problem: maybe(isString),
+})
+export type StoreAccess = Guarded<typeof StoreAccess>
+
+export const ACTIVITIES = ['upload', 'read', 'cleanup'] as const
+export type Activity = (typeof ACTIVITIES)[number]
+
+export const TierReport = shape({
+  ...StoreAccess.fields,
+  /** The activities whose last attempt has failed recently. */
+  failures: arrayOf(shape({ activity: literal(...ACTIVITIES), reason: isString })),
+  /** The group's directory in the store. Undefined until it has a tiered topic. */
+  prefix: maybe(isString),
+  topics: isCount,
+  objects: isCount,
+  storedBytes: isCount,
+  /** The part of the log that is due for upload, and cannot be deleted before. */
+  pendingBytes: isCount,
+  /** Until when objects are kept for a backup. */
+  heldUntilMs: maybe(isNumber),
+  /** On the leader: the groups that share the directory, because one was restored from a backup of another. */
+  otherWriters: arrayOf(shape({ writer: isString, publishedMs: isNumber })),
+})
+export type TierReport = Guarded<typeof TierReport>

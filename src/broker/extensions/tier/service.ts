@@ -1,0 +1,371 @@
+/**
+ * The leader's part of tiered storage. One worker, so that its changes never overlap, selects the tiered topics, uploads them and
+ * prunes the objects. Garbage is collected beside it. The log start is held back until its messages are in the manifest.
+ */
+import { sleep, type Timer } from '../../../lib/clock.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
+import { isSystemTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import { type LimitedTopic, limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import { isCompacted, isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
+import { type Claim, collectGarbage, otherClaims } from './claims.ts'
+import type { Change, ManifestTable, TieredTopics } from './manifest.ts'
+import { claimsDirectory } from './objects.ts'
+import { Pruner } from './pruner.ts'
+import type { Activity } from './report.ts'
+import { Session, type SessionDeps, TOPICS_PER_CHANGE } from './session.ts'
+import { nextUpload, sealedOffset, type UploaderDeps, uploadStep } from './uploader.ts'
+
+export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state' | 'corruptMessages'> {
+  readonly manifest: ManifestTable
+  readonly tieredTopics: TieredTopics
+  readonly topics: Pick<Topics, 'get' | 'all' | 'name'>
+  readonly retentionPolicy: Pick<RetentionPolicy, 'logAgeMs' | 'maxAgeMs'>
+  readonly store: UploaderDeps['store'] &
+    Pick<MessageStore, 'logStart' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset'>
+  readonly logStart: { readonly offset: number }
+  readonly options: { readonly tierUrl: string | undefined; readonly maxUnflushedMs: number }
+  readonly log: Log
+  readonly fatal: (error: Error) => void
+}
+
+const TICK_MS = 1_000
+const RETRY_MAX_MS = 8_000
+/** A change lists the minimums of the queues of the topics that it starts. */
+const QUEUES_PER_CHANGE = 50_000
+/** A topic that is added again holds back the log from its oldest message on, so it must not be able to do that all the time. */
+const TRACKED_MIN_MS = 30_000
+/** Followers may still be reading what the manifest referred to a moment ago. */
+const GRACE_MS = 3_000
+const HOUR_MS = 3_600_000
+/** A running group publishes its claim every hour, unless a collection takes longer. */
+const CLAIM_FRESH_MS = 3 * HOUR_MS
+/** Sweeps and collections take at most about this share of the time, however many objects there are. */
+const DUTY_CYCLE = 1 / 50
+const PAUSE_MIN_MS = 5_000
+
+/** Background work that runs after something has changed, and every hour. */
+class Chore {
+  isNeeded = true
+  #endedMs = -Infinity
+  #pauseMs = 0
+
+  isDue(nowMs: number): boolean {
+    return nowMs - this.#endedMs >= (this.isNeeded ? this.#pauseMs : HOUR_MS)
+  }
+
+  ended(startedMs: number, nowMs: number): void {
+    this.#endedMs = nowMs
+    this.#pauseMs = Math.min(HOUR_MS, Math.max(PAUSE_MIN_MS, (nowMs - startedMs) / DUTY_CYCLE))
+  }
+
+  /** After a failure, whose duration says nothing about the cost. */
+  retrySoon(nowMs: number): void {
+    this.isNeeded = true
+    this.ended(nowMs, nowMs)
+  }
+}
+
+export class TierService implements Lifecycle {
+  /** The claims of other groups, as of the last collection. */
+  otherWriters: readonly Claim[] = []
+  readonly #deps: TierServiceDeps
+  readonly #uploader: UploaderDeps
+  readonly #pruner: Pruner
+  readonly #timer: Timer
+  readonly #sweep = new Chore()
+  readonly #collection = new Chore()
+  #session: Session | undefined
+  #working: Promise<void> | undefined
+  #collecting: Promise<void> | undefined
+  /** The retention of the log when the topics were last selected. Undefined if they must be selected again. */
+  #selectedForMs: number | undefined
+  #selectedAtMs = -Infinity
+  /** When the topics that were added recently were added. */
+  readonly #newTopics = new Map<string, number>()
+  #retryMs = 0
+  #retryAtMs = 0
+
+  constructor(deps: TierServiceDeps) {
+    const { topics, retentionPolicy, store } = deps
+    const periodMs = (topic: string): number =>
+      retentionPolicy.maxAgeMs(topics.get(topic) ?? { topicName: topic, attributes: {} })
+    this.#deps = deps
+    this.#uploader = { ...deps, periodMs }
+    this.#pruner = new Pruner({
+      ...deps,
+      periodMs,
+      visibleMin: (topic, queueId) => store.queueBounds(topic, queueId)?.min ?? 0,
+    })
+    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+  }
+
+  /** Whether the topic asks for more than the log provides, and this node can provide it. */
+  wants(topic: LimitedTopic): boolean {
+    const { options, retentionPolicy } = this.#deps
+    if (options.tierUrl === undefined || (limitsOf(topic).maxAgeMs ?? 0) <= retentionPolicy.logAgeMs) return false
+    return !isSystemTopic(topic.topicName) && !isCompacted(topic) && !isLiteTopic(topic)
+  }
+
+  /** The lowest CommitLog offset that may hold a message which is not uploaded yet and must be. */
+  async pinnedOffset(): Promise<number> {
+    const { options, tieredTopics, clock } = this.#deps
+    const untracked = options.tierUrl === undefined ? [] : await this.#untracked()
+    const unstarted = [...tieredTopics.all()].flatMap(([topic, row]) => (row.uploadedOffset === undefined ? topic : []))
+    const offsets = await collectPaced(clock, [...untracked, ...unstarted], (topic) => this.#oldestOffset(topic), 10)
+    return offsets.reduce((a, b) => Math.min(a, b), tieredTopics.uploadedOffset)
+  }
+
+  get pendingBytes(): number {
+    const { tieredTopics, state } = this.#deps
+    if (tieredTopics.size === 0) return 0
+    return Math.max(0, sealedOffset(this.#deps) - Math.max(tieredTopics.uploadedOffset, state.log.start.offset))
+  }
+
+  async release(writer: string, force: boolean): Promise<void> {
+    const { manifest, remote, clock } = this.#deps
+    const { current } = manifest
+    const claims = current === undefined ? [] : await otherClaims(remote, current.prefix, current.writer)
+    const claim = claims.find((other) => other.writer === writer)
+    if (current === undefined || claim === undefined)
+      throw brokerError('BROKER_NOT_FOUND', `${writer} is not another writer of this group's tiered storage`)
+    if (!force && clock.nowMs() - claim.publishedMs < CLAIM_FRESH_MS) {
+      throw brokerError(
+        'BROKER_ILLEGAL_OPERATION',
+        `writer ${writer} was running at ${new Date(claim.publishedMs).toISOString()}, and would lose its tiered messages; ` +
+          'if that group is gone for good, repeat with --force',
+      )
+    }
+    await (await remote.store()).delete(claimsDirectory(current.prefix) + writer, { signal: remote.signal })
+    this.otherWriters = claims.filter((other) => other !== claim)
+    this.#collection.isNeeded = true
+  }
+
+  applied(command: Command): void {
+    const isTopics = command.table === this.#deps.topics.name
+    if (!isTopics && command.table !== 'floors' && restartedQueue(command) === undefined) return
+    this.#sweep.isNeeded = true
+    if (isTopics) this.#selectedForMs = undefined
+  }
+
+  roleChanged(): void {
+    // The last leader may have left objects behind.
+    this.#sweep.isNeeded = this.#collection.isNeeded = true
+    this.otherWriters = []
+    this.#selectedForMs = undefined
+    this.#retryAtMs = 0
+  }
+
+  async close(): Promise<void> {
+    this.#timer.cancel()
+    this.#deps.remote.close()
+    await this.#collecting
+  }
+
+  #tick(): void {
+    const { options, manifest, remote, leadership, clock } = this.#deps
+    if (options.tierUrl === undefined && manifest.current === undefined) return
+    remote.checkIfDue()
+    if (this.#working !== undefined) return
+    if (!leadership.isReady) this.#session = undefined
+    else if (clock.monotonicMs() >= this.#retryAtMs)
+      this.#working = this.#work().finally(() => (this.#working = undefined))
+  }
+
+  async #work(): Promise<void> {
+    const { clock } = this.#deps
+    let hasUploaded: boolean | undefined
+    do {
+      hasUploaded = await this.#attempt('upload', async () => {
+        await this.#selectTopics()
+        return this.#upload()
+      })
+      await this.#attempt('cleanup', () => this.#cleanUp())
+    } while (hasUploaded === true)
+    this.#session?.rest()
+    this.#retryMs = hasUploaded === undefined ? Math.min(RETRY_MAX_MS, 2 * this.#retryMs + TICK_MS / 2) : 0
+    this.#retryAtMs = clock.monotonicMs() + this.#retryMs
+  }
+
+  /** Resolves with undefined after a failure, which may have left objects behind. */
+  async #attempt<T>(activity: Activity, run: () => Promise<T>): Promise<T | undefined> {
+    const { remote, fatal, leadership } = this.#deps
+    try {
+      return await run()
+    } catch (error) {
+      this.#collection.isNeeded = true
+      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+      else if (leadership.isReady && errorCode(error) !== 'BROKER_NOT_LEADER') remote.failed(activity, error)
+      return undefined
+    }
+  }
+
+  async #currentSession(): Promise<Session> {
+    return this.#session?.isCurrent === true ? this.#session : this.#newSession()
+  }
+
+  async #newSession(): Promise<Session> {
+    const { leadership, remote } = this.#deps
+    this.#session = undefined
+    if (!leadership.isReady || remote.signal.aborted) throw brokerError('BROKER_NOT_LEADER', 'this node stepped down')
+    return (this.#session = await Session.begin(this.#deps))
+  }
+
+  #oldestOffset(topic: string): number {
+    const { store } = this.#deps
+    return store.queueIds(topic).reduce((low, queueId) => Math.min(low, store.oldestOffset(topic, queueId)), Infinity)
+  }
+
+  #untracked(): Promise<string[]> {
+    const { topics, tieredTopics, clock } = this.#deps
+    return collectPaced(clock, topics.all(), (topic) =>
+      this.wants(topic) && tieredTopics.get(topic.topicName) === undefined ? topic.topicName : undefined,
+    )
+  }
+
+  /** Makes the tracked topics match the attributes. It looks again at the next tick until nothing is left to do. */
+  async #selectTopics(): Promise<void> {
+    const { retentionPolicy, tieredTopics, clock, log } = this.#deps
+    const nowMs = clock.monotonicMs()
+    if (this.#selectedForMs === retentionPolicy.logAgeMs || nowMs - this.#selectedAtMs < TICK_MS / 2) return
+    this.#selectedAtMs = nowMs
+    for (const [topic, sinceMs] of this.#newTopics) if (nowMs - sinceMs > TRACKED_MIN_MS) this.#newTopics.delete(topic)
+    this.#selectedForMs = retentionPolicy.logAgeMs
+    try {
+      const track = (await this.#untracked()).slice(0, TOPICS_PER_CHANGE)
+      for (const topic of track) this.#newTopics.set(topic, nowMs)
+      if (track.length > 0) await (await this.#currentSession()).commit({ track })
+      const unsettled = await collectPaced(clock, tieredTopics.all(), ([topic, { uploadedOffset }]) =>
+        uploadedOffset === undefined || this.#isUnwanted(topic) ? topic : undefined,
+      )
+      if (track.length + unsettled.length === 0) return
+      this.#selectedForMs = undefined
+      const session = await this.#currentSession()
+      const { start, untrack } = this.#settle(unsettled)
+      if (start.length + untrack.length === 0) return
+      await session.commit({ start, untrack })
+      this.#sweep.isNeeded = true
+      log.info({ added: start.length, removed: untrack.length }, 'changed the topics in tiered storage')
+    } catch (error) {
+      this.#selectedForMs = undefined
+      throw error
+    }
+  }
+
+  /** Whether the log alone can provide the topic's retention. It does not depend on `tierUrl`, which a leader may lack. */
+  #isUnwanted(name: string): boolean {
+    const { topics, retentionPolicy } = this.#deps
+    const topic = topics.get(name)
+    return topic === undefined || (limitsOf(topic).maxAgeMs ?? 0) <= retentionPolicy.logAgeMs
+  }
+
+  #settle(names: readonly string[]): { [Part in 'start' | 'untrack']: NonNullable<Change[Part]> } {
+    const { tieredTopics, store, logStart } = this.#deps
+    const start: NonNullable<Change['start']>[number][] = []
+    const untrack: NonNullable<Change['untrack']>[number][] = []
+    let startedQueues = 0
+    // The minimums of the queues change while the log start is moving.
+    for (const topic of store.logStart < logStart.offset ? [] : names) {
+      const row = tieredTopics.get(topic)
+      if (row === undefined || start.length + untrack.length >= TOPICS_PER_CHANGE) continue
+      const queues = store.queueIds(topic).map((queueId) => ({ queueId, min: store.localMin(topic, queueId) }))
+      if (this.#isUnwanted(topic) && !this.#newTopics.has(topic)) {
+        // The topic's retention removes its tiered messages first, and counts those that were not consumed.
+        const isEmpty = queues.every(({ queueId, min }) => (store.queueBounds(topic, queueId)?.min ?? min) >= min)
+        if (isEmpty) untrack.push([topic, row.id])
+      } else if (row.uploadedOffset === undefined && startedQueues < QUEUES_PER_CHANGE) {
+        startedQueues += queues.length
+        const oldest = Math.min(this.#oldestOffset(topic), store.endOffset)
+        const minimums = Object.fromEntries(queues.flatMap(({ queueId, min }) => (min > 0 ? [[queueId, min]] : [])))
+        start.push([topic, row.id, Math.max(oldest, store.logStart), minimums])
+      }
+    }
+    return { start, untrack }
+  }
+
+  async #upload(): Promise<boolean> {
+    const { remote } = this.#deps
+    if (nextUpload(this.#uploader) === undefined) {
+      remote.succeeded('upload')
+      return false
+    }
+    await uploadStep(this.#uploader, await this.#currentSession())
+    remote.succeeded('upload')
+    return true
+  }
+
+  async #cleanUp(): Promise<void> {
+    const { manifest, tieredTopics, remote, clock } = this.#deps
+    if (manifest.current === undefined) return
+    // This needs no store, so a group can give up one that is lost.
+    if (tieredTopics.size === 0 && manifest.roots.length > 0) {
+      const session = await this.#currentSession()
+      await session.commit({ replace: { at: 0, count: session.manifest.roots.length, by: [] } })
+      this.#collection.isNeeded = true
+    }
+    if (remote.access.state !== 'ok') return
+    // Each part is attempted, so that one that keeps failing does not hold up the others.
+    if (this.#collecting === undefined && this.#collection.isDue(clock.monotonicMs()))
+      await this.#attempt('cleanup', () => this.#startCollection())
+    if (this.#sweep.isDue(clock.monotonicMs())) await this.#attempt('cleanup', () => this.#runSweep())
+    while (this.#pruner.nextRun(manifest.roots) >= 0) {
+      await this.#pruner.combine(await this.#currentSession())
+      this.#collection.isNeeded = true
+    }
+  }
+
+  async #runSweep(): Promise<void> {
+    const { clock, manifest } = this.#deps
+    const startedMs = clock.monotonicMs()
+    this.#sweep.isNeeded = false
+    if (manifest.roots.length === 0) return this.#sweep.ended(startedMs, startedMs)
+    try {
+      const session = await this.#currentSession()
+      const between = async (): Promise<void> => {
+        session.check()
+        await this.#selectTopics()
+        await this.#upload()
+      }
+      const { hasChanged, hasMore } = await this.#pruner.sweep(session, between)
+      if (hasChanged) this.#collection.isNeeded = true
+      if (hasMore) this.#sweep.retrySoon(clock.monotonicMs())
+      else this.#sweep.ended(startedMs, clock.monotonicMs())
+    } catch (error) {
+      this.#sweep.retrySoon(clock.monotonicMs())
+      throw error
+    }
+  }
+
+  /** Called between two changes, so the new session's claim covers every object that can still be committed. */
+  async #startCollection(): Promise<void> {
+    const { clock } = this.#deps
+    // If it does not start, it is attempted again after a pause.
+    this.#collection.retrySoon(clock.monotonicMs())
+    const session = await this.#newSession()
+    const { prefix } = session.manifest
+    this.#collection.isNeeded = false
+    this.#collecting = this.#attempt('cleanup', () => this.#collect(session, prefix)).then(() => {
+      this.#collecting = undefined
+    })
+  }
+
+  async #collect(session: Session, prefix: string): Promise<void> {
+    const { remote, clock, options, leadership, log } = this.#deps
+    const { claim } = session
+    await session.publish()
+    // With asynchronous flush, a power failure can undo a change of the manifest for this long.
+    await sleep(clock, GRACE_MS + options.maxUnflushedMs, remote.signal)
+    const startedMs = clock.monotonicMs()
+    this.otherWriters = await otherClaims(remote, prefix, claim.writer)
+    const objects = await collectGarbage(remote, prefix, claim, () => leadership.isReady)
+    this.#collection.ended(startedMs, clock.monotonicMs())
+    remote.succeeded('cleanup')
+    if (objects > 0) log.info({ objects }, 'deleted unused objects from tiered storage')
+  }
+}

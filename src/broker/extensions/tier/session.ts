@@ -1,0 +1,158 @@
+/** One epoch of the manifest (`manifest.ts`), in which a leader writes objects and commits them. */
+import { present } from '../../../lib/assert.ts'
+import { BufferPool } from '../../../lib/buffer-pool.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { Random } from '../../../lib/prng.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type Claim, claimOf, writeClaim } from './claims.ts'
+import { type Change, type Manifest, manifestCommands, type ManifestTable } from './manifest.ts'
+import { objectKey, type ObjectRef, storedLength } from './objects.ts'
+import { type Draft, PackBuilder, type Spend } from './pack-builder.ts'
+import type { Remote } from './remote.ts'
+
+export interface SessionDeps {
+  readonly manifest: Pick<ManifestTable, 'current'>
+  readonly remote: Remote
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  /** `clusterId` identifies this group's log. */
+  readonly replica: { readonly clusterId: string | null }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly random: Random
+  readonly clock: Clock
+}
+
+/** The memory of the packs that are being built. An encoded pack needs as much again. */
+export const PACK_BYTES = 8 * 1024 * 1024
+/** Background work counts this many times, so that it takes about a millisecond of a turn and sends hardly wait for it. */
+const WORK_WEIGHT = 4
+/** Keeps a change far below the size limit of a command, however many topics there are. */
+export const TOPICS_PER_CHANGE = 1_000
+
+const randomId = (random: Random): string =>
+  [0, 1].map(() => random.integer(0, 0xffff_ffff).toString(16).padStart(8, '0')).join('')
+
+/** Starts an epoch, and creates the manifest if the group has none. */
+export function beginCommand({ replica, identity, random }: Omit<SessionDeps, 'remote'>): Command {
+  const prefix = `tier/${identity.brokerName.replaceAll(/[^\w-]/g, '_').slice(0, 127)}-${randomId(random)}`
+  return manifestCommands.begin(replica.clusterId ?? '', prefix, randomId(random))
+}
+
+export class Session {
+  /** What this group needed when the epoch began, together with all that it writes from then on. */
+  readonly claim: Claim
+  readonly spend: Spend
+  readonly #deps: SessionDeps
+  readonly #term: number
+  readonly #epoch: number
+  readonly #pool = new BufferPool(PACK_BYTES)
+  #output: Buffer | undefined
+  #isPublished = false
+  #isEnded = false
+
+  private constructor(deps: SessionDeps, term: number, manifest: Manifest) {
+    this.#deps = deps
+    this.#term = term
+    this.#epoch = manifest.epoch
+    this.claim = claimOf(manifest, deps.identity.brokerName, deps.clock.nowMs())
+    const spend = workMeter(deps.clock)
+    this.spend = (units) => spend(units * WORK_WEIGHT)
+  }
+
+  /** Ends all earlier sessions, of any node. Whatever they proposed is applied by then, or never will be. */
+  static async begin(deps: SessionDeps): Promise<Session> {
+    const { proposals, manifest, leadership } = deps
+    const { term } = leadership
+    const epoch = await proposals.command(beginCommand(deps))
+    // A deposed leader forwards the command, and its own table may then be older than the epoch.
+    const { current } = manifest
+    if (current === undefined || current.epoch !== epoch) throw superseded()
+    return new Session(deps, term, current)
+  }
+
+  get isCurrent(): boolean {
+    const { leadership, manifest, remote } = this.#deps
+    const isLeader = leadership.isReady && leadership.term === this.#term && !remote.signal.aborted
+    return isLeader && !this.#isEnded && manifest.current?.epoch === this.#epoch
+  }
+
+  /** @throws `BROKER_NOT_LEADER` if the session is over. */
+  get manifest(): Manifest {
+    this.check()
+    return present(this.#deps.manifest.current, 'the manifest of a session')
+  }
+
+  /** @throws `BROKER_NOT_LEADER` if the session is over. */
+  check(): void {
+    if (!this.isCurrent) throw superseded()
+  }
+
+  /** A failure ends the session, because the change may still be applied. */
+  async commit(change: Change): Promise<void> {
+    const { sizes = [] } = change
+    if (sizes.length <= TOPICS_PER_CHANGE) return this.#commit(change)
+    // The sizes only give averages, so they need not change atomically. They go first, so that no upload is without its sizes.
+    for (let at = 0; at < sizes.length; at += TOPICS_PER_CHANGE)
+      await this.#commit({ sizes: sizes.slice(at, at + TOPICS_PER_CHANGE) })
+    return this.#commit({ ...change, sizes: [] })
+  }
+
+  async #commit(change: Change): Promise<void> {
+    const command = manifestCommands.change(this.manifest, change)
+    try {
+      if ((await this.#deps.proposals.command(command)) !== true) throw superseded()
+    } catch (error) {
+      this.#isEnded = true
+      throw error
+    }
+  }
+
+  /** Stores the claim. It must precede the session's objects, and must not turn a wrong store into one that looks right. */
+  async publish(): Promise<void> {
+    const { remote } = this.#deps
+    if (this.#isPublished && remote.access.state !== 'mismatch') return
+    const { state, problem = state } = await remote.check()
+    if (state !== 'ok') throw brokerError('BROKER_TIER_UNAVAILABLE', problem)
+    await writeClaim(remote, this.manifest.prefix, this.claim)
+    this.#isPublished = true
+  }
+
+  newPack(): PackBuilder {
+    return new PackBuilder(this.#pool)
+  }
+
+  async writePack(builder: PackBuilder): Promise<ObjectRef> {
+    const pack = await this.write(await builder.draft(this.spend))
+    builder.release()
+    return pack
+  }
+
+  /** One call at a time. */
+  async write({ encode, ...draft }: Draft): Promise<ObjectRef> {
+    const { remote, random, clock } = this.#deps
+    await this.publish()
+    const { prefix, writer, epoch } = this.manifest
+    const key = objectKey(prefix, { from: draft.from, writer, epoch }, randomId(random))
+    const bytes = storedLength(draft.length)
+    const spare = this.#output
+    const output = spare !== undefined && spare.length >= bytes ? spare : Buffer.allocUnsafeSlow(bytes + (bytes >>> 4))
+    // After a failure the buffer is not used again, because a request that has timed out may still be reading it.
+    this.#output = undefined
+    await encode(output)
+    if (await remote.write(key, output, draft.length)) this.#output = output
+    const totals = { objects: draft.objects + 1, storedBytes: draft.storedBytes + bytes }
+    return { ...draft, ...totals, key, writtenMs: clock.nowMs() }
+  }
+
+  /** Frees the buffers, for use when there is nothing to write. */
+  rest(): void {
+    this.#pool.dropSpare()
+    this.#output = undefined
+  }
+}
+
+const superseded = (): Error => brokerError('BROKER_NOT_LEADER', 'another leader has taken over tiered storage')

@@ -1,0 +1,203 @@
+/** What a topic holds in this group: its queues, their sizes and their oldest messages. */
+import type { Clock } from '../../../lib/clock.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { Command, IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { CompactedContents } from '../compaction/contents.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
+
+export interface ContentsDeps {
+  readonly store: Pick<
+    MessageStore,
+    | 'queueIds'
+    | 'queueBounds'
+    | 'timeOfQueueOffset'
+    | 'bytesBefore'
+    | 'appendedBytes'
+    | 'olderPart'
+    | 'queueOffsetAt'
+    | 'units'
+    | 'endOffset'
+  >
+  readonly compactedContents: Pick<CompactedContents, 'isCompacted' | 'versionOf' | 'bytesOf' | 'oldest'>
+  readonly isQueueClosed: IsQueueClosed
+  readonly clock: Clock
+}
+
+/** The queue offsets `[min, max)` of a queue. */
+export interface Span {
+  readonly queueId: number
+  readonly min: number
+  readonly max: number
+}
+
+/** A span that ended at the end of its queue when it was made. */
+export interface Tail extends Span {
+  /** `MessageStore.appendedBytes` at that time. */
+  readonly endBytes: number
+}
+
+/** The work of reading a unit and a record, in the units of `pace`. */
+export const READ_UNITS = 20
+const TIMES_MAX = 65_536
+
+export class Contents implements Lifecycle {
+  readonly #deps: ContentsDeps
+  /** Store times by position and version. The same messages are asked for again and again, and may be in a remote store. */
+  readonly #times = new Map<string, number>()
+
+  constructor(deps: ContentsDeps) {
+    this.#deps = deps
+  }
+
+  hasQueues(topic: string): boolean {
+    return this.#deps.store.queueIds(topic).length > 0
+  }
+
+  /** The visible messages of the queues that are served here. Empty queues are left out. */
+  spans(topic: string): Tail[] {
+    const { store, isQueueClosed } = this.#deps
+    return store.queueIds(topic).flatMap((queueId) => {
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      return min === max || isQueueClosed(topic, queueId)
+        ? []
+        : { queueId, min, max, endBytes: store.appendedBytes(topic, queueId) }
+    })
+  }
+
+  /** The stored size of `spans`, and how much of it a store other than the log has. */
+  async sizeOf(topic: string, spans: readonly Tail[]): Promise<{ bytes: number; olderBytes: number }> {
+    const { store, compactedContents, clock } = this.#deps
+    const spend = workMeter(clock)
+    let [bytes, olderBytes] = [0, 0]
+    for (const { queueId, min, endBytes } of spans) {
+      const older = { ...store.olderPart(topic, queueId, min) }
+      if (min > 0 && older.end > min && compactedContents.isCompacted(topic))
+        older.bytes = await compactedContents.bytesOf({ topic, queueId, from: min, end: older.end })
+      bytes += older.bytes + Math.max(0, endBytes - (await store.bytesBefore(topic, queueId, older.end)))
+      olderBytes += older.bytes
+      await spend(3)
+    }
+    return { bytes, olderBytes }
+  }
+
+  /** The store time of a message. Rejects like the store that has it. */
+  async timeAt(topic: string, queueId: number, queueOffset: number): Promise<number | undefined> {
+    const key = `${topic}@${queueId}@${queueOffset}@${this.#deps.compactedContents.versionOf({ topic, queueId })}`
+    const known = this.#times.get(key)
+    if (known !== undefined) return known
+    const timeMs = await this.#deps.store.timeOfQueueOffset(topic, queueId, queueOffset)
+    if (timeMs !== undefined && this.#times.set(key, timeMs).size > TIMES_MAX) evictOldest(this.#times, TIMES_MAX / 2)
+    return timeMs
+  }
+
+  /** The earliest store time among the first messages of `spans`. */
+  async oldestMs(topic: string, spans: readonly Span[]): Promise<number | undefined> {
+    const spend = workMeter(this.#deps.clock)
+    let oldestMs: number | undefined
+    for (const { queueId, min, max } of spans) {
+      const timeMs = min < max ? await this.timeAt(topic, queueId, min) : undefined
+      if (timeMs !== undefined) oldestMs = Math.min(oldestMs ?? timeMs, timeMs)
+      await spend(READ_UNITS)
+    }
+    return oldestMs
+  }
+
+  /** The oldest messages whose removal leaves at most `maxBytes`, as a span for each queue. */
+  async excessOf(topic: string, spans: readonly Tail[], maxBytes: number): Promise<Span[]> {
+    const { store, compactedContents } = this.#deps
+    const versions = (): string => spans.map(({ queueId }) => compactedContents.versionOf({ topic, queueId })).join()
+    const measured = compactedContents.isCompacted(topic) ? versions() : undefined
+    const { bytes, olderBytes } = await this.sizeOf(topic, spans)
+    if (bytes <= maxBytes) return []
+    if (measured !== undefined) {
+      const excess = await compactedContents.oldest(topic, spans, bytes - maxBytes)
+      // Compaction may have made the room that live keys would otherwise pay for.
+      if (versions() !== measured) throw busy(`topic ${topic} was compacted while it was measured`)
+      return excess
+    }
+    if (bytes - maxBytes < olderBytes) return this.#olderShare(topic, spans, (bytes - maxBytes) / olderBytes)
+    const local = spans.map(({ queueId, min, max }) => ({
+      queueId,
+      min: Math.min(max, store.olderPart(topic, queueId, min).end),
+      max,
+    }))
+    const ends = await this.#firstInLog(topic, local, bytes - olderBytes - maxBytes)
+    return spans.map(({ queueId, min }, at) => ({ queueId, min, max: ends[at] ?? min }))
+  }
+
+  applied(command: Command): void {
+    if (restartedQueue(command) !== undefined) this.#times.clear()
+  }
+
+  topicDeleted(): void {
+    this.#times.clear()
+  }
+
+  /** A follower may install a snapshot, whose deletions are not reported. */
+  roleChanged(): void {
+    this.#times.clear()
+  }
+
+  /** Tiered messages have no common order that is cheap to search, so each queue gives up the same fraction of its bytes. */
+  async #olderShare(topic: string, spans: readonly Span[], fraction: number): Promise<Span[]> {
+    const { store, clock } = this.#deps
+    const spend = workMeter(clock)
+    const excess: Span[] = []
+    for (const { queueId, min } of spans) {
+      const { bytes, end } = store.olderPart(topic, queueId, min)
+      let [low, high] = [min, end]
+      while (low < high) {
+        const middle = Math.floor((low + high) / 2)
+        if (store.olderPart(topic, queueId, middle).bytes > bytes * (1 - fraction)) low = middle + 1
+        else high = middle
+        await spend(READ_UNITS)
+      }
+      excess.push({ queueId, min, max: high })
+    }
+    return excess
+  }
+
+  /**
+   * For each span, the end of its part of the shortest prefix of the log that has `bytes` of them. The CommitLog offset is found by
+   * an exponential and then a binary search. A queue leaves the search once it has no record between the two bounds.
+   */
+  async #firstInLog(topic: string, spans: readonly Span[], bytes: number): Promise<number[]> {
+    const { store, clock } = this.#deps
+    if (bytes === 0) return spans.map(({ min }) => min)
+    const spend = workMeter(clock)
+    const all = spans.map((span) => ({ ...span, minBytes: 0, probe: 0, probeBytes: 0 }))
+    let open = all.filter(({ min, max }) => min < max)
+    let [low, high] = [store.endOffset, store.endOffset]
+    for (const queue of open) {
+      const [first] = await store.units(topic, queue.queueId, { from: queue.min, count: 1 })
+      low = Math.min(low, first?.offset ?? 0)
+      queue.minBytes = await store.bytesBefore(topic, queue.queueId, queue.min)
+      await spend(READ_UNITS)
+    }
+    for (let [missing, step] = [bytes, bytes]; high - low > 1 && messagesIn(open) > 1; step *= 4) {
+      const offset = Math.min(low + step, Math.floor((low + high) / 2))
+      let found = 0
+      for (const queue of open) {
+        const probe = (queue.probe = await store.queueOffsetAt(topic, queue.queueId, offset, queue))
+        queue.probeBytes = probe === queue.min ? queue.minBytes : await store.bytesBefore(topic, queue.queueId, probe)
+        found += queue.probeBytes - queue.minBytes
+        await spend(READ_UNITS)
+      }
+      if (found >= missing) {
+        high = offset
+        for (const queue of open) queue.max = queue.probe
+      } else {
+        ;[low, missing] = [offset, missing - found]
+        for (const queue of open) [queue.min, queue.minBytes] = [queue.probe, queue.probeBytes]
+      }
+      open = open.filter(({ min, max }) => min < max)
+    }
+    return all.map(({ max }) => max)
+  }
+}
+
+export const messagesIn = (spans: readonly Span[]): number => spans.reduce((sum, { min, max }) => sum + max - min, 0)

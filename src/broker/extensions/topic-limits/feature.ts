@@ -1,0 +1,98 @@
+/** Limits per topic: maximum age and size, backlog limits and purges, and the counts of deleted unconsumed messages. */
+import { assert } from '../../../lib/assert.ts'
+import { tupleOf } from '../../../lib/guards.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { Contents, type ContentsDeps } from './contents.ts'
+import { DeletionLog } from './deletion-log.ts'
+import { Cause, CAUSES, Deletions, Unconsumed } from './deletions.ts'
+import { Floors } from './floors.ts'
+import { Gates, type GatesDeps } from './gates.ts'
+import { retentionHandlers, type RetentionHandlersDeps, retentionInterceptors } from './handlers.ts'
+import { LogGuard, type LogGuardDeps } from './log-guard.ts'
+import { retentionOperations } from './operations.ts'
+import { guardRejectingLimits, type LimitPermissionsDeps } from './permissions.ts'
+import { Readers, type ReadersDeps } from './readers.ts'
+import { Remover, type RemoverDeps } from './remover.ts'
+import { Reports, type ReportsDeps } from './reports.ts'
+
+export type RetentionDeps = BasicDeps &
+  ContentsDeps &
+  ReadersDeps &
+  LimitPermissionsDeps &
+  Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps, 'contents' | 'readers' | 'gates' | 'logGuard'> & {
+    readonly store: MessageStore
+    readonly retention: RetentionService
+  }
+
+const isLogDeletion = tupleOf<[Cause, Unconsumed]>(Cause, Unconsumed)
+
+export const retentionFeature = defineFeature({
+  featureLevel: 1,
+  operations: retentionOperations,
+  tables(deps: TableDeps & { readonly topics: Topics; readonly logStart: LogStartTable }) {
+    const deletions = new Deletions(deps.owners)
+    deps.logStart.onMove = (deleted, at) => {
+      assert(isLogDeletion(deleted), 'invalid counts of deleted messages')
+      deletions.add(...deleted, at)
+    }
+    return { deletions, floors: new Floors({ ...deps, deletions }) }
+  },
+  services(deps: RetentionDeps) {
+    const { store, floors, deletions, retention, listen } = deps
+    store.setFloors((topic, queueId) => floors.get(topic, queueId))
+    guardRejectingLimits(deps)
+    const deletionLog = listen(new DeletionLog(deps))
+    deletions.onDeleted = (cause, unconsumed) => deletionLog.add(cause, unconsumed)
+
+    const parts = { contents: listen(new Contents(deps)), readers: new Readers(deps) }
+    const logGuard = new LogGuard({ ...deps, ...parts })
+    retention.guard = logGuard
+    retention.addPin({
+      reason: 'a topic that rejects sends at a limit has unconsumed messages in the oldest one; raftmq doctor names it',
+      // An abandoned consumer group must not stop the whole broker group for longer than the log is kept.
+      offset: async (_wanted, expendable) =>
+        Math.max(expendable, (await logGuard.firstProtected())?.offset ?? Infinity),
+    })
+    const gates = listen(new Gates({ ...deps, ...parts }))
+    const remover = listen(new Remover({ ...deps, ...parts }))
+    return { ...parts, logGuard, gates, remover, reports: new Reports({ ...deps, ...parts, gates, logGuard }) }
+  },
+  handlers: (deps: RetentionHandlersDeps) => retentionHandlers(deps),
+  interceptors: (deps) => retentionInterceptors(deps),
+  metrics: [
+    {
+      name: 'raftmq_unconsumed_deleted_messages_total',
+      type: 'counter',
+      help:
+        'On the leader: messages of a `topic` that were deleted before a `consumer_group` had consumed them, by `cause`: age, bytes, ' +
+        'purge, retention or disk. The group is empty if the topic has no consumers. The counts are replicated',
+      samples: ({ deletions, leadership }) =>
+        (leadership.isReady ? deletions.all() : []).flatMap(({ topic, group, counts }) =>
+          CAUSES.flatMap((cause, at) =>
+            counts[at] ? { labels: { topic, consumer_group: group, cause }, value: counts[at] } : [],
+          ),
+        ),
+    },
+    {
+      name: 'raftmq_unconsumed_deleted_timestamp_seconds',
+      type: 'gauge',
+      help: 'On the leader: when messages of a `topic` were last deleted before a `consumer_group` had consumed them',
+      samples: ({ deletions, leadership }) =>
+        (leadership.isReady ? deletions.all() : []).map(({ topic, group, lastMs }) => ({
+          labels: { topic, consumer_group: group },
+          value: lastMs / 1_000,
+        })),
+    },
+    {
+      name: 'raftmq_topic_rejected_messages_total',
+      type: 'counter',
+      help: 'Messages that this leader has rejected because their `topic` was at a `limit`: age, bytes or backlog',
+      samples: ({ gates }) =>
+        [...gates.rejections()].flatMap(({ messages, ...labels }) => (messages > 0 ? { labels, value: messages } : [])),
+    },
+  ],
+})

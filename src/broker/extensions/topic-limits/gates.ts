@@ -1,0 +1,268 @@
+/**
+ * Enforces the limits that reject sends, on the leader. A topic is measured when sends need it, less often the more queues and
+ * consumer groups it has. In between, the gate adds what arrives and what is on its way to the log, so concurrent sends cannot
+ * exceed a limit together.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage, toError, withoutStack } from '../../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { TOPIC_IS_FULL } from '../../../lib/topic-flags.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { Claim } from '../../messaging/deduplication/deduplicator.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import type { Contents } from './contents.ts'
+import type { Floors } from './floors.ts'
+import type { Readers } from './readers.ts'
+import type { Release, TopicGates } from '../../messaging/produce/write-path.ts'
+import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
+
+export interface GatesDeps {
+  readonly floors: Pick<Floors, 'anyTopic' | 'versionOf'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly contents: Contents
+  readonly readers: Readers
+  readonly retention: { nowMs(): number }
+  readonly store: Pick<MessageStore, 'queueIds' | 'nextQueueOffset' | 'appendedBytes'>
+  readonly machine: { whenApplied(index: number): Promise<void> }
+  readonly replica: { status(): { readonly lastIndex: number } }
+  readonly identity: { readonly brokerName: string }
+  readonly clock: Clock
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly fatal: (error: Error) => void
+}
+
+interface Amount {
+  messages: number
+  bytes: number
+}
+
+type Limit = 'age' | 'bytes' | 'backlog'
+
+interface Measurement {
+  readonly topic: TopicConfig
+  readonly floorsVersion: number | undefined
+  readonly atMs: number
+  /** For how long a refusal may rest on it. */
+  readonly freshMs: number
+  /** The backlog and the size, less what had arrived when they were measured. Undefined if that has never succeeded. */
+  readonly base: Amount | undefined
+  readonly unconsumedSinceMs: number | undefined
+}
+
+interface Gate {
+  /** The end of each queue, and the sum of those. */
+  readonly ends: Map<number, Amount>
+  readonly arrived: Amount
+  readonly held: Amount
+  readonly rejected: Record<Limit, number>
+  measured: Measurement | undefined
+  /** Present during a measurement. */
+  measuring: Claim | undefined
+}
+
+const FRESH_MS = 100
+const FRESH_MS_PER_POSITION = 0.1
+/** A measurement admits sends for this many times as long as it refuses them. */
+const ADMITTING_FACTOR = 10
+
+export class Gates implements Lifecycle, TopicGates {
+  readonly #deps: GatesDeps
+  readonly #gates = new Map<string, Gate>()
+
+  constructor(deps: GatesDeps) {
+    this.#deps = deps
+  }
+
+  get isActive(): boolean {
+    return this.#deps.floors.anyTopic('rejects')
+  }
+
+  covers(topic: string | undefined): boolean {
+    return this.#topicOf(topic) !== undefined
+  }
+
+  /** A write that cannot wait should follow `whenMeasured`. */
+  admit(amounts: readonly TopicUsage[], mayWait: boolean): Release | Claim | Error | undefined {
+    const admitted: (readonly [Gate, TopicUsage])[] = []
+    for (const amount of amounts) {
+      const topic = this.#topicOf(amount.topic)
+      if (topic === undefined) continue
+      const gate = this.#gateOf(topic.topicName)
+      const limit = this.#exceeded(gate, topic, amount)
+      const claim = this.#refresh(gate, topic, limit !== undefined)
+      if (claim !== undefined && mayWait) return claim
+      if (gate.measured?.base === undefined)
+        return brokerError('BROKER_BUSY', `the size of topic ${topic.topicName} is not known yet`)
+      if (limit !== undefined) return this.#refuse(gate, topic, limit, amount)
+      admitted.push([gate, amount])
+    }
+    if (admitted.length === 0) return undefined
+    const hold = (sign: number): void => admitted.forEach(([{ held }, amount]) => add(held, amount, sign))
+    hold(1)
+    return (outcome) => {
+      // An entry that has timed out may still commit.
+      const index = errorCode(outcome) === 'BROKER_OUTCOME_UNKNOWN' ? this.#deps.replica.status().lastIndex : outcome
+      if (typeof index === 'number') void this.#deps.machine.whenApplied(index).then(() => hold(-1))
+      else hold(-1)
+    }
+  }
+
+  /** Resolves once `admit` would not have to wait for these topics. Undefined if that is now. */
+  whenMeasured(topics: Iterable<string>): Promise<unknown> | undefined {
+    const waits: Promise<void>[] = []
+    for (const name of this.isActive ? new Set(topics) : []) {
+      const topic = this.#topicOf(name)
+      const claim = topic && this.#refresh(this.#gateOf(name), topic, true)
+      if (claim !== undefined) waits.push(new Promise((wake) => (claim.waiters ??= new Set()).add(wake)))
+    }
+    return waits.length === 0 ? undefined : Promise.all(waits)
+  }
+
+  /** The limit that would reject a small message now, if any. */
+  async reachedLimit(name: string): Promise<Limit | undefined> {
+    await this.whenMeasured([name])
+    const topic = this.#topicOf(name)
+    return topic && this.#exceeded(this.#gateOf(name), topic, { messages: 1, bytes: SMALL_RECORD_BYTES })
+  }
+
+  /** The sends that this leader has rejected. */
+  *rejections(): Generator<{ topic: string; limit: string; messages: number }> {
+    for (const [topic, { rejected }] of this.#gates)
+      for (const [limit, messages] of Object.entries(rejected)) yield { topic, limit, messages }
+  }
+
+  arrived(topic: string, queueId: number): void {
+    const gate = this.#gates.size === 0 ? undefined : this.#gates.get(topic)
+    if (gate !== undefined) this.#noteEnd(gate, topic, queueId)
+  }
+
+  topicDeleted(topic: string): void {
+    this.#gates.delete(topic)
+  }
+
+  roleChanged(): void {
+    this.#gates.clear()
+  }
+
+  #topicOf(name: string | undefined): TopicConfig | undefined {
+    const topic = name === undefined ? undefined : this.#deps.topics.get(name)
+    return topic !== undefined && limitsOf(topic).rejects ? topic : undefined
+  }
+
+  #gateOf(topic: string): Gate {
+    let gate = this.#gates.get(topic)
+    if (gate === undefined) {
+      const [arrived, held, rejected] = [nothing(), nothing(), { age: 0, bytes: 0, backlog: 0 }]
+      this.#gates.set(
+        topic,
+        (gate = { ends: new Map(), arrived, held, rejected, measured: undefined, measuring: undefined }),
+      )
+    }
+    return gate
+  }
+
+  #noteEnd({ ends, arrived }: Gate, topic: string, queueId: number): void {
+    const { store } = this.#deps
+    const end = { messages: store.nextQueueOffset(topic, queueId), bytes: store.appendedBytes(topic, queueId) }
+    add(arrived, ends.get(queueId) ?? nothing(), -1)
+    add(arrived, end, 1)
+    ends.set(queueId, end)
+  }
+
+  #exceeded({ measured, arrived, held }: Gate, topic: TopicConfig, amount: Readonly<Amount>): Limit | undefined {
+    if (measured?.base === undefined) return undefined
+    const { base, unconsumedSinceMs = Infinity } = measured
+    const {
+      maxAgeMs = Infinity,
+      agePolicy,
+      maxBytes = Infinity,
+      bytesPolicy,
+      backlogMessages = Infinity,
+    } = limitsOf(topic)
+    const total = (part: keyof Amount): number => base[part] + arrived[part] + held[part] + amount[part]
+    if (total('messages') > backlogMessages) return 'backlog'
+    if (bytesPolicy === 'reject' && total('bytes') > maxBytes) return 'bytes'
+    const isOld = agePolicy === 'reject' && this.#deps.retention.nowMs() - unconsumedSinceMs > maxAgeMs
+    return isOld ? 'age' : undefined
+  }
+
+  /** Starts a measurement if one is due, and returns its claim if a write must wait for it. */
+  #refresh(gate: Gate, topic: TopicConfig, isRefused: boolean): Claim | undefined {
+    const { clock, floors } = this.#deps
+    const { measured, measuring } = gate
+    // A write must not overtake those that wait.
+    if (measuring?.waiters !== undefined) return measuring
+    // A floor that has risen since can only have made room.
+    const isCurrent =
+      measured?.topic === topic && (!isRefused || measured.floorsVersion === floors.versionOf(topic.topicName))
+    const age = isCurrent ? (clock.monotonicMs() - measured.atMs) / measured.freshMs : Infinity
+    if (age <= 1) return undefined
+    const claim = measuring ?? (gate.measuring = new Claim([], []))
+    if (measuring === undefined) void this.#run(gate, topic, claim)
+    return isRefused || age > ADMITTING_FACTOR ? claim : undefined
+  }
+
+  async #run(gate: Gate, topic: TopicConfig, claim: Claim): Promise<void> {
+    const { clock, floors, warnings, fatal } = this.#deps
+    const floorsVersion = floors.versionOf(topic.topicName)
+    let result: Pick<Measurement, 'freshMs' | 'base' | 'unconsumedSinceMs'> | undefined = gate.measured
+    try {
+      result = await this.#measure(gate, topic)
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') return fatal(toError(error))
+      warnings.warn({ topic: topic.topicName, reason: errorMessage(error) }, 'cannot measure a topic that has limits')
+    }
+    // In one step, so that no later write can overtake those that have waited.
+    clock.endOfTurn(() => {
+      gate.measured = { ...(result ?? UNKNOWN), topic, floorsVersion, atMs: clock.monotonicMs() }
+      gate.measuring = undefined
+      for (const wake of claim.waiters ?? []) wake()
+    })
+  }
+
+  async #measure(gate: Gate, topic: TopicConfig): Promise<Pick<Measurement, 'freshMs' | 'base' | 'unconsumedSinceMs'>> {
+    const { store, contents, readers } = this.#deps
+    const { topicName: name } = topic
+    const { agePolicy, bytesPolicy, backlogMessages } = limitsOf(topic)
+    // The ends and the spans are read in the same turn, so later arrivals count exactly once.
+    for (const queueId of store.queueIds(name)) this.#noteEnd(gate, name, queueId)
+    const spans = contents.spans(name)
+    const base = { messages: -gate.arrived.messages, bytes: -gate.arrived.bytes }
+    if (bytesPolicy === 'reject') base.bytes += (await contents.sizeOf(name, spans)).bytes
+    const groups = agePolicy === 'reject' || backlogMessages !== undefined ? readers.protectedIn(topic) : []
+    const backlog = await readers.slowest(name, spans, groups)
+    base.messages += backlog?.messages ?? 0
+    const oldest = agePolicy === 'reject' ? contents.oldestMs(name, backlog?.spans ?? []) : undefined
+    // A remote store that is down must not affect sends.
+    const unconsumedSinceMs = await oldest?.catch(() => gate.measured?.unconsumedSinceMs)
+    const freshMs = Math.max(FRESH_MS, gate.ends.size * (groups.length + 1) * FRESH_MS_PER_POSITION)
+    return { freshMs, base, unconsumedSinceMs }
+  }
+
+  #refuse(gate: Gate, topic: TopicConfig, limit: Limit, { messages, bytes }: Readonly<Amount>): Error {
+    const { maxAgeMs, maxBytes, backlogMessages } = limitsOf(topic)
+    gate.rejected[limit] += messages
+    const reason = {
+      age: `it has unconsumed messages older than its limit of ${maxAgeMs} ms; consume them`,
+      bytes: `${bytes} more bytes would exceed its limit of ${maxBytes}; purge it`,
+      backlog: `${messages} more messages would exceed its backlog limit of ${backlogMessages}; consume the backlog`,
+    }[limit]
+    const where = `topic ${topic.topicName} ${TOPIC_IS_FULL} in ${this.#deps.identity.brokerName}`
+    return withoutStack(() => brokerError('BROKER_TOPIC_FULL', `${where}: ${reason}, or raise the limit`))
+  }
+}
+
+/** About the size of a record with a short body. */
+const SMALL_RECORD_BYTES = 256
+/** A topic that has never been measured takes no messages. */
+const UNKNOWN = { freshMs: FRESH_MS, base: undefined, unconsumedSinceMs: undefined }
+
+const nothing = (): Amount => ({ messages: 0, bytes: 0 })
+
+function add(sum: Amount, { messages, bytes }: Readonly<Amount>, sign: number): void {
+  sum.messages += sign * messages
+  sum.bytes += sign * bytes
+}

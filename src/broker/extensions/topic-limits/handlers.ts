@@ -1,0 +1,196 @@
+/** Purges and reports, and what limits change in the operations of other features. */
+import type { Clock } from '../../../lib/clock.ts'
+import { pace } from '../../../lib/pacing.ts'
+import { parseRemoteProperties } from '../../../lib/properties.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { realDestination } from '../../../message/real-destination.ts'
+import { decodeRecord, recordQueueId, recordQueueOffset, recordTopic } from '../../../message/record.ts'
+import { isSendForbidden, MQTT_TOPIC, SystemTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { adminOperations } from '../../management/admin/operations.ts'
+import { type BrokerApi, callAsync, promised } from '../../foundation/api/broker-api.ts'
+import type { RequestContext } from '../../foundation/api/context.ts'
+import {
+  type Handlers,
+  intercept,
+  type Interceptor,
+  invoke,
+  type Operation,
+  type RequestOf,
+} from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { consumeOperations } from '../../messaging/consume/operations.ts'
+import { retriesOfTopic, type RetryTables } from '../../messaging/consume/retry-topics.ts'
+import { jmsOperations } from '../jms/operations.ts'
+import { hoursOf } from '../../foundation/metadata/topic-limits.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { mqttOperations } from '../mqtt/operations.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { StaticTopics } from '../static-topics/static-topics.ts'
+import { type Contents, messagesIn, READ_UNITS, type Span } from './contents.ts'
+import type { Gates } from './gates.ts'
+import type { LogGuard } from './log-guard.ts'
+import type { retentionOperations, TopicStorage } from './operations.ts'
+import type { Readers } from './readers.ts'
+import type { Remover } from './remover.ts'
+import type { Reports } from './reports.ts'
+
+export interface RetentionHandlersDeps {
+  readonly topics: Topics
+  readonly groups: RetryTables['groups']
+  readonly staticTopics: Pick<StaticTopics, 'queuesOf'>
+  readonly contents: Contents
+  readonly readers: Readers
+  readonly remover: Remover
+  readonly gates: Gates
+  readonly logGuard: LogGuard
+  readonly reports: Reports
+  readonly store: Pick<MessageStore, 'byKey' | 'isVisible' | 'queueBounds'>
+  readonly isQueueClosed: (topic: string, queueId: number) => boolean
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: { readonly fileReservedTime: number }
+  readonly broker: BrokerApi
+  readonly clock: Clock
+}
+
+type Purge = RequestOf<typeof retentionOperations.purgeTopic>
+
+const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
+
+export function retentionHandlers(deps: RetentionHandlersDeps): Handlers<typeof retentionOperations> {
+  const { topics, contents, readers, remover, reports, leadership, store, clock } = deps
+  return {
+    async purgeTopic(request) {
+      const { topic, queueId, queueOffset, beforeMs } = request
+      if (queueOffset !== undefined && (queueId === undefined || beforeMs !== undefined))
+        throw invalid('a purge up to a queue offset needs a queue id, and no time')
+      if (isSendForbidden(topic) && topic !== SystemTopic.transactionCheckMax)
+        throw invalid(`${topic} holds the pending messages of other topics, and cannot be purged`)
+      await leadership.readBarrier()
+      const { messages, unconsumed } = await purge(request)
+      let retries = 0
+      // A retry is stored after its original, so those from before the time are all copies of purged messages.
+      for (const retry of queueId === undefined ? await retriesOfTopic(deps, topic, clock) : [])
+        retries += (await purge({ ...request, topic: retry })).messages
+      return { messages, retries, unconsumed: unconsumed.map(([, group, count]) => ({ group, messages: count })) }
+    },
+
+    async getTopicStorage({ topics: names }) {
+      await leadership.readBarrier()
+      const found: TopicStorage[] = []
+      for (const name of new Set(names)) {
+        await pace(clock, READ_UNITS)
+        const topic = topics.get(name)
+        if (topic !== undefined) found.push(await reports.storageOf(topic))
+      }
+      return found
+    },
+
+    getRetentionReport: () => reports.report(),
+  }
+
+  async function purge(request: Purge) {
+    const { topic } = request
+    if (request.isDryRun === true) {
+      const spans = await select(request)
+      return { messages: messagesIn(spans), unconsumed: await readers.unconsumed(topic, spans) }
+    }
+    const { spans, raise } = await remover.purge(topic, () => select(request))
+    return { messages: messagesIn(spans), unconsumed: raise?.counts.flatMap(([, counts]) => counts) ?? [] }
+  }
+
+  async function select({ topic, queueId, queueOffset, beforeMs }: Purge): Promise<readonly Span[]> {
+    const config = topics.get(topic)
+    if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+    // Each group purges the queues that it serves, so a queue between two groups would be missed by both.
+    const moving = deps.staticTopics
+      .queuesOf(topic)
+      .findIndex((one, id) => one?.target !== '' && (queueId ?? id) === id)
+    if (moving >= 0)
+      throw brokerError('BROKER_BUSY', `queue ${moving} of topic ${topic} is moving; purge it when it has arrived`)
+    if (queueId !== undefined && !deps.isQueueClosed(topic, queueId)) {
+      const queues = Math.max(config.readQueueNums, config.writeQueueNums, config.peakQueueNums ?? 0)
+      if (queueId >= queues) throw invalid(`topic ${topic} has ${queues} queues, so it has no queue ${queueId}`)
+      const { max = 0 } = store.queueBounds(topic, queueId) ?? {}
+      if ((queueOffset ?? 0) > max)
+        throw invalid(`queue ${queueId} of topic ${topic} ends at offset ${max}, before ${queueOffset}`)
+    }
+    const spans = contents.spans(topic).filter((span) => (queueId ?? span.queueId) === span.queueId)
+    if (beforeMs !== undefined) return remover.before(topic, spans, beforeMs)
+    return spans.flatMap((span) =>
+      span.min < (queueOffset ?? span.max) ? { ...span, max: queueOffset ?? span.max } : [],
+    )
+  }
+}
+
+export function retentionInterceptors(deps: RetentionHandlersDeps): Interceptor[] {
+  const { gates, logGuard, store, options } = deps
+
+  /** These operations propose a command in the turn in which their messages are admitted, so they wait for the gates beforehand. */
+  const afterMeasuring = <Request, Result>(
+    operation: Operation<Request, Result>,
+    topicsOf: (request: Request) => string[],
+  ) =>
+    intercept(operation, (next) => (request, context, done) => {
+      const measured = gates.isActive ? gates.whenMeasured(topicsOf(request)) : undefined
+      if (measured === undefined) return next(request, context, done)
+      return measured.then(() => promised<Result>((settle) => invoke(next, request, context, settle)))
+    })
+
+  /** The id of a delayed or transactional message leads to the record in which it waited, which no floor covers. */
+  async function isDeliveredAndRemoved(record: Buffer): Promise<boolean> {
+    const message = decodeRecord(record, 0)
+    const topic = isSendForbidden(message.topic) ? realDestination(message)?.topic : undefined
+    const key = findProperty(message.properties, PropertyName.UNIQ_KEY)
+    if (topic === undefined || key === undefined) return false
+    const range = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER, fromOffset: message.offset }
+    const { records } = await store.byKey({ topic, key, maxCount: 1, accept: () => true, ...range })
+    return records.some((copy) => !store.isVisible(copy))
+  }
+
+  /** A log keeps the records of a queue that has left, and only its new home knows its floor. */
+  async function isMovedAndRemoved(record: Buffer, context: RequestContext): Promise<boolean> {
+    const queue = { topic: recordTopic(record, 0), queueId: recordQueueId(record, 0) }
+    if (!deps.isQueueClosed(queue.topic, queue.queueId)) return false
+    const { min } = await callAsync(deps.broker, consumeOperations.getQueueBounds, context, queue)
+    return recordQueueOffset(record, 0) < min
+  }
+
+  return [
+    afterMeasuring(jmsOperations.commitTransaction, ({ sends }) => sends.map(({ topic }) => topic)),
+    afterMeasuring(mqttOperations.mqttUpdate, ({ actions }) =>
+      actions.some(({ kind }) => kind === 'publish') ? [MQTT_TOPIC] : [],
+    ),
+
+    intercept(adminOperations.viewMessage, (next) => async (request, context) => {
+      const record = await promised<Buffer>((done) => invoke(next, request, context, done))
+      if ((await isDeliveredAndRemoved(record)) || (await isMovedAndRemoved(record, context)))
+        throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${request.offset}`)
+      return record
+    }),
+
+    intercept(adminOperations.updateConfig, (next) => (request, context, done) => {
+      const hours = requestedHours(request.text)
+      const broken = hours < options.fileReservedTime ? logGuard.olderThan(hours * 3_600_000) : []
+      const [longest] = broken
+      if (longest === undefined) return next(request, context, done)
+      const others = broken.length > 1 ? `, and ${broken.length - 1} other topics need more than ${hours} too` : ''
+      throw invalid(
+        `fileReservedTime=${hours} is too short: topic ${longest.topic} keeps its messages for ${hoursOf(longest.maxAgeMs)} hours${others}; ` +
+          `shorten its retention first: raftmq topic create ${longest.topic} --max-age ${hours > 0 ? `${hours}h` : 'none'}`,
+      )
+    }),
+  ]
+}
+
+/** NaN if the text does not set `fileReservedTime`, or is invalid, which the handler reports. */
+function requestedHours(text: string): number {
+  try {
+    const value = parseRemoteProperties(text, 'request').entries.findLast(
+      ({ key }) => key === 'fileReservedTime',
+    )?.value
+    return Number.parseInt(value ?? '', 10)
+  } catch {
+    return Number.NaN
+  }
+}

@@ -1,0 +1,92 @@
+/** What the limits of topics mean for the retention of the log: what it must keep, and whose messages it deletes. */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { LogDeletion } from '../../foundation/maintenance/retention-service.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { type Contents, READ_UNITS, type Span } from './contents.ts'
+import { type Cause, largestCounts, type Unconsumed } from './deletions.ts'
+import type { Floors } from './floors.ts'
+import type { Readers } from './readers.ts'
+
+export interface LogGuardDeps {
+  readonly floors: Pick<Floors, 'topicsThat'>
+  readonly topics: Pick<Topics, 'get' | 'version'>
+  readonly contents: Contents
+  readonly readers: Readers
+  readonly retentionPolicy: RetentionPolicy
+  readonly store: Pick<MessageStore, 'topics' | 'units' | 'queueOffsetAt'>
+  readonly clock: Clock
+}
+
+export class LogGuard {
+  readonly #deps: LogGuardDeps
+  #longest = { version: -1, ageMs: 0 }
+
+  constructor(deps: LogGuardDeps) {
+    this.#deps = deps
+  }
+
+  /** The topics whose maximum age needs a log older than `ageMs`, longest first. */
+  olderThan(ageMs: number): { topic: string; maxAgeMs: number }[] {
+    const { floors, topics, retentionPolicy } = this.#deps
+    return floors
+      .topicsThat('discards')
+      .flatMap((topic) => {
+        const config = topics.get(topic)
+        const maxAgeMs = config === undefined ? 0 : retentionPolicy.neededLogAgeMs(config)
+        return maxAgeMs > ageMs ? { topic, maxAgeMs } : []
+      })
+      .sort((a, b) => b.maxAgeMs - a.maxAgeMs)
+  }
+
+  /** The log is kept at least this long, even if a configuration file or another group's definition has bypassed the checks. */
+  get neededAgeMs(): number {
+    const { counter: version } = this.#deps.topics.version
+    if (version !== this.#longest.version) this.#longest = { version, ageMs: this.olderThan(0)[0]?.maxAgeMs ?? 0 }
+    return this.#longest.ageMs
+  }
+
+  /** The CommitLog offset of the first unconsumed message that a limit protects, and its topic. */
+  async firstProtected(): Promise<{ offset: number; topic: string } | undefined> {
+    const { floors, topics, contents, readers, retentionPolicy, store, clock } = this.#deps
+    const spend = workMeter(clock)
+    let first: { offset: number; topic: string } | undefined
+    for (const topic of floors.topicsThat('rejects')) {
+      const config = topics.get(topic)
+      if (config === undefined || retentionPolicy.keeperOf(config) !== undefined) continue
+      const backlog = await readers.slowest(topic, contents.spans(topic), readers.protectedIn(config))
+      for (const { queueId, min } of backlog?.spans ?? []) {
+        const [unit] = await store.units(topic, queueId, { from: min, count: 1 })
+        if (unit !== undefined && unit.offset < (first?.offset ?? Infinity)) first = { offset: unit.offset, topic }
+        await spend(READ_UNITS)
+      }
+      await spend(READ_UNITS)
+    }
+    return first
+  }
+
+  /** The unconsumed messages that a move of the log start deletes. Undefined if there are none. */
+  async count({ from, to, isForced }: LogDeletion): Promise<readonly [Cause, Unconsumed] | undefined> {
+    const { topics, contents, readers, retentionPolicy, store, clock } = this.#deps
+    const spend = workMeter(clock)
+    const counts: Unconsumed[number][] = []
+    for (const topic of Array.from(store.topics())) {
+      const config = topics.get(topic)
+      if (config === undefined || retentionPolicy.keeperOf(config) !== undefined) continue
+      const spans: Span[] = []
+      for (const span of contents.spans(topic)) {
+        const { queueId } = span
+        // An earlier move has counted what lies before `from`, although the queues may not have dropped it yet.
+        const min = await store.queueOffsetAt(topic, queueId, from, span)
+        const max = await store.queueOffsetAt(topic, queueId, to, { min, max: span.max })
+        if (min < max) spans.push({ queueId, min, max })
+        await spend(READ_UNITS)
+      }
+      for (const count of await readers.unconsumed(topic, spans)) counts.push(count)
+      await spend()
+    }
+    return counts.length === 0 ? undefined : [isForced ? 'disk' : 'retention', largestCounts(counts)]
+  }
+}

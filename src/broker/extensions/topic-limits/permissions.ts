@@ -1,0 +1,44 @@
+/** A request names only the attributes that change, so whether it touches a limit that rejects sends depends on the topic. */
+import { adminOperations } from '../../management/admin/operations.ts'
+import { onCluster, type Permission } from '../../foundation/api/permissions.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import { type Definitions, keyOf, mergeChanges } from '../../management/definitions/definitions-table.ts'
+import { definitionOperations } from '../../management/definitions/operations.ts'
+import { alterAttributes, type AttributeChanges } from '../../foundation/metadata/attributes.ts'
+import { changesProtection } from '../../foundation/metadata/topic-limits.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { staticTopicOperations } from '../static-topics/operations.ts'
+import type { StaticTopics } from '../static-topics/static-topics.ts'
+
+export interface LimitPermissionsDeps {
+  readonly authorizer: Pick<Authorizer, 'addRequirement'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly staticTopics: Pick<StaticTopics, 'live'>
+  readonly definitions: Pick<Definitions, 'get'>
+}
+
+/** Changing the limits of a topic that rejects sends, or would afterwards, needs the permission that setting them does. */
+export function guardRejectingLimits({ authorizer, topics, staticTopics, definitions }: LimitPermissionsDeps): void {
+  function toChange(topic: string, changes: AttributeChanges | undefined, cluster: string): readonly Permission[] {
+    // The topic may exist only in other broker groups.
+    const variants = definitions.get(keyOf('topic', topic))?.variants ?? []
+    const known = [
+      topics.get(topic)?.attributes,
+      staticTopics.live(topic)?.config.attributes,
+      ...variants.map((variant) => alterAttributes({}, mergeChanges(variant.earlier, variant.changes))),
+    ]
+    const isGuarded = known.some(
+      (current) => current && changesProtection(current, alterAttributes(current, changes ?? {})),
+    )
+    return isGuarded ? onCluster('Update')(undefined, cluster) : []
+  }
+  authorizer.addRequirement(adminOperations.updateTopics, ({ topics: updates }, cluster) =>
+    updates.flatMap(({ topicName, attributes }) => toChange(topicName, attributes, cluster)),
+  )
+  authorizer.addRequirement(definitionOperations.defineTopic, ({ topic }, cluster) =>
+    toChange(topic.topicName, topic.attributes, cluster),
+  )
+  authorizer.addRequirement(staticTopicOperations.updateStaticTopic, ({ topic, attributes }, cluster) =>
+    toChange(topic, attributes, cluster),
+  )
+}

@@ -1,0 +1,292 @@
+/** Raises floors on the leader: for the limits that discard messages, and for purges. */
+import { Alarm } from '../../../lib/alarm.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import { collectPaced, workMeter } from '../../../lib/pacing.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { CLOCK_SKEW_MS, type MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type Contents, READ_UNITS, type Span, type Tail } from './contents.ts'
+import type { Cause } from './deletions.ts'
+import { floorCommands, type Floors, type Raise } from './floors.ts'
+import type { Readers } from './readers.ts'
+
+export interface RemoverDeps {
+  readonly floors: Floors
+  readonly topics: Pick<Topics, 'get' | 'all' | 'version'>
+  readonly contents: Contents
+  readonly readers: Readers
+  readonly retentionPolicy: RetentionPolicy
+  /** Its time does not follow a wall clock that jumps ahead. */
+  readonly retention: { nowMs(): number }
+  readonly store: Pick<MessageStore, 'queueOffsetByTime' | 'queueOffsetAt' | 'clockSteps' | 'olderPart'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly clock: Clock
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly fatal: (error: Error) => void
+}
+
+interface Schedule {
+  readonly topic: TopicConfig
+  /** When the topic is examined next, in monotonic time. */
+  dueMs: number
+  /** Whether it has a size limit and has grown since. */
+  isGrown: boolean
+}
+
+/** Spans that start at the minimum of their queue, or at the end of the same queue's span in an earlier step. */
+type Step = readonly [Cause, readonly Span[]]
+
+const PERIOD_MS = 1_000
+/** Copies from other groups and changed options can make messages expire sooner than was planned. */
+const PERIOD_MAX_MS = 60_000
+/** Messages may outlive their maximum age by this fraction of it, so that a long age needs few entries. */
+const AGE_SLACK = 1 / 100
+/** The pause after a pass for each queue that it has examined, which bounds the time and the log space that limits take. */
+const PAUSE_PER_QUEUE_MS = 0.5
+/** The topics, queues and counts in one entry, unless a single topic has more. */
+const ROWS_PER_ENTRY = 2_000
+const PURGE_ATTEMPTS = 5
+
+export class Remover implements Lifecycle {
+  readonly #deps: RemoverDeps
+  readonly #alarm: Alarm
+  #schedules = new Map<string, Schedule>()
+  /** The version of the topics when `#schedules` was made, and when it is made again in any case. */
+  #listed = { version: -1, untilMs: 0 }
+  #nextPassMs = 0
+  #isRunning = false
+  #isClosed = false
+
+  constructor(deps: RemoverDeps) {
+    this.#deps = deps
+    this.#alarm = new Alarm(deps.clock, () => void this.#run())
+  }
+
+  start(): void {
+    this.#arm()
+  }
+
+  roleChanged(): void {
+    this.#schedules = new Map()
+    this.#listed = { version: -1, untilMs: 0 }
+    this.#arm()
+  }
+
+  applied(): void {
+    if (this.#deps.topics.version.counter !== this.#listed.version) this.#arm()
+  }
+
+  arrived(topic: string): void {
+    const schedule = this.#schedules.size === 0 ? undefined : this.#schedules.get(topic)
+    if (schedule === undefined || schedule.isGrown || discardedAbove(schedule.topic) === undefined) return
+    schedule.isGrown = true
+    if (this.#isActive && !this.#isRunning) this.#alarm.fireBy(this.#nextPassMs)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+  }
+
+  /** Removes the spans that `select` returns, and resolves with them and their entry. Rejects like `Proposals.command`. */
+  async purge(
+    topic: string,
+    select: () => Promise<readonly Span[]>,
+  ): Promise<{ spans: readonly Span[]; raise?: Raise }> {
+    const { floors } = this.#deps
+    for (let attempt = 0; attempt < PURGE_ATTEMPTS; attempt++) {
+      await this.#open([topic])
+      const version = floors.versionOf(topic)
+      const spans = await select()
+      const raise = await this.#raiseOf(topic, version, [['purge', spans]])
+      if (raise === undefined) return { spans: [] }
+      if ((await this.#propose([raise]))[0] === true) return { spans, raise }
+    }
+    throw brokerError('BROKER_BUSY', `topic ${topic} kept changing during the purge; repeat it`)
+  }
+
+  /** The messages of `spans` that were stored before a time. */
+  async before(topic: string, spans: readonly Span[], timestampMs: number): Promise<Span[]> {
+    const { store, contents, clock } = this.#deps
+    const spend = workMeter(clock)
+    const found: Span[] = []
+    for (const { queueId, min, max } of spans) {
+      await spend(READ_UNITS)
+      const firstMs = (await contents.timeAt(topic, queueId, min)) ?? -Infinity
+      // The search knows when a message that is stamped in the future was really stored.
+      if (firstMs >= timestampMs && firstMs <= clock.nowMs() + CLOCK_SKEW_MS) continue
+      const end = Math.min(max, await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower'))
+      if (end > min) found.push({ queueId, min, max: end })
+      await spend(10 * READ_UNITS)
+    }
+    return found
+  }
+
+  get #isActive(): boolean {
+    return !this.#isClosed && this.#deps.leadership.isReady
+  }
+
+  /** A group without such limits has no timer. */
+  #arm(): void {
+    const { floors, topics, retentionPolicy } = this.#deps
+    if (!this.#isActive) return this.#alarm.cancel()
+    if (this.#isRunning || (!floors.anyTopic('discards') && !retentionPolicy.hasDefaultAges)) return
+    let dueMs = topics.version.counter === this.#listed.version ? this.#listed.untilMs : 0
+    if (dueMs > 0) for (const one of this.#schedules.values()) dueMs = Math.min(dueMs, one.isGrown ? 0 : one.dueMs)
+    this.#alarm.fireBy(Math.max(dueMs, this.#nextPassMs))
+  }
+
+  async #run(): Promise<void> {
+    const { clock, contents, floors } = this.#deps
+    this.#isRunning = true
+    let queues = 0
+    await this.#attempt(undefined, async () => {
+      await this.#list()
+      const nowMs = clock.monotonicMs()
+      const isDue = (one: Schedule): Schedule | undefined => (one.isGrown || one.dueMs <= nowMs ? one : undefined)
+      const due = await collectPaced(clock, this.#schedules.values(), isDue, 0.1)
+      await this.#open(due.flatMap(({ topic: { topicName } }) => (contents.hasQueues(topicName) ? topicName : [])))
+      const spend = workMeter(clock)
+      let [planned, rows]: [{ raise: Raise; done: () => void }[], number] = [[], 0]
+      for (const [at, schedule] of due.entries()) {
+        if (!this.#isActive) return
+        const { topicName: topic } = schedule.topic
+        // The topic stays due until its floors are applied.
+        Object.assign(schedule, { dueMs: 0, isGrown: false })
+        await this.#attempt(topic, async () => {
+          const [version, spans] = [floors.versionOf(topic), contents.spans(topic)]
+          queues += spans.length
+          const { steps, delayMs } = await this.#examine(schedule.topic, spans)
+          const raise = await this.#raiseOf(topic, version, steps)
+          const done = (): void => void (schedule.dueMs = clock.monotonicMs() + delayMs)
+          if (raise === undefined) done()
+          else planned.push({ raise, done })
+          rows += raise === undefined ? 0 : raise.counts.reduce((sum, [, all]) => sum + all.length, raise.floors.length)
+          await spend(READ_UNITS + spans.length)
+        })
+        if (rows < ROWS_PER_ENTRY && at < due.length - 1) continue
+        const results = await this.#propose(planned.map(({ raise }) => raise))
+        for (const [n, { done }] of planned.entries()) if (results[n] === true) done()
+        ;[planned, rows] = [[], 0]
+      }
+    })
+    this.#nextPassMs = clock.monotonicMs() + Math.max(PERIOD_MS, queues * PAUSE_PER_QUEUE_MS)
+    this.#isRunning = false
+    this.#arm()
+  }
+
+  /** The next pass repeats what has failed. */
+  async #attempt(topic: string | undefined, work: () => Promise<void>): Promise<void> {
+    const { fatal, warnings } = this.#deps
+    try {
+      await work()
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+      else if (this.#isActive)
+        warnings.warn({ topic, reason: errorMessage(error) }, 'cannot apply topic limits; will retry')
+    }
+  }
+
+  async #list(): Promise<void> {
+    const { topics, floors, retentionPolicy, clock } = this.#deps
+    const { counter: version } = topics.version
+    if (version === this.#listed.version && clock.monotonicMs() < this.#listed.untilMs) return
+    this.#listed = { version, untilMs: clock.monotonicMs() + PERIOD_MAX_MS }
+    const candidates = retentionPolicy.hasDefaultAges
+      ? topics.all()
+      : floors.topicsThat('discards').flatMap((name) => topics.get(name) ?? [])
+    const schedules = await collectPaced(clock, candidates, (topic) => {
+      if (!limitsOf(topic).discards && this.#maxAgeMs(topic) === Infinity) return undefined
+      const known = this.#schedules.get(topic.topicName)
+      return [topic.topicName, known?.topic === topic ? known : { topic, dueMs: 0, isGrown: false }] as const
+    })
+    this.#schedules = new Map(schedules)
+  }
+
+  /** The log expires the messages of a topic that has no age of its own, unless a keeper has them. */
+  #maxAgeMs(topic: TopicConfig): number {
+    const { retentionPolicy } = this.#deps
+    return limitsOf(topic).maxAgeMs ?? (retentionPolicy.keeperOf(topic) ? retentionPolicy.maxAgeMs(topic) : Infinity)
+  }
+
+  /** What the limits remove now, and how soon more may expire. */
+  async #examine(topic: TopicConfig, spans: readonly Tail[]): Promise<{ steps: Step[]; delayMs: number }> {
+    const { contents, retention, topics } = this.#deps
+    const { topicName: name } = topic
+    const [maxAgeMs, maxBytes] = [this.#maxAgeMs(topic), discardedAbove(topic)]
+    const steps: Step[] = []
+    let [left, delayMs] = [spans, PERIOD_MAX_MS]
+    if (maxAgeMs < Infinity) {
+      const expired = await this.#expired(topic, spans, retention.nowMs() - maxAgeMs)
+      const ends = new Map(expired.map(({ queueId, max }) => [queueId, max]))
+      steps.push(['age', expired])
+      left = spans.map((span) => ({ ...span, min: ends.get(span.queueId) ?? span.min }))
+      const ageMs = retention.nowMs() - ((await contents.oldestMs(name, left)) ?? Infinity)
+      delayMs = Math.min(delayMs, Math.max(maxAgeMs * AGE_SLACK, maxAgeMs - Math.max(0, ageMs)))
+    }
+    if (maxBytes !== undefined) steps.push(['bytes', await contents.excessOf(name, left, maxBytes)])
+    // A limit that has been lifted meanwhile must not remove anything.
+    return { steps: topics.get(name) === topic ? steps : [], delayMs }
+  }
+
+  async #expired(topic: TopicConfig, spans: readonly Span[], cutoffMs: number): Promise<Span[]> {
+    const { store, readers, retention } = this.#deps
+    const { topicName: name } = topic
+    const { agePolicy, maxAgeMs, rejects } = limitsOf(topic)
+    const isProtected = agePolicy === 'reject' || (maxAgeMs === undefined && rejects)
+    const unconsumed = isProtected ? await readers.slowest(name, spans, readers.protectedIn(topic)) : undefined
+    const ends = new Map(unconsumed?.spans.map(({ queueId, min }) => [queueId, min]))
+    // The messages after a clock was set back look older than they are. They are at most as old as the entry before them.
+    const horizonMs = retention.nowMs() + CLOCK_SKEW_MS
+    const step = store.clockSteps.find(
+      ({ fromMs, toMs }) => toMs < cutoffMs && fromMs >= cutoffMs && fromMs <= horizonMs,
+    )
+    const candidates: Span[] = []
+    for (const { queueId, min, max: end } of spans) {
+      let max = ends.get(queueId) ?? end
+      if (step !== undefined)
+        max = await store.queueOffsetAt(name, queueId, step.offset, {
+          min: store.olderPart(name, queueId, min).end,
+          max,
+        })
+      if (min < max) candidates.push({ queueId, min, max })
+    }
+    return this.before(name, candidates, cutoffMs)
+  }
+
+  /** Undefined if the steps remove nothing. `version` must have been read before they were planned. */
+  async #raiseOf(topic: string, version: number | undefined, steps: readonly Step[]): Promise<Raise | undefined> {
+    const floors = new Map<number, number>()
+    const counts: Raise['counts'][number][] = []
+    for (const [cause, all] of steps) {
+      const spans = all.filter(({ min, max }) => min < max)
+      for (const { queueId, max } of spans) floors.set(queueId, max)
+      if (spans.length > 0) counts.push([cause, await this.#deps.readers.unconsumed(topic, spans)])
+    }
+    // No row has the version 0, so the plan for a topic that was not open is refused, and made again.
+    return floors.size === 0 ? undefined : { topic, version: version ?? 0, floors: [...floors], counts }
+  }
+
+  async #open(topics: readonly string[]): Promise<void> {
+    const { floors, proposals } = this.#deps
+    const missing = topics.filter((topic) => floors.versionOf(topic) === undefined)
+    while (missing.length > 0) await proposals.command(floorCommands.open(missing.splice(0, ROWS_PER_ENTRY)))
+  }
+
+  async #propose(raises: readonly Raise[]): Promise<readonly unknown[]> {
+    const results = raises.length === 0 ? [] : await this.#deps.proposals.command(floorCommands.raise(raises))
+    return Array.isArray(results) ? results : []
+  }
+}
+
+function discardedAbove(topic: TopicConfig): number | undefined {
+  const { maxBytes, bytesPolicy } = limitsOf(topic)
+  return bytesPolicy === 'discard' ? maxBytes : undefined
+}

@@ -1,0 +1,159 @@
+/** Describes what topics hold, and predicts which unconsumed messages will be deleted. */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { pace } from '../../../lib/pacing.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import { type Contents, messagesIn, READ_UNITS, type Span } from './contents.ts'
+import { CAUSES, type Deleted, type Deletions } from './deletions.ts'
+import type { Gates } from './gates.ts'
+import type { LogGuard } from './log-guard.ts'
+import type { RetentionReport, TopicStorage } from './operations.ts'
+import type { Backlog, Readers } from './readers.ts'
+
+export interface ReportsDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly deletions: Deletions
+  readonly contents: Contents
+  readonly readers: Readers
+  readonly gates: Gates
+  readonly logGuard: LogGuard
+  readonly retentionPolicy: RetentionPolicy
+  readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'dueOffset'>
+  readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt'>
+  readonly clock: Clock
+}
+
+type Threat = RetentionReport['threatened'][number]
+
+/** Unconsumed messages are reported once they have used this much of an age or size limit. */
+const WARNING_FRACTION = 3 / 4
+const DELETED_WITHIN_MS = 24 * 3_600_000
+const LISTED_MAX = 100
+
+export class Reports {
+  readonly #deps: ReportsDeps
+  /** Concurrent requests share one report. */
+  #report: Promise<RetentionReport> | undefined
+
+  constructor(deps: ReportsDeps) {
+    this.#deps = deps
+  }
+
+  async storageOf(config: TopicConfig): Promise<TopicStorage> {
+    const { contents, readers, gates, retentionPolicy, deletions } = this.#deps
+    const { topicName: topic } = config
+    const { maxAgeMs: ownAgeMs, discards: _discards, rejects, ...limits } = limitsOf(config)
+    const spans = contents.spans(topic)
+    const maxAgeMs = retentionPolicy.maxAgeMs(config)
+    const backlog = rejects ? await readers.slowest(topic, spans, readers.protectedIn(config)) : undefined
+    return {
+      topic,
+      messages: messagesIn(spans),
+      ...(await contents.sizeOf(topic, spans)),
+      keeper: retentionPolicy.keeperOf(config)?.name,
+      oldestMs: await this.#oldestMs(topic, spans),
+      maxAgeMs: maxAgeMs === Infinity ? undefined : maxAgeMs,
+      hasOwnAge: ownAgeMs !== undefined,
+      ...limits,
+      backlog: backlog && { group: backlog.group, messages: backlog.messages },
+      reachedLimit: await gates.reachedLimit(topic),
+      deleted: latest(deletions.ofTopic(topic)),
+    }
+  }
+
+  report(): Promise<RetentionReport> {
+    return (this.#report ??= this.#build().finally(() => (this.#report = undefined)))
+  }
+
+  async #build(): Promise<RetentionReport> {
+    const { store, topics, contents, readers, gates, logGuard, retention, retentionPolicy, deletions, clock } =
+      this.#deps
+    const threatened: Threat[] = []
+    const full: RetentionReport['full'][number][] = []
+    for (const topic of Array.from(store.topics())) {
+      await pace(clock, READ_UNITS)
+      const config = topics.get(topic)
+      if (config === undefined) continue
+      for await (const threat of this.#threats(config)) threatened.push(threat)
+      const limit = await gates.reachedLimit(topic)
+      if (limit === undefined) continue
+      const slowest =
+        limit === 'bytes' ? undefined : await readers.slowest(topic, contents.spans(topic), readers.protectedIn(config))
+      full.push({ topic, limit, group: slowest?.group })
+    }
+    const pin = await logGuard.firstProtected()
+    return {
+      threatened: threatened
+        .sort((a, b) => (a.inMs ?? 0) - (b.inMs ?? 0) || b.messages - a.messages)
+        .slice(0, LISTED_MAX),
+      deleted: latest(deletions.all().filter(({ lastMs }) => clock.nowMs() - lastMs < DELETED_WITHIN_MS)),
+      full: full.slice(0, LISTED_MAX),
+      overlong: logGuard.olderThan(retentionPolicy.logAgeMs).slice(0, LISTED_MAX),
+      pinnedBy: pin !== undefined && pin.offset < retention.dueOffset ? pin.topic : undefined,
+    }
+  }
+
+  async *#threats(config: TopicConfig): AsyncGenerator<Threat> {
+    const { contents, readers, retention, retentionPolicy } = this.#deps
+    const { topicName: topic } = config
+    const { maxAgeMs: ownAgeMs, agePolicy, maxBytes, bytesPolicy, rejects, backlogGroups } = limitsOf(config)
+    const spans = contents.spans(topic)
+    const isKept = retentionPolicy.keeperOf(config) !== undefined
+    const maxAgeMs = retentionPolicy.maxAgeMs(config)
+    const isSized = maxBytes !== undefined && bytesPolicy === 'discard'
+    for await (const backlog of readers.backlogs(topic, spans)) {
+      const { group, messages } = backlog
+      const isProtected = rejects && backlogGroups?.includes(group) !== false
+      const expires = maxAgeMs < Infinity && !(isProtected && (ownAgeMs === undefined || agePolicy === 'reject'))
+      const sinceMs = expires ? await this.#oldestMs(topic, backlog.spans) : undefined
+      const inMs = (sinceMs ?? Infinity) + maxAgeMs - retention.nowMs()
+      if (!isKept && !isProtected && (await this.#startsBefore(topic, backlog, retention.threatenedOffset)))
+        yield { topic, group, messages, cause: 'disk' }
+      else if (inMs < maxAgeMs * (1 - WARNING_FRACTION))
+        yield {
+          topic,
+          group,
+          messages,
+          cause: ownAgeMs === undefined && !isKept ? 'retention' : 'age',
+          inMs: Math.max(0, inMs),
+        }
+      else if (isSized) {
+        const firsts = new Map(backlog.spans.map(({ queueId, min }) => [queueId, min]))
+        const unread = spans.map((span) => ({ ...span, min: firsts.get(span.queueId) ?? span.max }))
+        const { bytes } = await contents.sizeOf(topic, unread)
+        if (bytes > maxBytes * WARNING_FRACTION) yield { topic, group, messages, cause: 'bytes' }
+      }
+    }
+  }
+
+  async #startsBefore(topic: string, { spans }: Backlog, offset: number): Promise<boolean> {
+    const { store, clock } = this.#deps
+    for (const { queueId, min } of offset > 0 ? spans : []) {
+      if ((await store.queueOffsetAt(topic, queueId, offset, { min, max: min + 1 })) > min) return true
+      await pace(clock, READ_UNITS)
+    }
+    return false
+  }
+
+  /** A report is still of use while a remote store is down or a record awaits its repair. */
+  #oldestMs(topic: string, spans: readonly Span[]): Promise<number | undefined> {
+    return this.#deps.contents.oldestMs(topic, spans).catch((error: unknown) => {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      return undefined
+    })
+  }
+}
+
+function latest(rows: Deleted[]): TopicStorage['deleted'] {
+  return rows
+    .sort((a, b) => b.lastMs - a.lastMs)
+    .slice(0, LISTED_MAX)
+    .map(({ counts, ...row }) => ({
+      ...row,
+      messages: counts.reduce((sum, count) => sum + count, 0),
+      causes: CAUSES.filter((_cause, at) => (counts[at] ?? 0) > 0),
+    }))
+}

@@ -1,0 +1,212 @@
+/**
+ * The interface through which a feature joins the broker (docs/internals/adding-a-feature.md). A node builds all features in three
+ * passes: tables, services and handlers. Each function declares what it needs in the type of its parameter, and the compiler checks
+ * that against `NodeContext` and the other features.
+ */
+import { assert } from '../../../lib/assert.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { Metric, Sample } from '../../../net/metrics/exposition.ts'
+import type { EntryId } from '../../../raft/protocol/types.ts'
+import type { BrokerApi } from './broker-api.ts'
+import type { RequestContext } from './context.ts'
+import type { Handlers, OperationTable } from './operation.ts'
+import type { Parent, TableBudgetSpec } from '../common/budgets.ts'
+import type {
+  Command,
+  IsQueueClosed,
+  Proposals,
+  ReplicatedTable,
+  TableListener,
+  TopicQueueCount,
+} from '../common/ports.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
+import type { Interceptor } from './operation.ts'
+
+/** The events of a node, in the order in which the listeners were registered. */
+export interface Lifecycle {
+  /** The node has recovered its tables and started Raft. */
+  start?(): void
+  /** Committed messages before the queue offset `next` have become readable. */
+  arrived?(topic: string, queueId: number, next: number): void
+  /** The same for a logical queue, after `arrived`. `topic` is the parent of its last message. */
+  listed?(name: string, next: number, topic: string): void
+  /** An entry of `term` was applied. */
+  entryApplied?(term: number): void
+  /** A command was applied to the tables. Commands that a snapshot covers are not reported. */
+  applied?(command: Command): void
+  /** The entry that deletes a topic is being applied, and the topic's rows and queues still exist. */
+  deletingTopic?(topic: TopicQueueCount): void
+  /** The entry that deletes a topic was applied. */
+  topicDeleted?(topic: string): void
+  /** The role, term, leader or readiness has changed. */
+  roleChanged?(): void
+  /** A name server lists this node as the leader. */
+  leaderRegistered?(): void
+  /** A graceful shutdown begins. Raft still runs. */
+  leave?(): Promise<void>
+  /** Stops timers and background work. Listeners are closed in reverse order. */
+  close?(): void | Promise<void>
+}
+
+/** Passes a change in one table on to all others, within the same entry. */
+export type Cascades = Required<Omit<TableListener, 'forgetTopic' | 'queueRestarted'>> & {
+  /** `row` is undefined if the topic did not exist. `readers` are the groups whose offsets restart at 0. */
+  deleteTopic(this: void, topic: string, row: TopicQueueCount | undefined, readers: readonly string[]): void
+}
+
+/** What the tables of every feature can use. */
+export interface TableDeps {
+  readonly cascades: Cascades
+  /** The table of owners, which is complete before the first entry is applied. */
+  readonly owners: Pick<RowOwners, 'chargeTo' | 'ownerOf' | 'isAboveAverage'>
+  readonly isQueueClosed: IsQueueClosed
+  /** See `ReplicatedTable.isFenced`. */
+  readonly isFenced: (topic: string) => boolean
+  /** The entry that is being applied. */
+  readonly applying: () => EntryId
+  /** The highest feature level that this build supports. */
+  readonly supportedLevel: number
+}
+
+/** What the services, budgets and metrics of every feature can use without declaring it. */
+export interface BasicDeps {
+  /** Subscribes `listener` to the events for which it has a method, and returns it. */
+  readonly listen: <Listener extends Lifecycle>(listener: Listener) => Listener
+  readonly proposals: Proposals
+  /** Authorizes, executes and audits an operation on this node. Usable once all features are built. */
+  readonly broker: BrokerApi
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export interface FeatureBudget<Own> extends TableBudgetSpec {
+  /**
+   * Deletes the row `key`, which exists, for `raftmq usage delete`: a budget cannot be added without a way to free it. `topic` or
+   * `group` means that the key names one, which is deleted with all of its rows.
+   */
+  readonly deleteRow: Parent | ((key: string, own: Own, context: RequestContext) => Promise<unknown>)
+}
+
+export interface MetricFamily<Source> extends Omit<Metric, 'samples'> {
+  readonly samples: (source: Source) => readonly Sample[]
+}
+
+/** Something that a broker group still holds, and that its removal would lose. */
+export interface Remainder {
+  /** A plural noun, such as `static queues`. */
+  readonly kind: string
+  /** Which of them, such as the name of a topic. */
+  readonly name: string
+  /** 0 is ignored. */
+  readonly count: number
+  /** What an operator must do. Undefined if it leaves a draining group by itself. */
+  readonly remedy?: string | undefined
+}
+
+type Remainders = Iterable<Remainder> | Promise<Iterable<Remainder>>
+
+/** What the features have declared, for those that report or administer all of it. */
+export interface Declared {
+  /** Undefined if no table has this budget. */
+  rowDeletion(budget: string): Parent | ((key: string, context: RequestContext) => Promise<unknown>) | undefined
+  readonly budgetNames: readonly string[]
+  metrics(): Iterable<Metric>
+  remains(): Promise<Remainder[]>
+}
+
+export interface Feature<
+  Operations extends OperationTable,
+  Needed,
+  Tables,
+  ServiceDeps,
+  Services,
+  HandlerDeps,
+  Budget extends string,
+  Own = NoInfer<BasicDeps & Tables & ServiceDeps & Services>,
+> {
+  /**
+   * The feature's tables accept no commands, and its operations are refused, until the group has reached this level. A new feature
+   * declares the level after that of the last release.
+   */
+  readonly featureLevel: number
+  readonly operations?: Operations
+  /** May use the tables of earlier features. Every other function may use all tables, by these names. */
+  readonly tables?: (deps: Needed) => Tables
+  /** May use the services of earlier features. */
+  readonly services?: (deps: NoInfer<BasicDeps & Tables> & ServiceDeps) => Services
+  /** One for each operation. May use the services of all features. */
+  readonly handlers?: (deps: Own & HandlerDeps) => NoInfer<Handlers<Operations>>
+  /** For a feature that changes how the operations of others are served. May use the services of all features. */
+  readonly interceptors?: (deps: NoInfer<Own & HandlerDeps>) => readonly Interceptor[]
+  /** One for each `TableRows` that clients can grow, by its name. Every owner gets a share (docs/operations/limits.md). */
+  readonly budgets?: Readonly<Record<Budget, FeatureBudget<Own>>>
+  readonly metrics?: readonly MetricFamily<Own>[]
+  /** What the feature keeps in this group. Called on the leader. A group cannot be removed until nothing remains. */
+  readonly remains?: (own: Own) => Remainders
+}
+
+// oxlint-disable-next-line typescript/no-generated-empty-object-type -- a feature that declares nothing adds no keys
+type Empty = Readonly<Record<never, never>>
+
+export function defineFeature<
+  Operations extends OperationTable = Empty,
+  Needed = unknown,
+  Tables extends Readonly<Record<string, ReplicatedTable>> = Empty,
+  ServiceDeps = unknown,
+  Services extends object = Empty,
+  HandlerDeps = unknown,
+  Budget extends string = never,
+>(feature: Feature<Operations, Needed, Tables, ServiceDeps, Services, HandlerDeps, Budget>) {
+  return feature
+}
+
+/** Any feature, as the code that builds it sees it. `Wired` checks the arguments. */
+export interface AnyFeature {
+  readonly featureLevel: number
+  readonly operations?: OperationTable
+  readonly tables?: (deps: never) => Readonly<Record<string, ReplicatedTable>>
+  readonly services?: (deps: never) => object
+  readonly handlers?: (
+    deps: never,
+  ) => Readonly<Record<string, (request: never, context: never, done: never) => unknown>>
+  readonly interceptors?: (deps: never) => readonly Interceptor[]
+  readonly budgets?: Readonly<Record<string, FeatureBudget<never>>>
+  readonly metrics?: readonly MetricFamily<never>[]
+  readonly remains?: (own: never) => Remainders
+}
+
+type Made<Make> = NonNullable<Make> extends (deps: never) => infer Result ? Result : NonNullable<Make>
+
+/** The tables, services, operations or budgets of all features in `List`. */
+export type Combined<List, Part extends keyof AnyFeature> = List extends readonly [
+  infer First extends AnyFeature,
+  ...infer Rest,
+]
+  ? Made<First[Part]> & Combined<Rest, Part>
+  : unknown
+
+/** A list of features satisfies this type if each of them gets everything that it needs. */
+export type Wired<List, ForTables, ForServices, ForHandlers> = List extends readonly [
+  infer First extends AnyFeature,
+  ...infer Rest,
+]
+  ? readonly [
+      {
+        readonly tables?: (deps: ForTables) => unknown
+        readonly services?: (deps: ForServices) => unknown
+        readonly handlers?: (deps: ForHandlers) => unknown
+      },
+      ...Wired<Rest, ForTables & Made<First['tables']>, ForServices & Made<First['services']>, ForHandlers>,
+    ]
+  : readonly []
+
+/** Adds `parts` to the context that later features receive. */
+export function provide(context: object, parts: object): void {
+  for (const name of Object.keys(parts)) assert(!(name in context), 'two features provide %', name)
+  Object.assign(context, parts)
+}
+
+/** Passes a context to a function of `AnyFeature`. */
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- `Wired` has checked it at compile time
+export const wired = (value: unknown): never => value as never

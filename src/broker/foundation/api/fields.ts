@@ -1,0 +1,32 @@
+/**
+ * The bounds of request fields (docs/operations/limits.md). They limit what any request can make a node hold, and admit
+ * everything that stock clients send. Features apply their own, stricter rules afterwards, with RocketMQ's error texts.
+ */
+import { bytesOf, recordOf, stringOf } from '../../../lib/guards.ts'
+
+export const CLIENT_ID_LENGTH_MAX = 1_024
+/** The names, tags or acknowledgements of one request. */
+export const LIST_LENGTH_MAX = 65_536
+/** The queues, subscriptions, topics or groups of one request. Each is decoded, authorized and checked in the same turn. */
+export const ROWS_MAX = 16_384
+
+/** The name of a topic, group, broker, user or node. Valid topic names have up to 255 characters. */
+export const name = stringOf(512)
+/** One of a few words that the protocol defines, such as a message model. */
+export const keyword = stringOf(64)
+export const clientId = stringOf(CLIENT_ID_LENGTH_MAX)
+/** An id, handle, address or password. */
+export const shortText = stringOf(1_024)
+/** A message key or tag, which has to fit the properties of a message. */
+export const propertyValue = stringOf(32_767)
+/** Encoded properties, a filter, a script or a configuration. */
+export const longText = stringOf(262_144)
+/** A message body or a batch. The write path applies the configured `maxMessageSize` later. */
+export const payload = bytesOf(16 * 1024 * 1024)
+export const attributes = recordOf(shortText, 64, name)
+/** The header of a request that is relayed to a client. */
+export const headerFields = recordOf(shortText, 64, name)
+/** MQTT 5 §1.5.4. */
+export const mqttString = stringOf(65_535)
+/** The key of a row in a replicated table. The longest are MQTT topics. */
+export const rowKey = stringOf(70_000)

@@ -1,0 +1,214 @@
+/**
+ * How a feature declares an operation: its request and result, the node that executes it, the permissions that it requires and what
+ * it writes to the audit log. Gateways map their requests to these operations.
+ *
+ * Access is denied by default. Some operations that RocketMQ allows every user, such as listing all topics, require a permission here.
+ */
+import { boundsCheck } from '../../../lib/bounds.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { describe, type Guard, type Guarded, invalidField } from '../../../lib/guards.ts'
+import { brokerError } from '../common/errors.ts'
+import type { RequestContext } from './context.ts'
+import type { Permission } from './permissions.ts'
+
+export interface OperationPolicy {
+  /**
+   * `leader`: other nodes forward it. `replica`: any node serves it from its copy of the log, and forwards it only during
+   * recovery. `node`: it concerns the node that receives it. `session`: likewise, and that node informs the leader.
+   * `cluster`: the leader of the metadata group executes it, and responds once the reachable groups have its changes.
+   */
+  readonly placement: 'leader' | 'cluster' | 'replica' | 'node' | 'session'
+  /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
+  readonly isUnsafeToRetry?: true | undefined
+  /**
+   * It commits, rolls back or recalls a message, so a failure after an attempt that may have taken effect is an unknown outcome.
+   */
+  readonly settlesMessage?: true | undefined
+  /** It stores messages. If one attempt has an unknown outcome, the rejection of a retry is therefore reported as unknown too. */
+  readonly storesMessages?: true | undefined
+  /** The calls of one session keep their order when they are retried. */
+  readonly isOrdered?: true | undefined
+  /** Its request has a `sendId`, which makes it safe to retry after all (`message/send-id.ts`). */
+  readonly takesSendId?: true | undefined
+  /** Clients may call it by name, with a JSON request and result (`raftmq call`, `Admin.call`). */
+  readonly isPublic?: true | undefined
+  /** Only an administrator may call it under ACL 1.0, whatever its `permissions`. */
+  readonly needsAdminAccount?: true | undefined
+  /** It is refused until the group has reached this feature level. Default 1. */
+  readonly featureLevel?: number
+  /** A gateway calls it for itself, so it has no user. Only nodes can reach it, and no client request may map to it. */
+  readonly isInternal?: true | undefined
+  /**
+   * The nodes that may serve it from stale state. `readOnlyLeader`: a leader that cannot become ready because disks are
+   * full. `isolatedSlave`: such a leader, and also a slave whose master is unreachable.
+   */
+  readonly staleReads?: 'readOnlyLeader' | 'isolatedSlave'
+}
+
+export interface OperationSpec<Request, Result> extends OperationPolicy {
+  /** Every string, list, record and byte field needs a bound (`fields.ts`), which `boundsError` enforces. */
+  readonly request: Guard<Request>
+  readonly result: Guard<Result>
+  /**
+   * All of them are required. An empty list requires `All` on the cluster, unless `anyUser` or `checkedByHandler` is set.
+   * Operations on a stored message also check its topic (`Authorizer.checkMessage`).
+   */
+  permissions(this: void, request: NoInfer<Request>, clusterName: string): readonly Permission[]
+  /** Why any authenticated user may make a request that lists no permission. Such a request must create no state. */
+  readonly anyUser?: string
+  /** What the handler requires of a request that lists no permission. */
+  readonly checkedByHandler?: string
+  /** The audit log entry; undefined if the request changes nothing. It must omit secrets, also those of an invalid request. */
+  audit?(this: void, request: NoInfer<Request>): readonly [message: string, details?: object] | undefined
+  /** The request of a retry, `elapsedMs` after the first attempt. By default it is the same. */
+  repeated?(this: void, request: NoInfer<Request>, elapsedMs: number): NoInfer<Request>
+}
+
+export interface Operation<Request = unknown, Result = unknown> extends OperationSpec<Request, Result> {
+  /** Unique among all features. It identifies the operation between nodes. */
+  readonly name: string
+  /** `BROKER_INVALID_PARAMETER` if a field of the request is longer than its guard allows. */
+  boundsError(this: void, request: unknown): Error | undefined
+}
+
+export type OperationTable = Readonly<Record<string, Operation>>
+export type RequestOf<Of extends OperationSpec<unknown, unknown>> = Guarded<Of['request']>
+export type ResultOf<Of extends OperationSpec<unknown, unknown>> = Guarded<Of['result']>
+
+/** Infers the types of one entry of `defineOperations`. */
+export const operation = <Request, Result>(spec: OperationSpec<Request, Result>): OperationSpec<Request, Result> => spec
+
+/** Names each operation after its key. */
+export function defineOperations<Specs extends Readonly<Record<string, OperationSpec<unknown, unknown>>>>(
+  specs: Specs,
+): { readonly [Name in keyof Specs]: Operation<RequestOf<Specs[Name]>, ResultOf<Specs[Name]>> }
+export function defineOperations(specs: Readonly<Record<string, OperationSpec<unknown, unknown>>>): OperationTable {
+  return Object.fromEntries(Object.entries(specs).map(([name, spec]) => [name, operationOf(name, spec)]))
+}
+
+export function operationOf<Request, Result>(
+  name: string,
+  spec: OperationSpec<Request, Result>,
+): Operation<Request, Result> {
+  const check = boundsCheck(describe(spec.request))
+  function boundsError(request: unknown): Error | undefined {
+    const excess = check?.(request)
+    if (excess === undefined) return undefined
+    const { path, length, unit, max } = excess
+    return brokerError('BROKER_INVALID_PARAMETER', `${path.slice(1)} has ${length} ${unit}; the maximum is ${max}`)
+  }
+  return { name, boundsError, ...spec }
+}
+
+/** The error for a request that has failed the guard of its operation. */
+export function invalidRequest({ name, boundsError, request: guard }: Operation, request: unknown): Error {
+  const field = invalidField(guard, request)
+  const problem = field === undefined ? 'has the wrong shape' : `lacks a valid ${field}`
+  return boundsError(request) ?? brokerError('BROKER_INVALID_PARAMETER', `the request of ${name} ${problem}`)
+}
+
+/**
+ * Turns `BROKER_NOT_LEADER` into an unknown outcome for a `settlesMessage` operation that has reached a leader, because that
+ * leader may have proposed it before it stepped down.
+ */
+export function afterDelivery({ settlesMessage }: OperationPolicy, error: Error): Error {
+  if (settlesMessage !== true || errorCode(error) !== 'BROKER_NOT_LEADER') return error
+  return brokerError('BROKER_OUTCOME_UNKNOWN', error.message)
+}
+
+/** Called at most once, possibly before the operation returns. */
+export type Callback<Result> = (...outcome: CallOutcome<Result>) => void
+export type CallOutcome<Result> = [error: Error] | [error: undefined, result: Result]
+
+/** Returned by a handler that calls `done` itself. */
+export const DEFERRED: unique symbol = Symbol('deferred')
+
+/** Implements an operation on this node, after authorization. It may throw or reject instead of passing an error to `done`. */
+export type Handler<Request, Result> = (
+  request: Request,
+  context: RequestContext,
+  done: Callback<Result>,
+) => Result | Promise<Result> | typeof DEFERRED
+
+/** Calls `handler` and passes its outcome to `done`, in whichever way it delivers that. */
+export function invoke<Request, Result>(
+  handler: Handler<Request, Result>,
+  request: Request,
+  context: RequestContext,
+  done: Callback<Result>,
+): void {
+  let result: ReturnType<typeof handler>
+  try {
+    result = handler(request, context, done)
+  } catch (error) {
+    return fail(done, error)
+  }
+  if (result === DEFERRED) return
+  if (result instanceof Promise)
+    result.then(
+      (value) => done(undefined, value),
+      (error: unknown) => fail(done, error),
+    )
+  else done(undefined, result)
+}
+
+/** Passes a caught error to `done`. A failed assertion is rethrown, because it must stop the node. */
+export function fail(done: (error: Error) => void, error: unknown): void {
+  if (errorCode(error) === 'RMQ_ASSERTION') throw error
+  done(toError(error))
+}
+
+/** Replaces the handler of another feature's operation. It runs after authorization, and `next` is the handler that it replaces. */
+export interface Interceptor {
+  readonly name: string
+  readonly wrap: (next: never) => (request: never, context: never, done: never) => unknown
+}
+
+export const intercept = <Request, Result>(
+  { name }: Operation<Request, Result>,
+  wrap: (next: Handler<Request, Result>) => Handler<NoInfer<Request>, NoInfer<Result>>,
+): Interceptor => ({ name, wrap })
+
+export type Handlers<Table extends OperationTable> = {
+  readonly [Name in keyof Table]: Handler<RequestOf<Table[Name]>, ResultOf<Table[Name]>>
+}
+
+export interface LeadershipState {
+  readonly isReady: boolean
+  /** A slave whose master is unreachable. */
+  readonly isAlone: boolean
+  /** A leader that cannot become ready because disks are full. */
+  readonly isReadOnly: boolean
+}
+
+export const needsLeader = (placement: OperationPolicy['placement'] | undefined): boolean =>
+  placement === 'leader' || placement === 'cluster'
+
+/** Decides how a node that has finished recovery handles an operation. */
+export function dispositionOf(
+  { placement, staleReads }: OperationPolicy,
+  leadership: LeadershipState,
+): 'execute' | 'forward' | 'diskFull' {
+  if (leadership.isReady || !needsLeader(placement)) return 'execute'
+  if (leadership.isAlone && staleReads === 'isolatedSlave') return 'execute'
+  if (!leadership.isReadOnly) return 'forward'
+  return staleReads === undefined ? 'diskFull' : 'execute'
+}
+
+export function isForwardedDuringRecovery({ placement }: OperationPolicy): boolean {
+  return needsLeader(placement) || placement === 'replica'
+}
+
+/** Whether a call has no purpose once its client has disconnected. */
+export function needsClient(
+  { isUnsafeToRetry, storesMessages }: OperationPolicy,
+  { isOneway }: RequestContext,
+): boolean {
+  return (isUnsafeToRetry ?? storesMessages) === true && isOneway !== true
+}
+
+/** Refuses what the group's feature level does not allow yet. */
+export interface LevelGate {
+  /** `BROKER_UNSUPPORTED`, naming `what`, if the group has not reached `level`. */
+  refusal(level: number, what: string): Error | undefined
+}

@@ -1,0 +1,88 @@
+/** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
+import { isRetryTopic, MQTT_TOPIC, RETRY_TOPIC_PREFIX } from '../../../message/topic-name.ts'
+
+export const actions = ['All', 'Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const
+export type Action = (typeof actions)[number]
+
+export interface Permission {
+  readonly type: 'Cluster' | 'Topic' | 'Group'
+  readonly name: string
+  /** Any one of them is sufficient. */
+  readonly actions: readonly Action[]
+  /** Any one resource whose name starts with `name` is sufficient. */
+  readonly isPrefix?: true
+}
+
+/** A retry topic counts as its group. */
+export function onTopic(name: string, ...anyOf: readonly Action[]): Permission[] {
+  return isRetryTopic(name) ? onGroup(name, ...anyOf) : [{ type: 'Topic', name, actions: anyOf }]
+}
+
+export function onGroup(name: string, ...anyOf: readonly Action[]): Permission[] {
+  return [{ type: 'Group', name: isRetryTopic(name) ? name.slice(RETRY_TOPIC_PREFIX.length) : name, actions: anyOf }]
+}
+
+/** Requires one of the actions on any topic, for a request that names no topic but only serves clients that may use one. */
+export function onSomeTopic(...anyOf: readonly Action[]): Permission[] {
+  return [{ type: 'Topic', name: '', actions: anyOf, isPrefix: true }]
+}
+
+/** Sending to a retry topic is how ordered consumers return a failed message, so it counts as consuming. */
+export function toSend(topic: string): Permission[] {
+  return onTopic(topic, isRetryTopic(topic) ? 'Sub' : 'Pub')
+}
+
+interface Subscribed {
+  readonly topic: string
+  readonly group: string
+}
+
+export const toConsume = (request: Subscribed): Permission[] => onSubscription(request, 'Sub')
+
+/** The group's own POP retry topics (`%RETRY%group_topic`, `%RETRY%group+topic`) need no separate permission. */
+export function onSubscription({ topic, group }: Subscribed, action: Action): Permission[] {
+  const prefix = RETRY_TOPIC_PREFIX + group
+  const isOwn = topic.startsWith(`${prefix}_`) || topic.startsWith(`${prefix}+`)
+  return [...onGroup(group, action), ...(isOwn ? [] : onTopic(topic, action))]
+}
+
+/** The MQTT topic or filter `a/b` is the resource `Topic:MQTT/a/b`. */
+export function onMqttTopic(topic: string, action: Action): Permission[] {
+  return onTopic(`${MQTT_TOPIC}/${topic}`, action)
+}
+
+/** A session takes memory on every replica, so connecting requires access to at least one MQTT topic. */
+export const toConnectMqtt: Permission = {
+  type: 'Topic',
+  name: `${MQTT_TOPIC}/`,
+  actions: ['Pub', 'Sub'],
+  isPrefix: true,
+}
+
+/** The name of the resource for errors and logs. An MQTT topic can have 65,535 characters. */
+export const shownName = ({ name }: Permission): string => (name.length > 512 ? `${name.slice(0, 512)}…` : name)
+
+type Named = { readonly topic?: string | undefined; readonly group?: string | undefined }
+
+export const noPermissions = (): Permission[] => []
+
+/** Spread into an operation that lists no permission, with the reason or the check that replaces one. */
+export const forAnyUser = (reason: string) => ({ permissions: noPermissions, anyUser: reason })
+
+export const byHandler = (check: string) => ({ permissions: noPermissions, checkedByHandler: check })
+
+export const onCluster =
+  (action: Action) =>
+  (_request: unknown, name: string): Permission[] => [{ type: 'Cluster', name, actions: [action] }]
+
+/** Requires the permission on the topic and the group named in the request. */
+export const onNamed =
+  (...anyOf: readonly Action[]) =>
+  ({ topic, group }: Named): Permission[] => [
+    ...(topic === undefined ? [] : onTopic(topic, ...anyOf)),
+    ...(group === undefined ? [] : onGroup(group, ...anyOf)),
+  ]
+
+/** For a request that locates a stored message and need not name its topic. The handler checks the real one. */
+export const onMessage = (topic: string | undefined, action: Action): Permission[] =>
+  topic === undefined || topic === '' ? onSomeTopic(action) : onTopic(topic, action)

@@ -1,0 +1,206 @@
+/** Writes the audit entries of this node to its log output and to the replicated table (decision 56). */
+import { Alarm } from '../../../lib/alarm.ts'
+import { AUDIT_INPUT_BYTES_MAX, AUDIT_NAME_BYTES_MAX } from '../../../lib/audit.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { deferred } from '../../../lib/deferred.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { type BrokerApi, callAsync } from '../api/broker-api.ts'
+import { ForwardedSession, type RequestContext, type Requester } from '../api/context.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import { needsLeader, type Operation } from '../api/operation.ts'
+import { onCluster } from '../api/permissions.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { auditOperations } from './operations.ts'
+import { auditedOwner, type AuditRow, putCommand } from './table.ts'
+
+export interface AuditorDeps {
+  readonly authorizer: Pick<Authorizer, 'allows' | 'verifiesUser' | 'onDenied'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly'>
+  readonly forwarder: BrokerApi
+  readonly identity: BrokerIdentity
+  readonly options: { readonly nodeId: string }
+  readonly clock: Clock
+  readonly log: Log
+  readonly warnings: RateLimitedLogger
+  readonly fatal: (error: Error) => void
+}
+
+/** How long a response waits for its outcome to be stored. The request must not time out for that. */
+const STORE_WAIT_MS = 250
+const RETRY_MS = 200
+/** The entries of each pool that wait for a leader. */
+const UNSTORED_MAX = 1_000
+/** Any user can be denied at will, and must not be able to fill the Raft log that way. */
+const DENIALS = { periodMs: 60_000, perOwner: 10, owners: 50 }
+
+export class Auditor implements Lifecycle {
+  readonly #deps: AuditorDeps
+  readonly #own = { principal: { username: '' }, session: new ForwardedSession('', 0) }
+  readonly #alarm: Alarm
+  /** In the order in which they are retried. */
+  readonly #unstored: Record<AuditRow['pool'], AuditRow[]> = { administrators: [], users: [], denials: [] }
+  /** By owner, in the current period. */
+  readonly #denials = new Map<string, number>()
+  #denialsResetMs = -Infinity
+  #sequence = 0
+  #isRetrying = false
+  #isClosed = false
+
+  constructor(deps: AuditorDeps) {
+    this.#deps = deps
+    this.#alarm = new Alarm(deps.clock, () => void this.#retry())
+    deps.authorizer.onDenied((operation, requester, request) => this.#denied(operation, requester, request))
+  }
+
+  /** Executes an authorized operation and records it. `execute` is called synchronously. */
+  async run<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    execute: () => Result | Promise<Result>,
+  ): Promise<Result> {
+    const described = operation.audit?.(request)
+    if (described === undefined) return execute()
+    const { leadership, log } = this.#deps
+    const row = this.#rowOf(operation, context, described)
+    // Commands commit in order, so no change survives a crash without this entry, whose outcome is still unknown.
+    const begun = needsLeader(operation.placement) && leadership.isReady ? this.#put(row) : undefined
+    let result: Result
+    try {
+      result = await execute()
+    } catch (error) {
+      const code = errorCode(error) ?? 'UNKNOWN'
+      if (code === 'RMQ_ASSERTION') throw error
+      const isUnknown = code === 'BROKER_OUTCOME_UNKNOWN'
+      const outcome = isUnknown ? 'unknown' : code === 'BROKER_NO_PERMISSION' ? 'denied' : 'failed'
+      const stored = this.#store({ ...row, outcome, error: clip(code) })
+      if (!isUnknown) await this.#briefly(stored)
+      throw error
+    }
+    const user = row.user === '' ? undefined : row.user
+    log.info({ client: context.session.remoteAddress, user, ...described[1] }, described[0])
+    const isStored = await this.#briefly(this.#store({ ...row, outcome: 'succeeded' }))
+    // An overloaded log may have refused the first entry and admitted the change.
+    if (!isStored && begun !== undefined && this.#canStore && !(await begun) && this.#canStore)
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', `the audit entry of ${operation.name} is not stored yet; repeat it`)
+    return result
+  }
+
+  async leave(): Promise<void> {
+    await this.#briefly(this.#retry().then(() => true))
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+  }
+
+  get #canStore(): boolean {
+    const { isReady, isReadOnly } = this.#deps.leadership
+    return isReady && !isReadOnly
+  }
+
+  #denied<Request>(operation: Operation<Request>, requester: Requester, request: Request): void {
+    if (operation.audit === undefined) return
+    const nowMs = this.#deps.clock.monotonicMs()
+    if (nowMs >= this.#denialsResetMs) {
+      this.#denials.clear()
+      this.#denialsResetMs = nowMs + DENIALS.periodMs
+    }
+    const described = operation.audit(request)
+    if (described === undefined) return
+    const owner = auditedOwner(this.#requesterOf(requester))
+    const count = this.#denials.get(owner) ?? 0
+    if (count >= DENIALS.perOwner || (count === 0 && this.#denials.size >= DENIALS.owners)) return
+    this.#denials.set(owner, count + 1)
+    const row = this.#rowOf(operation, requester, described)
+    void this.#store({ ...row, pool: 'denials', outcome: 'denied', error: 'BROKER_NO_PERMISSION' })
+  }
+
+  #requesterOf(requester: Requester): Pick<AuditRow, 'user' | 'userVerified' | 'address'> {
+    const user = clip(requester.principal.username)
+    const userVerified = user !== '' && this.#deps.authorizer.verifiesUser(requester)
+    return { user, userVerified, address: clip(requester.session.remoteHost) }
+  }
+
+  #rowOf(operation: Operation, requester: Requester, [summary, details = {}]: readonly [string, object?]): AuditRow {
+    const { authorizer, identity, options, clock } = this.#deps
+    const atMs = Math.floor(clock.nowMs())
+    // Without `isWhitelisted`, which says nothing about the user.
+    const user = { principal: { username: requester.principal.username }, session: requester.session }
+    const isAdministrator = authorizer.allows(operation, user, onCluster('Update')(undefined, identity.clusterName))
+    // One long value must not push the others out of the entry.
+    const input = JSON.stringify(details, (_key, value: unknown) => (typeof value === 'string' ? clip(value) : value))
+    return {
+      id: clip(`${sortable(atMs)}-${sortable(++this.#sequence)}-${options.nodeId}-${identity.brokerName}`),
+      atMs,
+      node: clip(options.nodeId),
+      ...this.#requesterOf(requester),
+      action: operation.name,
+      summary: clip(summary),
+      input: clip(input, AUDIT_INPUT_BYTES_MAX),
+      outcome: 'unknown',
+      error: '',
+      droppedBefore: 0,
+      pool: isAdministrator ? 'administrators' : 'users',
+    }
+  }
+
+  /** Resolves with whether the first attempt succeeded. Otherwise the entry is retried until this node stops. */
+  async #store(row: AuditRow): Promise<boolean> {
+    if (await this.#put(row)) return true
+    const unstored = this.#unstored[row.pool]
+    if (unstored.length < UNSTORED_MAX) unstored.push(row)
+    else this.#deps.warnings.warn(row, 'an audit entry is dropped, because too many are waiting for a leader')
+    this.#retryLater()
+    return false
+  }
+
+  async #put(row: AuditRow): Promise<boolean> {
+    const { leadership, proposals, forwarder, fatal } = this.#deps
+    try {
+      if (leadership.isReady) await proposals.command(putCommand(row))
+      else await callAsync(forwarder, auditOperations.putAuditEntry, this.#own, row)
+      return true
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+      return false
+    }
+  }
+
+  #retryLater(): void {
+    if (!this.#isClosed) this.#alarm.fireBy(this.#deps.clock.monotonicMs() + RETRY_MS)
+  }
+
+  async #retry(): Promise<void> {
+    if (this.#isRetrying) return
+    this.#isRetrying = true
+    const lists = Object.values(this.#unstored)
+    for (const rows of lists) while (rows[0] !== undefined && (await this.#put(rows[0]))) rows.shift()
+    this.#isRetrying = false
+    if (lists.some((rows) => rows.length > 0)) this.#retryLater()
+  }
+
+  /** The result of `work`, or false if it takes longer than `STORE_WAIT_MS`. */
+  #briefly(work: Promise<boolean>): Promise<boolean> {
+    const timeout = deferred<boolean>()
+    const timer = this.#deps.clock.after(STORE_WAIT_MS, () => timeout.resolve(false))
+    return Promise.race([work, timeout.promise]).finally(() => timer.cancel())
+  }
+}
+
+const sortable = (count: number): string => count.toString(36).padStart(9, '0')
+
+/** Returns a copy, because a slice would keep all of a long string in memory. */
+function clip(text: string, maxBytes = AUDIT_NAME_BYTES_MAX): string {
+  const bytes = Buffer.from(text.slice(0, maxBytes + 1))
+  // A character that is cut in two becomes a replacement character, which like the ellipsis takes three bytes.
+  return bytes.length <= maxBytes ? bytes.toString() : `${bytes.toString('utf8', 0, maxBytes - 6)}…`
+}

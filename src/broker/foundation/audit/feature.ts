@@ -1,0 +1,31 @@
+/** The audit log of administrative changes. */
+import type { Clock } from '../../../lib/clock.ts'
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { Auditor, type AuditorDeps } from './auditor.ts'
+import { auditOperations } from './operations.ts'
+import { AuditTable, putCommand } from './table.ts'
+
+export interface AuditHandlerDeps {
+  readonly auditEntries: AuditTable
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly clock: Clock
+}
+
+export const auditFeature = defineFeature({
+  featureLevel: 1,
+  operations: auditOperations,
+  tables: () => ({ auditEntries: new AuditTable() }),
+  services: (deps: BasicDeps & AuditorDeps) => ({ auditor: deps.listen(new Auditor(deps)) }),
+  handlers: ({ auditEntries, proposals, leadership, clock }: AuditHandlerDeps) => ({
+    async listAuditEntries(query) {
+      await leadership.readBarrier()
+      return auditEntries.list(query, clock)
+    },
+    async putAuditEntry(row) {
+      await proposals.command(putCommand(row))
+    },
+  }),
+})

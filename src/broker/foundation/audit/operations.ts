@@ -1,0 +1,25 @@
+/** The operations of the audit log. None of them deletes an entry, and only nodes can add one. */
+import { AuditPage, AuditQuery } from '../../../lib/audit.ts'
+import { defineOperations, operation } from '../api/operation.ts'
+import { noPermissions, onCluster } from '../api/permissions.ts'
+import { none } from '../api/shapes.ts'
+import { AuditRow } from './table.ts'
+
+export const auditOperations = defineOperations({
+  listAuditEntries: operation({
+    request: AuditQuery,
+    result: AuditPage,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+  /** Stores an entry of a node that is not the leader. */
+  putAuditEntry: operation({
+    request: AuditRow,
+    result: none,
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+})

@@ -1,0 +1,228 @@
+/**
+ * Authorizes operations against this node's tables: by ACL 2.0 (RocketMQ UserAuthorizationHandler, AclAuthorizationHandler)
+ * and by ACL 1.0 (`plain-acl.ts`). If both are enabled, both must allow the operation.
+ */
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { realDestination } from '../../../message/real-destination.ts'
+import { type StoredMessage, decodeRecord } from '../../../message/record.ts'
+import { isSendForbidden, isRetryTopic } from '../../../message/topic-name.ts'
+import type { AuthThrottle } from '../../../net/auth-throttle.ts'
+import type { RequestContext, Requester } from '../api/context.ts'
+import { wired } from '../api/feature.ts'
+import type { Operation } from '../api/operation.ts'
+import { type Permission, shownName } from '../api/permissions.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Acls, Policy } from './acls.ts'
+import type { Users } from './users.ts'
+import { AclPolicy } from './acl-policy.ts'
+import type { PlainAcl } from './plain-acl.ts'
+import { parseResource, type Resource } from './resource.ts'
+
+export interface AuthorizerDeps {
+  readonly users: Pick<Users, 'get'>
+  readonly acls: Pick<Acls, 'get'>
+  /** Present with `aclEnable=true`. */
+  readonly plainAcl?: { readonly current: PlainAcl } | undefined
+  readonly authThrottle: Pick<AuthThrottle, 'record'>
+  readonly options: {
+    readonly brokerClusterName: string
+    readonly authorizationEnabled: boolean
+    readonly authenticationEnabled: boolean
+    readonly authenticationWhitelist: readonly (string | number)[]
+  }
+}
+
+const ANONYMOUS = 'Authorization failed. Please verify your access rights and try again.'
+
+type Requirement<Request> = (request: Request, clusterName: string) => readonly Permission[]
+
+type DenialListener = (operation: Operation, requester: Requester, request: unknown) => void
+
+export class Authorizer {
+  readonly #deps: AuthorizerDeps
+  /** Compiled once for each version of a user's policies. */
+  readonly #policies = new WeakMap<readonly Policy[], AclPolicy>()
+  /** By the name of the operation. */
+  readonly #requirements = new Map<string, Requirement<never>[]>()
+  #onDenied: DenialListener = () => {}
+
+  constructor(deps: AuthorizerDeps) {
+    this.#deps = deps
+  }
+
+  /** False if no check can fail. */
+  get isEnforced(): boolean {
+    return this.#deps.options.authorizationEnabled || this.#deps.plainAcl !== undefined
+  }
+
+  /** Makes an operation need further permissions, for those that depend on the tables and not only on the request. */
+  addRequirement<Request, Result>(operation: Operation<Request, Result>, requirement: Requirement<Request>): void {
+    this.#requirements.set(operation.name, [...(this.#requirements.get(operation.name) ?? []), requirement])
+  }
+
+  /** Calls `listener` for each request that `check` or `denial` denies. */
+  onDenied(listener: DenialListener): void {
+    this.#onDenied = listener
+  }
+
+  /** Whether a gateway has checked the signature of the request. */
+  verifiesUser({ protocolRequest }: Requester): boolean {
+    const { options, plainAcl } = this.#deps
+    const isSkipped = (code: string | number): boolean => Number(code) === protocolRequest?.code
+    return plainAcl !== undefined || (options.authenticationEnabled && !options.authenticationWhitelist.some(isSkipped))
+  }
+
+  /** Marks a user name that no gateway has verified, so that a client cannot choose who is charged for its request. */
+  identify(context: RequestContext): RequestContext {
+    const { principal, session, deadlineMs, protocolRequest, isOneway } = context
+    if (principal.username === '' || this.verifiesUser(context)) return context
+    return { principal: { isUnverified: true, ...principal }, session, deadlineMs, protocolRequest, isOneway }
+  }
+
+  /** Throws `BROKER_NO_PERMISSION`, and counts the denial, unless the operation is allowed. */
+  check<Request, Result>(operation: Operation<Request, Result>, requester: Requester, request: Request): void {
+    if (!this.isEnforced || operation.isInternal === true) return
+    const denial = this.#denial(operation, requester, () => this.#required(operation, request))
+    if (denial !== undefined) this.#onDenied(operation, requester, request)
+    this.#enforce(operation, requester, denial)
+  }
+
+  /**
+   * Why the operation is denied; undefined if it is allowed. `request` is called only if the decision depends on it. Throws if
+   * it exceeds its bounds. Unless `isFinal`, the caller checks a denied request again, so the listener is not called.
+   */
+  denial<Request, Result>(
+    operation: Operation<Request, Result>,
+    requester: Requester,
+    request: () => Request,
+    isFinal = true,
+  ): string | undefined {
+    let decoded: Request | undefined
+    const denial = this.#denial(operation, requester, () => {
+      decoded = request()
+      const oversized = operation.boundsError(decoded)
+      if (oversized !== undefined) throw oversized
+      return this.#required(operation, decoded)
+    })
+    if (isFinal && denial !== undefined && decoded !== undefined) this.#onDenied(operation, requester, decoded)
+    return denial
+  }
+
+  #required<Request, Result>(operation: Operation<Request, Result>, request: Request): readonly Permission[] {
+    const { permissions, anyUser, checkedByHandler } = operation
+    const name = this.#deps.options.brokerClusterName
+    const required = permissions(request, name)
+    if (required.length > 0 || anyUser !== undefined || checkedByHandler !== undefined) {
+      const added = this.#requirements.get(operation.name)
+      return added === undefined ? required : [...required, ...added.flatMap((one) => one(wired(request), name))]
+    }
+    // Leaving out a field or sending an empty list must not lift a check.
+    return [{ type: 'Cluster', name, actions: ['All'] }]
+  }
+
+  /** Whether the requester has `permissions`. Unlike a check, it neither throws nor counts a denial. */
+  allows(operation: Operation, requester: Requester, permissions: readonly Permission[]): boolean {
+    return this.#denial(operation, requester, () => permissions) === undefined
+  }
+
+  /**
+   * Checks an operation that names a message by its offset against the topic of that message. RocketMQ trusts the topic in
+   * the request, which lets any user read every message and end the transactions of others.
+   */
+  checkMessage(
+    operation: Operation,
+    requester: Requester,
+    record: Buffer,
+    required: (message: StoredMessage) => readonly Permission[],
+  ): void {
+    this.#enforce(
+      operation,
+      requester,
+      this.#denial(operation, requester, () => required(decodeRecord(record, 0))),
+    )
+  }
+
+  /** Like `check`, for a part of a request that is authorized on its own. */
+  require(operation: Operation, requester: Requester, permissions: readonly Permission[]): void {
+    this.#enforce(
+      operation,
+      requester,
+      this.#denial(operation, requester, () => permissions),
+    )
+  }
+
+  /** The user whose namespace applies (`scoped-name.ts`). Empty without access control, where a user name proves nothing. */
+  scopeOf({ principal }: Pick<Requester, 'principal'>): string {
+    return this.isEnforced || this.#deps.options.authenticationEnabled ? principal.username : ''
+  }
+
+  /** The topics with a rule that may deny `username` what a broader rule allows. */
+  restrictedTopics(username: string): Resource[] {
+    const { acls, plainAcl } = this.#deps
+    const denied = (acls.get(username) ?? []).flatMap(({ entries }) =>
+      entries.filter(({ decision }) => decision === 'Deny'),
+    )
+    const listed = [...(plainAcl?.current.account(username)?.permissions.keys() ?? [])]
+    return [
+      ...denied.flatMap(({ resource }) => parseResource(resource) ?? []).filter(({ type }) => type === 'Topic'),
+      ...listed.map((name) => ({ type: 'Topic', name, pattern: 'literal' }) as const),
+    ]
+  }
+
+  #enforce(operation: Operation, { principal, session, protocolRequest }: Requester, denial: string | undefined): void {
+    if (denial === undefined) return
+    this.#deps.authThrottle.record(
+      'denied',
+      { request: protocolRequest?.name ?? operation.name, connection: session },
+      principal.username,
+      denial,
+    )
+    throw brokerError('BROKER_NO_PERMISSION', denial)
+  }
+
+  #denial(operation: Operation, requester: Requester, required: () => readonly Permission[]): string | undefined {
+    return (
+      this.#deps.plainAcl?.current.denial(operation, requester, required) ?? this.#policyDenial(requester, required)
+    )
+  }
+
+  #policyDenial({ principal, session }: Requester, required: () => readonly Permission[]): string | undefined {
+    const { users, acls, options } = this.#deps
+    if (!options.authorizationEnabled || principal.isWhitelisted === true) return undefined
+    const { username } = principal
+    const user = users.get(username)
+    if (user?.userType === 'Super') return undefined
+    const permissions = required()
+    if (permissions.length === 0) return undefined
+    if (user === undefined) return username === '' ? ANONYMOUS : `User:${username} not found.`
+    const policies = acls.get(username)
+    const policy = policies === undefined ? undefined : this.#compiled(policies)
+    for (const permission of permissions) {
+      const decision = policy?.decide(permission, session.remoteHost) ?? 'undecided'
+      if (decision === 'Allow') continue
+      const why = decision === 'Deny' ? 'the decision is deny.' : 'no matched policies.'
+      const { type, isPrefix } = permission
+      const name = shownName(permission)
+      const resource = isPrefix === true ? `any ${type}:${name}*` : `${type}:${name}`
+      return `User:${username} has no permission to access ${resource} from ${session.remoteHost}, ${why}`
+    }
+    return undefined
+  }
+
+  #compiled(policies: readonly Policy[]): AclPolicy {
+    let policy = this.#policies.get(policies)
+    if (policy === undefined) this.#policies.set(policies, (policy = new AclPolicy(policies)))
+    return policy
+  }
+}
+
+/** The topic that the producer sent a message to. Delayed, half and retried messages are stored under another one. */
+export function originalTopic(message: StoredMessage): string {
+  const { topic } = message
+  return isSendForbidden(topic) ? (realDestination(message)?.topic ?? topic) : consumedTopic(message)
+}
+
+/** Uses the property, because the name of a retry topic is ambiguous: `%RETRY%a_b` may belong to group `a` or `a_b`. */
+export function consumedTopic({ topic, properties }: StoredMessage): string {
+  return isRetryTopic(topic) ? (findProperty(properties, PropertyName.RETRY_TOPIC) ?? topic) : topic
+}

@@ -1,0 +1,208 @@
+/** User and ACL administration (RocketMQ AuthenticationMetadataManagerImpl, AclConverter). The error texts are RocketMQ's. */
+import { MQTT_TOPIC } from '../../../message/topic-name.ts'
+import { isAddressRange } from '../../../net/address-ranges.ts'
+import type { Principal } from '../api/context.ts'
+import { actions } from '../api/permissions.ts'
+import type { UserDetails, AclDetails } from '../api/shapes.ts'
+import type { AuthHandlers } from './operations.ts'
+import { parseResource, resourceText } from './resource.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { brokerError } from '../common/errors.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
+import { type Acls, ACL_BYTES_MAX, aclCommands, type PolicyEntry, type Policy } from './acls.ts'
+import { type Users, type UserOutcome, userCommands, type User, type UserChanges } from './users.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { ownerOf } from '../limits/owner.ts'
+
+export interface AccessAdminDeps {
+  readonly users: Users
+  readonly acls: Acls
+  readonly cluster: Pick<Cluster, 'propagation'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: Readonly<Record<'exposeUserPasswords' | 'authenticationEnabled' | 'aclEnable', boolean>>
+}
+
+const BLANK_PASSWORD =
+  'password can not be blank (to copy users, start the source brokers with exposeUserPasswords=true)'
+
+const USER_ERRORS: Readonly<Record<Exclude<UserOutcome, 'done'>, string>> = {
+  exists: 'The user is existed',
+  missing: 'The user is not exist',
+  onlyBySuper: 'The super user can only be update by super user',
+}
+
+export function accessAdminHandlers({ users, acls, cluster, proposals, leadership, options }: AccessAdminDeps) {
+  return {
+    async createUser(request, context) {
+      const { principal } = context
+      const username = checkedName(request.username)
+      const { password = '', userType = 'Normal', userStatus = 'enable' } = parseUser(request)
+      if (password === '') throw denied(BLANK_PASSWORD)
+      const outcome = await proposals.command(
+        chargedTo(
+          ownerOf(context),
+          userCommands.create({ username, password, userType, userStatus }, isSuper(principal)),
+        ),
+      )
+      if (outcome === 'onlyBySuper')
+        throw brokerError('BROKER_REJECTED', 'The super user can only be create by super user')
+      checkOutcome(outcome)
+      return cluster.propagation(context)
+    },
+
+    async updateUser(request, context) {
+      const changes = parseUser(request)
+      const command = userCommands.update(checkedName(request.username), changes, isSuper(context.principal))
+      checkOutcome(await proposals.command(chargedTo(ownerOf(context), command)))
+      return cluster.propagation(context)
+    },
+
+    async deleteUser({ username }, context) {
+      if (username.trim() === '') throw denied('username can not be blank')
+      checkOutcome(await proposals.command(userCommands.delete(username, isSuper(context.principal))))
+      return cluster.propagation(context)
+    },
+
+    async getUser({ username }, { principal }) {
+      checkedName(username)
+      await leadership.readBarrier()
+      const user = users.get(username)
+      return user && visibleTo(principal, user)
+    },
+
+    async listUsers({ filter = '' }, { principal }) {
+      await leadership.readBarrier()
+      return users
+        .all()
+        .filter(({ username }) => username.includes(filter.trim()))
+        .map((user) => visibleTo(principal, user))
+    },
+
+    async updateAcl({ subject, policies }, context) {
+      if (policies.length === 0) throw brokerError('BROKER_REJECTED', 'The body of acl is null')
+      const username = parseSubject(subject)
+      const outcome = await proposals.command(
+        chargedTo(ownerOf(context), aclCommands.update(username, policies.map(parsePolicy))),
+      )
+      if (outcome === 'tooLarge')
+        throw brokerError(
+          'BROKER_LIMIT_EXCEEDED',
+          `the ACL of ${username} would exceed ${ACL_BYTES_MAX} bytes; use prefixes such as Topic:app-*`,
+        )
+      if (outcome !== 'done') throw denied(`The subject of User:${username} is not exist.`)
+      return cluster.propagation(context)
+    },
+
+    async deleteAcl({ subject, policyType, resource = '' }, context) {
+      const username = parseSubject(subject)
+      const parsed = parseResource(resource)
+      // An invalid resource is rejected. RocketMQ treats it as absent, and deletes all of the user's policies.
+      if (parsed === undefined && resource.trim() !== '') throw denied(`The resource ${resource} is invalid.`)
+      const outcome = await proposals.command(
+        aclCommands.delete(username, parsePolicyType(policyType), parsed && resourceText(parsed)),
+      )
+      if (outcome !== 'done') throw denied('The subject is not exist.')
+      return cluster.propagation(context)
+    },
+
+    async getAcl({ subject }) {
+      const username = parseSubject(subject)
+      await leadership.readBarrier()
+      if (!users.has(username)) throw denied('The subject is not exist.')
+      const policies = acls.get(username)
+      return policies && { subject: `User:${username}`, policies }
+    },
+
+    async listAcls({ subjectFilter = '', resourceFilter = '' }) {
+      await leadership.readBarrier()
+      return acls.all().flatMap(({ username, policies }) => {
+        const subject = `User:${username}`
+        if (!subject.includes(subjectFilter.trim())) return []
+        // As in RocketMQ, a resource filter that matches the subject selects all of its entries.
+        const matches = ({ resource }: PolicyEntry): boolean =>
+          [subject, resource].some((text) => text.includes(resourceFilter.trim()))
+        const selected = policies
+          .map((policy) => ({ ...policy, entries: policy.entries.filter(matches) }))
+          .filter(({ entries }) => entries.length > 0)
+        return selected.length === 0 ? [] : [{ subject, policies: selected }]
+      })
+    },
+  } satisfies AuthHandlers
+
+  /** Anonymous clients reach this point only when access control is disabled, so they count as super users. */
+  function isSuper({ username }: Principal): boolean {
+    // ACL 1.0 admits only admin accounts to these operations.
+    if (options.aclEnable && !options.authenticationEnabled) return true
+    return username === '' || users.get(username)?.userType === 'Super'
+  }
+
+  /** A hidden password is omitted, not masked: the RocketMQ proxy would accept the mask as the password, and a copy would store it. */
+  function visibleTo(principal: Principal, user: User): UserDetails {
+    const seesPassword = options.exposeUserPasswords && (!options.authenticationEnabled || isSuper(principal))
+    return { ...user, password: seesPassword ? user.password : undefined }
+  }
+}
+
+const denied = (reason: string): Error => brokerError('BROKER_NO_PERMISSION', reason)
+
+const findIgnoringCase = <Choice extends string>(choices: readonly Choice[], text = ''): Choice | undefined =>
+  choices.find((choice) => choice.toLowerCase() === text.toLowerCase())
+
+function checkedName(username: string): string {
+  if (username.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The username is blank')
+  return username
+}
+
+function checkOutcome(outcome: unknown): void {
+  if (outcome === 'exists' || outcome === 'missing' || outcome === 'onlyBySuper') throw denied(USER_ERRORS[outcome])
+}
+
+/** Omits a blank password and an unknown type or status. */
+function parseUser({ password = '', ...user }: UserDetails): UserChanges {
+  if (/^\*{3,}$/.test(password))
+    throw brokerError(
+      'BROKER_INVALID_PARAMETER',
+      'the password consists of asterisks; pass the real password, not its mask',
+    )
+  const userType = findIgnoringCase(['Super', 'Normal'], user.userType)
+  const userStatus = findIgnoringCase(['enable', 'disable'], user.userStatus)
+  return {
+    ...(password.trim() !== '' && { password }),
+    ...(userType && { userType }),
+    ...(userStatus && { userStatus }),
+  }
+}
+
+/** The name in `User:name`. */
+function parseSubject(subject = ''): string {
+  const username = /^user:(.+)$/is.exec(subject)?.[1]
+  if (username === undefined) throw denied(`The subject ${subject === '' ? 'is null' : `${subject} is not User:NAME`}.`)
+  return username
+}
+
+const parsePolicyType = (text: string | undefined): Policy['policyType'] =>
+  findIgnoringCase(['Default'], text) ?? 'Custom'
+
+function parsePolicy({ policyType, entries }: AclDetails['policies'][number]): Policy {
+  if (entries.length === 0) throw denied('The policy entries is empty.')
+  return { policyType: parsePolicyType(policyType), entries: entries.map(parseEntry) }
+}
+
+function parseEntry(entry: AclDetails['policies'][number]['entries'][number]): PolicyEntry {
+  const resource = parseResource(entry.resource ?? '')
+  if (resource === undefined) throw denied('The resource is null.')
+  if (findIgnoringCase(entry.actions, 'Any') !== undefined) throw denied('The actions can not be Any.')
+  const known = actions.filter((action) => findIgnoringCase(entry.actions, action) !== undefined)
+  if (known.length === 0) throw denied('The actions is empty.')
+  for (const range of entry.sourceIps) {
+    if (range.trim() === '') throw denied('The source ip is empty.')
+    if (!isAddressRange(range)) throw denied('The source ip is invalid.')
+  }
+  const decision = findIgnoringCase(['Allow', 'Deny'], entry.decision)
+  if (decision === undefined) throw denied('The decision is null or illegal.')
+  // ACLs do not interpret MQTT wildcards, so a `Deny` rule that contains one would protect no topic.
+  if (decision === 'Deny' && resource.name.startsWith(`${MQTT_TOPIC}/`) && /[#+]/.test(resource.name))
+    throw denied(`The resource ${entry.resource} contains an MQTT wildcard; use a trailing * instead.`)
+  return { resource: resourceText(resource), actions: known, sourceIps: entry.sourceIps, decision }
+}

@@ -1,0 +1,80 @@
+/** The operations of users and ACLs. */
+import * as field from '../api/fields.ts'
+import { arrayOf, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../api/operation.ts'
+import { onCluster } from '../api/permissions.ts'
+import { AclDetails, UserDetails } from '../api/shapes.ts'
+import { Propagation } from '../cluster/shapes.ts'
+
+export const authOperations = defineOperations({
+  createUser: operation({
+    request: UserDetails,
+    result: Propagation,
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: ({ username, userType, userStatus }) => ['user created', { username, userType, userStatus }],
+  }),
+  updateUser: operation({
+    request: UserDetails,
+    result: Propagation,
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: ({ username, userType, userStatus, password = '' }) => [
+      'user updated',
+      { username, userType, userStatus, isPasswordChanged: password !== '' },
+    ],
+  }),
+  deleteUser: operation({
+    request: shape({ username: field.name }),
+    result: Propagation,
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: ({ username }) => ['user deleted', { username }],
+  }),
+  getUser: operation({
+    request: shape({ username: field.name }),
+    result: maybe(UserDetails),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  listUsers: operation({
+    request: shape({ filter: maybe(field.shortText) }),
+    result: arrayOf(UserDetails),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  /** Adds policy entries, replacing those for the same resources. */
+  updateAcl: operation({
+    request: AclDetails,
+    result: Propagation,
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: ({ subject, policies }) => ['ACL created or updated', { subject, policies }],
+  }),
+  /** Deletes the entry for `resource`, or all policies of the subject if there is none. */
+  deleteAcl: operation({
+    request: shape({
+      subject: maybe(field.shortText),
+      policyType: maybe(field.keyword),
+      resource: maybe(field.mqttString),
+    }),
+    result: Propagation,
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: (request) => ['ACL deleted', request],
+  }),
+  getAcl: operation({
+    request: shape({ subject: maybe(field.shortText) }),
+    result: maybe(AclDetails),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  listAcls: operation({
+    request: shape({ subjectFilter: maybe(field.shortText), resourceFilter: maybe(field.shortText) }),
+    result: arrayOf(AclDetails),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+})
+
+export type AuthHandlers = Handlers<typeof authOperations>

@@ -1,0 +1,158 @@
+/**
+ * The cluster-wide table of users, keyed by name (RocketMQ AuthenticationMetadataManager).
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `create` | user, isBySuper | adds the user unless the name exists |
+ * | `update` | name, changes, isBySuper | replaces the given fields |
+ * | `delete` | name, isBySuper | removes the user and its ACL policies |
+ *
+ * Only a super user can create, change or delete a super user. Passwords are stored in plain text, because verifying a
+ * RocketMQ signature requires them.
+ */
+import { assert } from '../../../lib/assert.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
+import { NO_GROWTH, type TableBudget, textBytes } from '../common/budgets.ts'
+
+/** Uses RocketMQ's values (UserType, UserStatus). */
+export interface User {
+  readonly username: string
+  readonly password: string
+  readonly userType: 'Super' | 'Normal'
+  readonly userStatus: 'enable' | 'disable'
+}
+
+export type UserChanges = Partial<Omit<User, 'username'>>
+
+/** The result of a command. */
+export type UserOutcome = 'done' | 'exists' | 'missing' | 'onlyBySuper'
+
+const TABLE = 'users'
+
+export class Users extends RowTable<User> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly clusterWide = this.share()
+  readonly budget: TableBudget = {
+    parts: [this.stored],
+    growth: (op, [first, changes]) => {
+      if (op === 'delete') return NO_GROWTH
+      const existing = op === 'create' ? decode(first) : this.get(nameOf(first))
+      if (existing === undefined) return NO_GROWTH
+      return {
+        users: this.stored.growth(
+          existing.username,
+          decode({ ...existing, ...(typeof changes === 'object' && changes) }),
+        ),
+      }
+    },
+  }
+  readonly #deleted: (username: string) => void
+
+  /** `deleted` removes a user's rows from other tables. It runs during apply and must be deterministic. */
+  constructor(deleted: (username: string) => void) {
+    super(
+      {
+        name: 'users',
+        bytes: ({ username, password }) => 64 + textBytes(username) + textBytes(password),
+      },
+      { decode },
+    )
+    this.#deleted = deleted
+  }
+
+  get size(): number {
+    return this.stored.size
+  }
+
+  get(username: string): User | undefined {
+    return this.stored.get(username)
+  }
+
+  has(username: string): boolean {
+    return this.stored.has(username)
+  }
+
+  /** Sorted by name. */
+  all(): User[] {
+    return Array.from(
+      this.stored.sorted((user) => user),
+      ([, user]) => decode(user),
+    )
+  }
+
+  apply(op: string, args: readonly unknown[]): UserOutcome {
+    switch (op) {
+      case 'create':
+        return this.#create(decode(args[0]), args[1] === true)
+      case 'update':
+        return this.#update(nameOf(args[0]), args[1], args[2] === true)
+      case 'delete':
+        return this.#delete(nameOf(args[0]), args[1] === true)
+      default:
+        return unknownOperation(TABLE, op)
+    }
+  }
+
+  /** Creating an identical user succeeds, because `mqadmin -c` sends the request to every node of a group. */
+  #create(user: User, isBySuper: boolean): UserOutcome {
+    const existing = this.get(user.username)
+    // Check this first, or the outcome would reveal whether a normal user guessed a super user's password.
+    if (user.userType === 'Super' && !isBySuper) return 'onlyBySuper'
+    if (existing !== undefined) return isSame(existing, user) ? 'done' : 'exists'
+    this.stored.set(user.username, user)
+    return 'done'
+  }
+
+  #update(username: string, changes: unknown, isBySuper: boolean): UserOutcome {
+    const existing = this.get(username)
+    if (existing === undefined) return 'missing'
+    const user = decode({ ...existing, ...(typeof changes === 'object' && changes) })
+    if ((existing.userType === 'Super' || user.userType === 'Super') && !isBySuper) return 'onlyBySuper'
+    this.stored.set(username, user)
+    return 'done'
+  }
+
+  #delete(username: string, isBySuper: boolean): UserOutcome {
+    if (this.get(username)?.userType === 'Super' && !isBySuper) return 'onlyBySuper'
+    this.stored.delete(username)
+    this.#deleted(username)
+    return 'done'
+  }
+}
+
+export const userCommands = {
+  create: (user: User, isBySuper: boolean): Command => ({ table: TABLE, op: 'create', args: [user, isBySuper] }),
+  update: (username: string, changes: UserChanges, isBySuper: boolean): Command => ({
+    table: TABLE,
+    op: 'update',
+    args: [username, changes, isBySuper],
+  }),
+  delete: (username: string, isBySuper: boolean): Command => ({
+    table: TABLE,
+    op: 'delete',
+    args: [username, isBySuper],
+  }),
+}
+
+function isSame(one: User, other: User): boolean {
+  return one.password === other.password && one.userType === other.userType && one.userStatus === other.userStatus
+}
+
+function nameOf(value: unknown): string {
+  assert(typeof value === 'string', 'user command must have a user name')
+  return value
+}
+
+/** The log and snapshots contain only what this table wrote, so a wrong shape is a bug. */
+function decode(value: unknown): User {
+  assert(typeof value === 'object' && value !== null, 'user must be an object')
+  assert('username' in value && typeof value.username === 'string', 'user must have a name')
+  assert('password' in value && typeof value.password === 'string', 'user must have a password')
+  return {
+    username: value.username,
+    password: value.password,
+    userType: 'userType' in value && value.userType === 'Super' ? 'Super' : 'Normal',
+    userStatus: 'userStatus' in value && value.userStatus === 'disable' ? 'disable' : 'enable',
+  }
+}

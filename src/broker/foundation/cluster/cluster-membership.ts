@@ -1,0 +1,275 @@
+/**
+ * What a leader does to keep its group in the cluster: founding or joining it, registering its addresses, catching up, and resuming
+ * as the metadata group after a restore. Every step can be interrupted and repeated by the next leader.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Clock } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { OtherGroups } from '../api/other-groups.ts'
+import { brokerError } from '../common/errors.ts'
+import { brokerGroupCommands, type BrokerGroups } from './broker-groups.ts'
+import { clusterCommands } from './cluster-state.ts'
+import { decide, type Holder, holdersIn } from './founding.ts'
+import { GroupContacts, type GroupContactsDeps, NOTIFY_TIMEOUT_MS, type Statuses } from './group-contacts.ts'
+import { compareEpochs, comparePositions, MetadataCopier, type MetadataCopierDeps } from './metadata-copier.ts'
+import { clusterOperations } from './operations.ts'
+import { ownAddresses, type OwnAddressesDeps } from './own-addresses.ts'
+import type { GroupAddresses, GroupStatus, Position } from './shapes.ts'
+
+export interface GroupListing {
+  /** The broker groups of this `brokerClusterName` that any name server lists. */
+  readonly names: readonly string[]
+  /** How many of the name servers have responded. */
+  readonly responded: 'all' | 'some' | 'none'
+}
+
+export interface ClusterMembershipDeps extends MetadataCopierDeps, GroupContactsDeps, OwnAddressesDeps {
+  readonly brokerGroups: BrokerGroups
+  readonly otherGroups: OtherGroups
+  readonly listGroups: () => Promise<GroupListing>
+  readonly replica: OwnAddressesDeps['replica'] & { readonly clusterId: string | null }
+  readonly identity: OwnAddressesDeps['identity']
+  readonly options: { readonly metadataBrokerName: string }
+  readonly uniqueId: () => string
+  readonly clock: Clock
+  readonly log: Log
+}
+
+/** Running groups register with a restarted name server within half a second. */
+const LISTING_SETTLE_MS = 2_000
+/** Longer than two of the periods at which groups exchange their status. */
+const SOURCE_SILENCE_MS = 5_000
+
+export const unavailable = (message: string): Error => brokerError('BROKER_METADATA_UNAVAILABLE', message)
+
+const refused = (reason: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', reason)
+
+export class ClusterMembership {
+  readonly contacts: GroupContacts
+  readonly copier: MetadataCopier
+  readonly #deps: ClusterMembershipDeps
+  readonly #name: string
+  readonly #addresses: () => Promise<GroupAddresses>
+  /** A position that another group was at, ahead of this one while it was the metadata group. */
+  #supersededBy: Position | undefined
+  #sourceHeardMs = -Infinity
+  /** When the listing of the name servers can be trusted. Undefined until one of them has failed to respond. */
+  #listingSettledMs: number | undefined
+
+  constructor(deps: ClusterMembershipDeps) {
+    this.#deps = deps
+    this.#name = deps.identity.brokerName
+    this.#addresses = ownAddresses(deps)
+    this.copier = new MetadataCopier(deps, () => this.status)
+    this.contacts = new GroupContacts(
+      deps,
+      () => this.status,
+      (_name, status) => this.#heard(status),
+    )
+  }
+
+  /** Whether this group accepts cluster-wide changes. */
+  get isSource(): boolean {
+    const { position, refusal } = this.#deps.clusterState
+    return position?.logId === this.#logId && refusal === undefined && !this.isSuperseded(position)
+  }
+
+  get status(): GroupStatus {
+    const { clusterState, clock, options } = this.#deps
+    return {
+      position: clusterState.position,
+      logId: this.#logId,
+      isSource: this.isSource,
+      hasSource: clock.monotonicMs() - this.#sourceHeardMs < SOURCE_SILENCE_MS,
+      isPristine: clusterState.isPristine,
+      isRemoved: clusterState.ownState === 'removed',
+      configuredSource: options.metadataBrokerName,
+    }
+  }
+
+  /** The other groups that are not removed. */
+  get others(): string[] {
+    return this.#deps.brokerGroups.namesIn('joining', 'active', 'draining').filter((name) => name !== this.#name)
+  }
+
+  get #logId(): string {
+    return this.#deps.replica.clusterId ?? ''
+  }
+
+  /** Whether another group has taken over by force, or has changes that this one had lost at `position`. */
+  isSuperseded(position: Position): boolean {
+    const newer = this.#supersededBy
+    return newer?.clusterId === position.clusterId && comparePositions(newer, position) > 0
+  }
+
+  /** Brings this group up to date. With `asksAll`, a metadata group that responds is not taken at its word. */
+  async refresh(asksAll: boolean): Promise<void> {
+    const { clusterState } = this.#deps
+    if (clusterState.generation === undefined) await this.#bootstrap()
+    const source = clusterState.position?.metadataGroup ?? this.#name
+    if (clusterState.ownState === 'removed') return
+    let statuses = await this.contacts.survey(asksAll || source === this.#name ? [source, ...this.others] : [source])
+    if (source !== this.#name && !asksAll && statuses.get(source)?.isSource !== true)
+      statuses = await this.contacts.survey(this.others)
+    await this.#catchUp(statuses)
+    const current = clusterState.position?.metadataGroup ?? source
+    if (this.isSource || this.status.isRemoved) return
+    if (current === this.#name) return this.#resume(statuses)
+    if (this.contacts.lastStatus(current)?.isSource !== true || this.hasLeft(current))
+      throw unavailable(`the metadata group ${current} ${this.silenceOf(current)}`)
+  }
+
+  /** Updates this group's row if it is outdated, which also ends the state `joining`. */
+  async register(): Promise<void> {
+    const { clusterState, brokerGroups } = this.#deps
+    const addresses = await this.#addresses()
+    const { position, generation, ownState } = clusterState
+    if (position === undefined || generation === undefined || ownState === 'removed') return
+    const row = brokerGroups.get(this.#name)
+    if (row !== undefined && ownState !== 'joining' && isDeepStrictEqual(row, { ...row, ...addresses })) return
+    await this.#registerAt(position, addresses, generation)
+    await this.#catchUp(await this.contacts.survey([position.metadataGroup]))
+  }
+
+  /** In the metadata group: looks for groups that have founded a cluster of the same name. */
+  async checkStrangers(): Promise<void> {
+    const { clusterState, otherGroups, listGroups, proposals, log } = this.#deps
+    const { names, responded } = await listGroups()
+    const statuses = await this.contacts.survey(names.filter((name) => !otherGroups.isForeign(name)))
+    this.contacts.retain([...names, ...this.others])
+    const { position, isPristine, conflicts } = clusterState
+    if (position === undefined || !this.isSource || responded === 'none') return
+    const strangers = holdersIn(statuses).filter(
+      (other) => other.position.clusterId !== position.clusterId && !other.status.isRemoved,
+    )
+    if (isPristine) {
+      const holder = strangers.find(({ name, status }) => !status.isPristine || name < this.#name)
+      if (holder === undefined) return
+      log.warn({ brokerName: holder.name }, 'another group already has a cluster, which this group now joins')
+      return this.join(holder, position.stamp)
+    }
+    const found = strangers.flatMap(({ name, status }) => (status.isPristine ? [] : name)).sort()
+    if (isDeepStrictEqual(found, conflicts)) return
+    await proposals.command(clusterCommands.conflicts(found))
+    if (found.length > 0)
+      log.error(
+        { groups: found },
+        'these groups have founded a separate cluster of this name; see raftmq cluster merge',
+      )
+  }
+
+  /** Replaces this group's metadata, if it is still at `stamp`, with that of the cluster of `holder`. */
+  async join({ name, position }: Holder, stamp: string): Promise<void> {
+    // A metadata group that has lost its data has nobody to register with.
+    if (position.metadataGroup === this.#name) return this.copier.join(name, position, stamp)
+    await this.#registerAt(position, await this.#addresses(), undefined)
+    const [source] = holdersIn(await this.contacts.survey([position.metadataGroup]))
+    if (source?.position.clusterId !== position.clusterId)
+      throw unavailable(`the metadata group ${position.metadataGroup} ${this.silenceOf(position.metadataGroup)}`)
+    await this.copier.join(source.name, source.position, stamp)
+  }
+
+  /** Makes this group the metadata group without the consent of the current one. Returns the groups that did not respond. */
+  async takeOver(): Promise<string[]> {
+    const { clusterState } = this.#deps
+    const statuses = await this.contacts.survey(this.others, NOTIFY_TIMEOUT_MS)
+    await this.#catchUp(statuses)
+    const { position, ownState } = clusterState
+    if (position === undefined || ownState === undefined || ownState === 'removed')
+      throw refused(`${this.#name} is not a member of a cluster`)
+    const source = this.#membersIn(statuses).find(({ status }) => status.isSource)
+    if (source !== undefined && !this.isSource && compareEpochs(source.position, position) >= 0)
+      throw refused(`the metadata group ${source.name} is available; move the metadata without force`)
+    if (!this.isSource) await this.#claim(position)
+    return this.others.filter((name) => !statuses.has(name))
+  }
+
+  /** Whether a group was last seen in another cluster. */
+  hasLeft(name: string): boolean {
+    const position = this.contacts.lastStatus(name)?.position
+    return position !== undefined && position.clusterId !== this.#deps.clusterState.position?.clusterId
+  }
+
+  /** Completes a sentence about a group that has not served a request. */
+  silenceOf(name: string): string {
+    const refusal = this.#deps.otherGroups.refusalOf(name)
+    if (refusal !== undefined) return `refuses this node (${refusal})`
+    if (this.hasLeft(name)) return 'belongs to another cluster (see raftmq cluster merge)'
+    return this.contacts.lastStatus(name) === undefined ? 'is unreachable' : 'does not accept changes yet'
+  }
+
+  #heard({ position, isSource }: GroupStatus): void {
+    const { clusterState, clock } = this.#deps
+    const own = clusterState.position
+    if (own === undefined || position?.clusterId !== own.clusterId) return
+    if (isSource) this.#sourceHeardMs = clock.monotonicMs()
+    if (this.isSource && position.stamp !== '' && comparePositions(position, own) > 0) this.#supersededBy = position
+  }
+
+  #membersIn(statuses: Statuses): Holder[] {
+    const clusterId = this.#deps.clusterState.position?.clusterId
+    return holdersIn(statuses).filter(({ position }) => position.clusterId === clusterId)
+  }
+
+  async #catchUp(statuses: Statuses): Promise<void> {
+    const [newest] = this.#membersIn(statuses)
+    if (newest !== undefined) await this.copier.catchUp(newest.name, newest.status)
+  }
+
+  /** A metadata group that was restored or has lost its data must not undo the changes that the other groups have cached. */
+  async #resume(statuses: Statuses): Promise<void> {
+    const { position } = this.#deps.clusterState
+    if (position === undefined || this.isSuperseded(position)) throw unavailable('the metadata group is changing')
+    const silent = this.others.filter((name) => !statuses.has(name))
+    if (silent.length > 0)
+      throw unavailable(
+        `the metadata group ${this.#name} was restored, and waits for ${silent.join(', ')}, which may have newer metadata; ` +
+          `if that is lost for good, run: raftmq cluster move-metadata --to ${this.#name} --force`,
+      )
+    if (this.#membersIn(statuses).some(({ status }) => status.hasSource))
+      throw unavailable(`another group named ${this.#name} was the metadata group a moment ago`)
+    await this.#claim(position)
+  }
+
+  async #claim({ stamp }: Position): Promise<void> {
+    const { proposals, log } = this.#deps
+    if ((await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#logId))) !== true)
+      throw unavailable('the metadata changed during the takeover; retry')
+    log.info({}, 'this group has taken over as the metadata group')
+  }
+
+  async #bootstrap(): Promise<void> {
+    const { clusterState, otherGroups, listGroups, options, proposals, uniqueId, clock } = this.#deps
+    const [{ names, responded }, addresses] = await Promise.all([listGroups(), this.#addresses()])
+    const nowMs = clock.monotonicMs()
+    if (responded === 'none' || (responded === 'some' && this.#listingSettledMs === undefined))
+      this.#listingSettledMs = nowMs + LISTING_SETTLE_MS
+    const statuses = await this.contacts.survey(names)
+    const silent = [...names, options.metadataBrokerName].filter(
+      (name) => name !== '' && name !== this.#name && !statuses.has(name) && !otherGroups.isForeign(name),
+    )
+    const decision = decide({
+      ownName: this.#name,
+      configuredSource: options.metadataBrokerName,
+      clusterId: clusterState.position?.clusterId,
+      statuses,
+      silent: new Map(silent.map((name) => [name, this.silenceOf(name)])),
+      isListingSettled: nowMs >= (this.#listingSettledMs ?? nowMs),
+    })
+    if (decision.kind === 'wait') throw unavailable(`${this.#name} has not joined a cluster: ${decision.reason}`)
+    if (decision.kind === 'join') return this.join(decision.holder, '')
+    await Promise.all([
+      proposals.command(brokerGroupCommands.register({ name: this.#name, generation: 0, ...addresses })),
+      proposals.command(clusterCommands.found(this.#name, uniqueId(), this.#logId)),
+    ])
+  }
+
+  async #registerAt(position: Position, addresses: GroupAddresses, generation: number | undefined): Promise<void> {
+    const { otherGroups, proposals } = this.#deps
+    const { clusterId, metadataGroup } = position
+    const request = { clusterId, name: this.#name, generation, ...addresses }
+    if (metadataGroup !== this.#name)
+      await otherGroups.call(metadataGroup, clusterOperations.registerBrokerGroup, request)
+    else if (this.isSource) await proposals.command(brokerGroupCommands.register(request))
+  }
+}

@@ -1,0 +1,342 @@
+/**
+ * The cluster as the other features and the node see it: which group defines the metadata, whether this group may take traffic, and
+ * the execution of operations with `placement: 'cluster'`.
+ */
+import { Alarm } from '../../../lib/alarm.ts'
+import { type Deferred, deferred } from '../../../lib/deferred.ts'
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import { type BrokerApi, callAsync } from '../api/broker-api.ts'
+import { ForwardedSession, type RequestContext } from '../api/context.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import type { Operation } from '../api/operation.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
+import { NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
+import { comparePositions } from './metadata-copier.ts'
+import { clusterOperations } from './operations.ts'
+import { SenderTerms } from './sender-terms.ts'
+import { type BrokerGroupState, type Position, Propagation } from './shapes.ts'
+
+export interface ClusterDeps extends ClusterMembershipDeps {
+  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'view' | 'readBarrier'>
+  readonly broker: BrokerApi
+  readonly fatal: (error: Error) => void
+}
+
+/** `keys` is undefined after a snapshot, which may have changed any row. */
+export type RowListener = (keys: readonly string[] | undefined) => void
+
+const ROUND_MS = 2_000
+/** While this group waits to join. */
+const JOIN_ROUND_MS = 200
+/** Addresses and separately founded clusters are checked in each of a leader's first rounds, and then in every this many. */
+const SLOW_ROUNDS = 5
+/** Leaves time for the response to reach the caller. */
+const RESPONSE_MARGIN_MS = 300
+
+export class Cluster implements Lifecycle {
+  readonly membership: ClusterMembership
+  readonly #deps: ClusterDeps
+  readonly #alarm: Alarm
+  readonly #senders: SenderTerms
+  readonly #own = { principal: { username: '' }, session: new ForwardedSession('', 0) }
+  readonly #watchers = new Map<string, RowListener[]>()
+  readonly #preparations: (() => Promise<void>)[] = []
+  readonly #servingListeners: (() => void)[] = []
+  #isRunning = false
+  /** The term in which this node is the ready leader, or 0. */
+  #term = 0
+  #rounds = 0
+  #isInRound = false
+  /** Pending until this leader has tried to reach the other groups. */
+  #firstContact: Deferred<void> | undefined
+  /** The group has been down, and has not checked yet what it has missed. */
+  #isReturning = true
+  #failure: string | undefined
+  #published = ''
+  #notified: Position | undefined
+
+  constructor(deps: ClusterDeps) {
+    this.#deps = deps
+    this.membership = new ClusterMembership(deps)
+    this.#senders = new SenderTerms(deps.clock)
+    this.#alarm = new Alarm(deps.clock, () => void this.#round())
+  }
+
+  /** Undefined until this group knows a cluster. */
+  get metadataGroup(): string | undefined {
+    return this.#deps.clusterState.position?.metadataGroup
+  }
+
+  /** The group that founded the cluster. It may have been removed since. */
+  get founder(): string | undefined {
+    return this.#deps.clusterState.position?.founder
+  }
+
+  /** Whether this group accepts cluster-wide changes. */
+  get isMetadataGroup(): boolean {
+    return this.membership.isSource
+  }
+
+  /** Undefined until this group has the metadata. */
+  get ownState(): BrokerGroupState | undefined {
+    return this.#deps.clusterState.ownState
+  }
+
+  /** Whether clients may be routed to this group. */
+  get isServing(): boolean {
+    const { ownState } = this
+    return (ownState === 'active' || ownState === 'draining') && !(this.#isReturning && this.#hasOthers)
+  }
+
+  /** Why this group is not a member that takes traffic. */
+  get absence(): string | undefined {
+    const { brokerName } = this.#deps.identity
+    if (this.ownState === 'removed')
+      return `${brokerName} was removed from its cluster; to add it again, start its nodes with empty data directories`
+    if (this.ownState === undefined || this.ownState === 'joining')
+      return this.#failure ?? `${brokerName} has not joined a cluster yet`
+    return undefined
+  }
+
+  /** `absence`, or why the metadata group accepts no changes if it is this one. */
+  get problem(): string | undefined {
+    const isSuspended = this.metadataGroup === this.#deps.identity.brokerName && !this.isMetadataGroup
+    return this.absence ?? (isSuspended ? (this.#failure ?? 'the metadata group is catching up') : undefined)
+  }
+
+  get #hasOthers(): boolean {
+    return this.#deps.brokerGroups.size > 1
+  }
+
+  /** Calls `listener` on every node, after an entry has changed rows of the cluster-wide `table`. */
+  watch(table: string, listener: RowListener): void {
+    this.#watchers.set(table, [...(this.#watchers.get(table) ?? []), listener])
+  }
+
+  /** Has a group that joins or returns await `prepare`, with the latest rows, before it takes traffic. */
+  beforeServing(prepare: () => Promise<void>): void {
+    this.#preparations.push(prepare)
+  }
+
+  /** Calls `listener` when `isServing` or `ownState` has changed. */
+  onServingChange(listener: () => void): void {
+    this.#servingListeners.push(listener)
+  }
+
+  /** Calls an `isInternal` operation with `placement: 'cluster'`. */
+  call<Request, Result>(operation: Operation<Request, Result>, request: NoInfer<Request>): Promise<Result> {
+    const { leadership, broker, otherGroups, identity } = this.#deps
+    if (leadership.isReady) return callAsync(broker, operation, this.#own, request)
+    return otherGroups.call(identity.brokerName, operation, request)
+  }
+
+  /** See `clusterOperations.moveMetadata`. */
+  moveMetadata(to: string): Promise<void> {
+    return this.call(clusterOperations.handOverMetadata, { to })
+  }
+
+  /** On the leader: copies the changes that the metadata group has made so far. Rejects if that group is unavailable. */
+  async sync(): Promise<void> {
+    await this.#firstContact?.promise
+    if (!this.isMetadataGroup) await this.membership.refresh(false)
+  }
+
+  /** On the leader: waits until the reachable groups have this group's changes. Returns the members that lack them. */
+  async propagate(deadlineMs = Infinity): Promise<string[]> {
+    const { clusterState, brokerGroups, identity, clock } = this.#deps
+    const { contacts } = this.membership
+    const { position } = clusterState
+    if (position === undefined || !this.#hasOthers) return []
+    const hasChanges = (name: string): boolean => {
+      const reached = contacts.lastStatus(name)?.position
+      if (reached?.clusterId !== position.clusterId || reached.stamp === '') return false
+      return comparePositions(reached, position) >= 0
+    }
+    const members = brokerGroups.namesIn('active', 'draining').filter((name) => name !== identity.brokerName)
+    const leaving = brokerGroups.namesIn('removed').filter((name) => contacts.lastStatus(name)?.isRemoved === false)
+    const timeout = deferred<void>()
+    const waitMs = Math.min(NOTIFY_TIMEOUT_MS, deadlineMs - RESPONSE_MARGIN_MS - clock.monotonicMs())
+    const timer = clock.after(Math.max(0, waitMs), () => timeout.resolve())
+    const notifications = [...members, ...leaving].map((name) => contacts.notify(name, () => hasChanges(name)))
+    await Promise.race([Promise.all(notifications), timeout.promise]).finally(() => timer.cancel())
+    return members.filter((name) => !hasChanges(name))
+  }
+
+  /** Like `propagate`, as the result of an operation. */
+  async propagation({ deadlineMs }: RequestContext): Promise<Propagation> {
+    const { brokerGroups } = this.#deps
+    const pending = [...(await this.propagate(deadlineMs)), ...brokerGroups.namesIn('joining')]
+    const members = brokerGroups.namesIn('joining', 'active', 'draining')
+    return { members, applied: members.filter((name) => !pending.includes(name)), pending }
+  }
+
+  /** Runs an authorized operation with `placement: 'cluster'`: by `execute` in the metadata group, and otherwise by passing it on. */
+  async run<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    execute: () => Promise<Result>,
+  ): Promise<Result> {
+    const { clusterState, identity } = this.#deps
+    if (this.#firstContact !== undefined && (this.#hasOthers || !this.isMetadataGroup)) await this.#firstContact.promise
+    // The sender may know before this group that the metadata has moved here.
+    if (!this.isMetadataGroup && context.principal.isPassedOn === true) await this.sync().catch(rethrowAssertion)
+    const { position } = clusterState
+    if (position === undefined || this.problem !== undefined) throw unavailable(this.problem ?? 'there is no cluster')
+    if (!this.isMetadataGroup) {
+      if (context.principal.isPassedOn !== true)
+        return this.#passOn(position.metadataGroup, operation, context, request)
+      throw unavailable(`the metadata has moved from ${identity.brokerName} to ${position.metadataGroup}; retry`)
+    }
+    if (this.#senders.isSuperseded(context.principal))
+      throw unavailable('the leader that passed the change on has been replaced, so nothing was changed; retry')
+    const result = await execute()
+    if (this.#hasOthers && !Propagation(result)) await this.propagate(context.deadlineMs)
+    if (this.membership.isSuperseded(position))
+      throw brokerError(
+        'BROKER_OUTCOME_UNKNOWN',
+        `another group has newer metadata than ${identity.brokerName}; repeat the change`,
+      )
+    return result
+  }
+
+  start(): void {
+    this.#isRunning = true
+    this.roleChanged()
+  }
+
+  roleChanged(): void {
+    const { leadership, clock } = this.#deps
+    const { role, leader } = leadership.view
+    // A failover must not wait for other groups. The previous leader has kept this group up to date.
+    if (role === 'follower' && leader !== null && this.#isReturning) {
+      this.#isReturning = false
+      this.#publish()
+    }
+    const term = this.#isRunning && leadership.isReady ? leadership.term : 0
+    if (term === this.#term) return
+    this.#term = term
+    this.#rounds = 0
+    this.#failure = undefined
+    this.membership.contacts.retain([])
+    this.#firstContact?.resolve()
+    this.#firstContact = term === 0 ? undefined : deferred()
+    if (term === 0) this.#alarm.cancel()
+    else this.#alarm.fireBy(clock.monotonicMs())
+  }
+
+  entryApplied(): void {
+    const { clusterState } = this.#deps
+    const changed = clusterState.takeChangedKeys()
+    const { position } = clusterState
+    if (changed?.size === 0 && position === this.#notified) return
+    this.#notified = position
+    for (const [table, listeners] of this.#watchers)
+      if (changed?.has(table) !== false) for (const listener of listeners) listener(changed?.get(table))
+    this.#publish()
+    if (this.#term !== 0 && this.#hasOthers && this.isMetadataGroup)
+      this.propagate().catch((error) => this.#failed(error))
+  }
+
+  close(): void {
+    this.#isRunning = false
+    this.roleChanged()
+  }
+
+  async #passOn<Request, Result>(
+    metadataGroup: string,
+    operation: Operation<Request, Result>,
+    { principal, session, protocolRequest, deadlineMs: callerDeadlineMs = Infinity }: RequestContext,
+    request: Request,
+  ): Promise<Result> {
+    const { otherGroups, leadership, identity, clock } = this.#deps
+    // If this leader is deposed, a follower may repeat the request through its successor, and this copy could then undo a later change.
+    // The barrier covers the time until it is sent, and the term its time in transit. A group's own requests are not repeated that way.
+    const sender =
+      operation.isInternal === true ? undefined : { brokerName: identity.brokerName, term: leadership.term }
+    await leadership.readBarrier()
+    const deadlineMs = Math.min(callerDeadlineMs, clock.monotonicMs() + NOTIFY_TIMEOUT_MS)
+    const { contacts } = this.membership
+    const noLeader = (): Error =>
+      unavailable(
+        `the metadata group ${metadataGroup} has no reachable leader, so nothing was changed; start it or, if it is lost for ` +
+          'good, see raftmq cluster move-metadata --force',
+      )
+    if (this.membership.hasLeft(metadataGroup))
+      throw unavailable(`the metadata group ${metadataGroup} ${this.membership.silenceOf(metadataGroup)}`)
+    // A request to a leader that hangs would have an unknown outcome.
+    if (contacts.isUnreachable(metadataGroup) && (await contacts.survey([metadataGroup])).size === 0) throw noLeader()
+    try {
+      return await callAsync(
+        otherGroups.onBehalf(metadataGroup),
+        operation,
+        { principal: { ...principal, sender }, session, protocolRequest, deadlineMs },
+        request,
+      )
+    } catch (error) {
+      if (errorCode(error) === 'BROKER_NOT_LEADER') throw noLeader()
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') throw error
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', `in the metadata group ${metadataGroup}: ${errorMessage(error)}`)
+    }
+  }
+
+  async #round(): Promise<void> {
+    if (this.#isInRound) return
+    const { membership } = this
+    const [term, round, firstContact] = [this.#term, this.#rounds++, this.#firstContact]
+    const isThorough = round < SLOW_ROUNDS || round % SLOW_ROUNDS === 0
+    this.#isInRound = true
+    try {
+      try {
+        await membership.refresh(firstContact !== undefined)
+      } finally {
+        firstContact?.resolve()
+        if (term === this.#term) this.#firstContact = undefined
+        if (!this.isServing && this.absence === undefined) await this.#prepare()
+        if (term === this.#term) this.#isReturning = false
+        this.#publish()
+      }
+      if (this.ownState === 'joining') await this.#prepare()
+      if (isThorough || !this.isServing) await membership.register()
+      if (isThorough && this.isMetadataGroup && term === this.#term) await membership.checkStrangers()
+      if (this.#failure !== undefined && this.absence === undefined)
+        this.#deps.log.info({ metadataGroup: this.metadataGroup }, 'the cluster-wide metadata is up to date')
+      this.#failure = undefined
+    } catch (error) {
+      if (term === this.#term) this.#failed(error)
+    }
+    this.#isInRound = false
+    if (this.#term === 0) return
+    const isJoining = this.ownState === undefined || this.ownState === 'joining'
+    const delayMs = term === this.#term ? (isJoining ? JOIN_ROUND_MS : ROUND_MS) : 0
+    this.#alarm.fireBy(this.#deps.clock.monotonicMs() + delayMs)
+  }
+
+  async #prepare(): Promise<void> {
+    for (const prepare of this.#preparations) await prepare().catch(rethrowAssertion)
+  }
+
+  #failed(error: unknown): void {
+    if (errorCode(error) === 'RMQ_ASSERTION') return this.#deps.fatal(toError(error))
+    const reason = errorMessage(error)
+    // Groups that start together wait for each other as a matter of course.
+    const level = this.ownState === undefined && this.#rounds <= SLOW_ROUNDS ? 'debug' : 'warn'
+    if (reason !== this.#failure || (this.ownState === undefined && this.#rounds === SLOW_ROUNDS + 1))
+      this.#deps.log[level]({ reason }, 'cannot update the cluster-wide metadata')
+    this.#failure = reason
+  }
+
+  #publish(): void {
+    const published = `${this.isServing} ${this.ownState}`
+    if (published === this.#published) return
+    this.#published = published
+    if (this.ownState === 'removed') this.#deps.log.error({ reason: this.absence }, 'this node serves no clients')
+    for (const listener of this.#servingListeners) listener()
+  }
+}
+
+function rethrowAssertion(error: unknown): void {
+  if (errorCode(error) === 'RMQ_ASSERTION') throw error
+}

@@ -1,0 +1,150 @@
+/** Cluster-wide metadata: the broker groups of a cluster, and the copying of cluster-wide tables between them. */
+import { createHash } from 'node:crypto'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { forEachPaced } from '../../../lib/pacing.ts'
+import type { RequestContext } from '../api/context.ts'
+import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
+import type { Handlers } from '../api/operation.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import { canonicalRow } from '../metadata/table-rows.ts'
+import { BROKER_GROUPS_MAX, brokerGroupCommands, BrokerGroups } from './broker-groups.ts'
+import { unavailable } from './cluster-membership.ts'
+import { clusterCommands, ClusterState } from './cluster-state.ts'
+import { Cluster, type ClusterDeps } from './cluster.ts'
+import { importRows, mergeInto } from './merge.ts'
+import { clusterOperations } from './operations.ts'
+
+export interface ClusterFeatureDeps extends ClusterDeps, Pick<BasicDeps, 'listen'> {
+  readonly identity: BrokerIdentity
+}
+
+const DIGEST_ROW_UNITS = 10
+
+export const clusterFeature = defineFeature({
+  featureLevel: 1,
+  operations: clusterOperations,
+  tables(deps: TableDeps) {
+    const brokerGroups = new BrokerGroups()
+    return { brokerGroups, clusterState: new ClusterState(deps, brokerGroups) }
+  },
+  services: (deps: ClusterFeatureDeps) => ({ cluster: deps.listen(new Cluster(deps)) }),
+  handlers: (deps) => clusterHandlers(deps),
+  metrics: [
+    {
+      name: 'raftmq_metadata_version',
+      type: 'gauge',
+      help: 'Version of the cluster-wide metadata on this node. It is equal in all broker groups that are up to date, and 0 before joining',
+      samples: ({ clusterState }) => [{ value: clusterState.position?.version ?? 0 }],
+    },
+    {
+      name: 'raftmq_metadata_conflicts',
+      type: 'gauge',
+      help: 'In the metadata group: broker groups that have founded a separate cluster with the same name',
+      samples: ({ clusterState }) => [{ value: clusterState.conflicts.length }],
+    },
+  ],
+})
+
+function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster }): Handlers<typeof clusterOperations> {
+  const { cluster, clusterState, brokerGroups, identity, leadership, proposals } = deps
+  const { membership } = cluster
+  const { contacts, copier } = membership
+  const { shared } = clusterState
+
+  function requireSource(clusterId: string): void {
+    if (!cluster.isMetadataGroup || clusterState.position?.clusterId !== clusterId)
+      throw unavailable(cluster.problem ?? `${identity.brokerName} is not the metadata group`)
+  }
+
+  async function moveMetadata({ to }: { readonly to: string }, { deadlineMs }: RequestContext): Promise<void> {
+    if (to === identity.brokerName) return
+    const state = brokerGroups.get(to)?.state ?? 'not a member of this cluster'
+    if (state !== 'active')
+      throw brokerError('BROKER_ILLEGAL_OPERATION', `cannot move the metadata to ${to}, which is ${state}`)
+    const status = (await contacts.survey([to])).get(to)
+    if (status === undefined || (await cluster.propagate(deadlineMs)).includes(to))
+      throw brokerError('BROKER_ILLEGAL_OPERATION', `cannot move the metadata to ${to}, which is unreachable or behind`)
+    if ((await proposals.command(clusterCommands.handOver(to, status.logId))) !== true)
+      throw unavailable('the metadata group has changed; retry')
+    if ((await cluster.propagate(deadlineMs)).includes(to))
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', `${to} becomes the metadata group once it responds; repeat the move`)
+  }
+
+  return {
+    describeCluster() {
+      const { clusterId = '', metadataGroup = '', epoch = 0, version = 0 } = clusterState.position ?? {}
+      const rows = brokerGroups.all()
+      const nameServers = rows.flatMap((row) => (row.state === 'removed' ? [] : row.nameServers))
+      return {
+        clusterName: identity.clusterName,
+        brokerName: identity.brokerName,
+        clusterId,
+        metadataGroup,
+        epoch,
+        version,
+        groups: rows.map(({ name, state, members }) => ({ name, state, members })),
+        nameServers: [...new Set(nameServers)].sort(),
+        conflicts: clusterState.conflicts,
+        problem: cluster.problem,
+      }
+    },
+
+    async digestClusterMetadata() {
+      const { position } = clusterState
+      const hash = createHash('sha256')
+      const add = (id: string): unknown => hash.update(canonicalRow([id, shared.read(id)]))
+      await forEachPaced(deps.clock, shared.idsAfter(''), add, DIGEST_ROW_UNITS)
+      if (position !== clusterState.position || position?.stamp === '')
+        throw brokerError('BROKER_BUSY', 'the metadata changed during the digest; repeat it')
+      return { version: position?.version ?? 0, digest: hash.digest('hex') }
+    },
+
+    moveMetadata,
+    handOverMetadata: moveMetadata,
+
+    async takeOverMetadata(_request, { deadlineMs }) {
+      const unreachable = await membership.takeOver()
+      await cluster.propagate(deadlineMs)
+      return { version: clusterState.position?.version ?? 0, unreachable }
+    },
+
+    mergeCluster: (request) => mergeInto(deps, membership, request),
+
+    async exchangeMetadataStatus({ from, status, waits }) {
+      if (brokerGroups.get(from) !== undefined) contacts.received(from, status)
+      if (waits) await copier.catchUp(from, status)
+      else if (copier.isIdle)
+        // The next round reports a failure.
+        copier.catchUp(from, status).catch((error: unknown) => {
+          if (errorCode(error) === 'RMQ_ASSERTION') deps.fatal(toError(error))
+        })
+      return membership.status
+    },
+
+    async readMetadataChanges({ stamp, after }) {
+      await leadership.readBarrier()
+      return { status: membership.status, page: stamp === '' ? undefined : clusterState.changesSince(stamp, after) }
+    },
+
+    async readMetadataRows({ clusterId, after }) {
+      await leadership.readBarrier()
+      const { position } = clusterState
+      if (position?.clusterId !== clusterId || position.stamp === '')
+        throw unavailable(`${identity.brokerName} has no complete copy of the metadata`)
+      return shared.page(shared.idsAfter(after))
+    },
+
+    async registerBrokerGroup(request) {
+      requireSource(request.clusterId)
+      if ((await proposals.command(brokerGroupCommands.register(request))) === true) return
+      const reason = brokerGroups.get(request.name) ? 'it was removed' : `the cluster has ${BROKER_GROUPS_MAX} groups`
+      throw brokerError('BROKER_ILLEGAL_OPERATION', `${request.name} cannot join: ${reason}`)
+    },
+
+    importMetadataRows(request) {
+      requireSource(request.clusterId)
+      return importRows(deps, request)
+    },
+  }
+}

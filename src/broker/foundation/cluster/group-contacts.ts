@@ -1,0 +1,89 @@
+/** A leader's exchanges of status with the other groups, and what it last heard from each. */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import type { OtherGroups } from '../api/other-groups.ts'
+import { clusterOperations } from './operations.ts'
+import type { GroupStatus } from './shapes.ts'
+
+export interface GroupContactsDeps {
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly identity: { readonly brokerName: string }
+  readonly clock: Clock
+}
+
+/** The groups that have responded, by name. */
+export type Statuses = ReadonlyMap<string, GroupStatus>
+
+const SURVEY_TIMEOUT_MS = 1_000
+/** With the time to commit a change, this stays below the time for which a follower waits for its leader. */
+export const NOTIFY_TIMEOUT_MS = 2_000
+
+export class GroupContacts {
+  readonly #deps: GroupContactsDeps
+  readonly #ownStatus: () => GroupStatus
+  readonly #heard: (name: string, status: GroupStatus) => void
+  /** Undefined for a group whose last exchange failed. */
+  readonly #last = new Map<string, GroupStatus | undefined>()
+  readonly #notifying = new Map<string, Promise<unknown>>()
+
+  constructor(
+    deps: GroupContactsDeps,
+    ownStatus: () => GroupStatus,
+    heard: (name: string, status: GroupStatus) => void,
+  ) {
+    this.#deps = deps
+    this.#ownStatus = ownStatus
+    this.#heard = heard
+  }
+
+  lastStatus(name: string): GroupStatus | undefined {
+    return this.#last.get(name)
+  }
+
+  isUnreachable(name: string): boolean {
+    return this.#last.has(name) && this.#last.get(name) === undefined
+  }
+
+  received(name: string, status: GroupStatus): void {
+    this.#last.set(name, status)
+    this.#heard(name, status)
+  }
+
+  /** Forgets the groups other than `names`. */
+  retain(names: readonly string[]): void {
+    for (const name of this.#last.keys()) if (!names.includes(name)) this.#last.delete(name)
+  }
+
+  async survey(names: Iterable<string>, timeoutMs = SURVEY_TIMEOUT_MS): Promise<Statuses> {
+    const others = [...new Set(names)].filter((name) => name !== this.#deps.identity.brokerName).sort()
+    const statuses = await Promise.all(others.map((name) => this.#exchange(name, false, timeoutMs)))
+    return new Map(others.flatMap((name, at) => (statuses[at] === undefined ? [] : [[name, statuses[at]] as const])))
+  }
+
+  /** Has a group copy this one's changes, unless it is known to be unreachable. Concurrent calls share exchanges. */
+  async notify(name: string, hasThem: () => boolean): Promise<void> {
+    // The exchange in flight may have started before the change.
+    for (let attempt = 0; attempt < 2 && !hasThem() && !this.isUnreachable(name); attempt++) {
+      let exchange = this.#notifying.get(name)
+      exchange ??= this.#exchange(name, true, NOTIFY_TIMEOUT_MS).finally(() => this.#notifying.delete(name))
+      this.#notifying.set(name, exchange)
+      await exchange
+    }
+  }
+
+  async #exchange(name: string, waits: boolean, timeoutMs: number): Promise<GroupStatus | undefined> {
+    const { otherGroups, identity } = this.#deps
+    const request = { from: identity.brokerName, status: this.#ownStatus(), waits }
+    const before = this.#last.get(name)
+    try {
+      const status = await otherGroups.call(name, clusterOperations.exchangeMetadataStatus, request, timeoutMs)
+      this.received(name, status)
+      return status
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      // The group may have made contact itself in the meantime.
+      if (this.#last.get(name) === before) this.#last.set(name, undefined)
+      return undefined
+    }
+  }
+}

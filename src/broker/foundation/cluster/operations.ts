@@ -1,0 +1,112 @@
+/** The operations of the cluster-wide metadata (docs/operations/scaling.md). */
+import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import * as field from '../api/fields.ts'
+import { defineOperations, operation } from '../api/operation.ts'
+import { noPermissions, onCluster } from '../api/permissions.ts'
+import { noFields, none, strings } from '../api/shapes.ts'
+import { GroupRegistration } from './broker-groups.ts'
+import { BrokerGroupState, GroupAddresses, GroupStatus, Position, SharedRow } from './shapes.ts'
+
+const betweenGroups = { placement: 'leader', isInternal: true, permissions: noPermissions } as const
+const byAdministrator = { isPublic: true, permissions: onCluster('Update') } as const
+const target = shape({ to: field.name })
+
+export const clusterOperations = defineOperations({
+  /** The cluster as this node knows it. `clusterId` and `metadataGroup` are empty until it knows one. */
+  describeCluster: operation({
+    request: noFields,
+    result: shape({
+      clusterName: isString,
+      clusterId: isString,
+      brokerName: isString,
+      metadataGroup: isString,
+      epoch: isCount,
+      version: isCount,
+      groups: arrayOf(shape({ name: isString, state: BrokerGroupState, members: GroupAddresses.fields.members })),
+      nameServers: strings,
+      /** Groups with the same cluster name that were founded separately. Only the metadata group reports them. */
+      conflicts: strings,
+      /** Why this group takes no traffic, or accepts no cluster-wide changes although it is the metadata group. */
+      problem: maybe(isString),
+    }),
+    placement: 'node',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+
+  /** A digest of all cluster-wide rows and their owners. It is equal on all nodes that have the same `version`. */
+  digestClusterMetadata: operation({
+    request: noFields,
+    result: shape({ version: isCount, digest: isString }),
+    placement: 'node',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+
+  /** Makes `to` the metadata group. Both groups must be available. It is safe to repeat. */
+  moveMetadata: operation({
+    request: target,
+    result: none,
+    placement: 'cluster',
+    ...byAdministrator,
+    audit: ({ to }) => ['metadata group changed', { to }],
+  }),
+
+  /** Makes this group the metadata group in place of a lost one, with the newest copy that any reachable group has. */
+  takeOverMetadata: operation({
+    request: noFields,
+    result: shape({ version: isCount, unreachable: strings }),
+    placement: 'leader',
+    ...byAdministrator,
+    audit: () => ['metadata taken over by force'],
+  }),
+
+  /**
+   * Makes this group a member of the cluster of `to`, and adds its rows to that cluster. Nothing changes if some rows differ between
+   * the two, unless `force` is set: those of `to` then prevail. `differing` has the first ids of those rows.
+   */
+  mergeCluster: operation({
+    request: shape({ to: field.name, force: maybe(isBoolean) }),
+    result: shape({ isMerged: isBoolean, differing: strings, differingCount: isCount }),
+    placement: 'leader',
+    ...byAdministrator,
+    audit: (request) => ['cluster merge requested', request],
+  }),
+
+  /** `moveMetadata` for other features. */
+  handOverMetadata: operation({ request: target, result: none, ...betweenGroups, placement: 'cluster' }),
+
+  /** The receiver copies what the sender has ahead of it, and with `waits` responds only afterwards. */
+  exchangeMetadataStatus: operation({
+    request: shape({ from: field.name, status: GroupStatus, waits: isBoolean }),
+    result: GroupStatus,
+    ...betweenGroups,
+  }),
+
+  /** See `ChangeJournal.pageSince`. */
+  readMetadataChanges: operation({
+    request: shape({ stamp: field.shortText, after: field.rowKey }),
+    result: shape({ status: GroupStatus, page: maybe(shape({ rows: arrayOf(SharedRow), reached: maybe(Position) })) }),
+    ...betweenGroups,
+  }),
+
+  /** A page of all rows, in the order of their ids. */
+  readMetadataRows: operation({
+    request: shape({ clusterId: field.shortText, after: field.rowKey }),
+    result: shape({ rows: arrayOf(SharedRow), isLast: isBoolean }),
+    ...betweenGroups,
+  }),
+
+  registerBrokerGroup: operation({
+    request: shape({ clusterId: field.shortText, ...GroupRegistration.fields }),
+    result: none,
+    ...betweenGroups,
+  }),
+
+  /** `body` is a list of `SharedRow` in MessagePack. Returns the ids of those that exist with another value. */
+  importMetadataRows: operation({
+    request: shape({ clusterId: field.shortText, body: field.payload, isDryRun: isBoolean }),
+    result: strings,
+    ...betweenGroups,
+  }),
+})

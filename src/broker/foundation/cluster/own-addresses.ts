@@ -1,0 +1,38 @@
+/** Collects the addresses that a leader reports for its group. */
+import { stringOf } from '../../../lib/guards.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import { membersOf } from '../../../raft/membership/memberships.ts'
+import type { PeerServices } from '../peers/peers.ts'
+import type { BrokerGroups } from './broker-groups.ts'
+import type { GroupAddresses } from './shapes.ts'
+
+export interface OwnAddressesDeps {
+  readonly brokerGroups: Pick<BrokerGroups, 'get'>
+  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'members'> }
+  readonly peers: PeerServices
+  readonly identity: { readonly brokerName: string; readonly address: string }
+  readonly nameServers: () => readonly string[]
+}
+
+const METHOD = 'clientAddress'
+const TIMEOUT_MS = 300
+const isAddress = stringOf(1_024)
+
+export function ownAddresses(deps: OwnAddressesDeps): () => Promise<GroupAddresses> {
+  const { brokerGroups, replica, peers, identity } = deps
+  peers.handle(METHOD, () => Promise.resolve({ meta: identity.address }))
+
+  /** A member that is down keeps the address that it had. */
+  async function addressOf(id: string): Promise<string> {
+    if (id === replica.status().id) return identity.address
+    const response = await peers.sendRequest(id, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
+    if (isAddress(response?.meta)) return response.meta
+    return brokerGroups.get(identity.brokerName)?.members.find((member) => member.id === id)?.address ?? ''
+  }
+
+  return async () => {
+    const ids = membersOf(replica.status().members).toSorted()
+    const members = await Promise.all(ids.map(async (id) => ({ id, address: await addressOf(id) })))
+    return { members, nameServers: deps.nameServers().toSorted() }
+  }
+}

@@ -1,0 +1,31 @@
+import type { Clock } from '../../../lib/clock.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import type { Principal } from '../api/context.ts'
+
+/** A group's term is forgotten after this time, because a restored or recreated group starts from a lower one. */
+const SENDER_TERM_MS = 60_000
+const SENDERS_MAX = 4_096
+
+/**
+ * A follower repeats a request at the successor of a leader that does not respond. If that leader's copy reaches another group later,
+ * it could undo what the client has done since, such as committing a higher offset or changing a quota again.
+ */
+export class SenderTerms {
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  /** By broker group, the highest term in which it has passed a request on. */
+  readonly #senders = new Map<string, { readonly term: number; readonly untilMs: number }>()
+
+  constructor(clock: Pick<Clock, 'monotonicMs'>) {
+    this.#clock = clock
+  }
+
+  /** Whether a successor of the leader that passed the request on has been heard from. Otherwise records that leader's term. */
+  isSuperseded({ sender }: Principal): boolean {
+    if (sender === undefined) return false
+    const [known, nowMs] = [this.#senders.get(sender.brokerName), this.#clock.monotonicMs()]
+    if (known !== undefined && sender.term < known.term && nowMs < known.untilMs) return true
+    this.#senders.set(sender.brokerName, { term: sender.term, untilMs: nowMs + SENDER_TERM_MS })
+    evictOldest(this.#senders, SENDERS_MAX)
+    return false
+  }
+}

@@ -1,0 +1,64 @@
+/** What broker groups tell each other about the cluster-wide metadata. */
+import { arrayOf, type Guarded, isBoolean, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import * as field from '../api/fields.ts'
+
+/** A point in the history of a cluster's metadata. */
+export const Position = shape({
+  /** Chosen when the cluster is founded. */
+  clusterId: field.shortText,
+  founder: field.name,
+  /** Raised whenever the metadata group changes. The higher epoch prevails. */
+  epoch: isCount,
+  metadataGroup: field.name,
+  /** The Raft log of the metadata group. A group that was restored or has lost its data has another one. */
+  logId: field.shortText,
+  /** Raised by every change. 0 until a group has its first complete copy. */
+  version: isCount,
+  /** Identifies the last change, even if a history was lost and its versions were used again. Empty during a full copy. */
+  stamp: field.shortText,
+})
+export type Position = Guarded<typeof Position>
+
+export const GroupStatus = shape({
+  /** Absent until the group has founded or found a cluster. */
+  position: maybe(Position),
+  logId: field.shortText,
+  /** The group accepts cluster-wide changes. */
+  isSource: isBoolean,
+  /** It has recently heard from a group that does. */
+  hasSource: isBoolean,
+  /** It is alone in a cluster that was never changed, so it loses nothing by joining another. */
+  isPristine: isBoolean,
+  isRemoved: isBoolean,
+  /** The value of its option `metadataBrokerName`. */
+  configuredSource: field.name,
+})
+export type GroupStatus = Guarded<typeof GroupStatus>
+
+/** `id` is `table/key`. A deleted row has no `value`. */
+export const SharedRow = shape({ id: isString, owner: isString, value: (_value): _value is unknown => true })
+export type SharedRow = Guarded<typeof SharedRow>
+
+export const BrokerGroupState = literal('joining', 'active', 'draining', 'removed')
+export type BrokerGroupState = Guarded<typeof BrokerGroupState>
+
+/** What a group reports about itself. */
+export const GroupAddresses = shape({
+  /** `address` is the one for clients, and is empty until the member has been reachable. */
+  members: arrayOf(shape({ id: field.name, address: field.shortText }), 256),
+  nameServers: arrayOf(field.shortText, 256),
+})
+export type GroupAddresses = Guarded<typeof GroupAddresses>
+
+export const BrokerGroupRow = shape({
+  name: field.name,
+  state: BrokerGroupState,
+  /** Raised when a new group takes the name of a removed one. */
+  generation: isCount,
+  ...GroupAddresses.fields,
+})
+export type BrokerGroupRow = Guarded<typeof BrokerGroupRow>
+
+/** Where a cluster-wide change has taken effect. The `pending` groups were unreachable, and apply it when they return. */
+export const Propagation = shape({ members: arrayOf(isString), applied: arrayOf(isString), pending: arrayOf(isString) })
+export type Propagation = Guarded<typeof Propagation>

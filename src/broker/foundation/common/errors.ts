@@ -1,0 +1,146 @@
+import { defineErrors, type RaftmqError } from '../../../lib/errors.ts'
+
+/**
+ * Broker error codes. `response-codes.ts` maps each to a RocketMQ response code, and the message becomes the remark.
+ */
+export const brokerErrors = defineErrors({
+  BROKER_NOT_LEADER: {
+    doc: 'This node is not the leader of its group. Nothing was stored. Retry on the leader.',
+    retriable: true,
+  },
+  BROKER_NOT_HOLDER: {
+    doc: 'The request needs MQTT or JMS state that another broker group holds, or that is moving. Nothing was stored. Retry at the holder.',
+    retriable: true,
+  },
+  BROKER_BUSY: {
+    doc: 'Too many requests are in flight, or no quorum was available in time. Nothing was stored. Retry later.',
+    retriable: true,
+  },
+  BROKER_QUEUE_MOVED: {
+    doc: 'The queue is moving to another broker group, or has moved. Nothing was stored. Retry.',
+    retriable: true,
+  },
+  BROKER_DISK_FULL: {
+    doc: 'No quorum of the group has disk space for the request. Nothing was stored. Reads continue, and writes resume when space is freed.',
+    retriable: true,
+  },
+  BROKER_TOPIC_FULL: {
+    doc: 'The topic has reached a limit on its size, its backlog or the age of its unconsumed messages in this broker group. Nothing was stored. Retry when consumers have caught up, or raise the limit.',
+    retriable: true,
+  },
+  BROKER_DRAINING: {
+    doc: 'The broker group is being drained and accepts no new messages. Nothing was stored. Refresh the route and send to another group.',
+    retriable: true,
+  },
+  BROKER_OUTCOME_UNKNOWN: {
+    doc: 'The request was proposed, but its outcome was not known before the timeout. It may or may not have been stored.',
+    retriable: true,
+  },
+  BROKER_METADATA_UNAVAILABLE: {
+    doc: 'A cluster-wide change needs the metadata group, which is unreachable or is being replaced. Nothing was changed. Messaging is not affected.',
+    retriable: true,
+  },
+  BROKER_TIER_UNAVAILABLE: {
+    doc: 'The messages are in tiered storage, which is slow, unreachable or damaged. Nothing was skipped. Retry at the same offset; `raftmq tier status` shows the cause.',
+    retriable: true,
+  },
+  BROKER_LIMIT_EXCEEDED: {
+    doc: 'The request would exceed its owner’s share of a memory budget, or the size limit of one change. Nothing was stored. The error message names the budget and the remedy.',
+    retriable: false,
+  },
+  BROKER_MESSAGE_ILLEGAL: {
+    doc: 'A message exceeds a limit on its body, properties or batch. Nothing was stored.',
+    retriable: false,
+  },
+  BROKER_INVALID_PARAMETER: {
+    doc: 'A request parameter is invalid. The error message names it.',
+    retriable: false,
+  },
+  BROKER_UNVERIFIABLE_NODE: {
+    doc: 'A learner was not promoted, because clients would reject its certificate: it is untrusted or expired, or lacks the advertised or stable address.',
+    retriable: false,
+  },
+  BROKER_UNAUTHENTICATED: {
+    doc: 'The credentials are missing or wrong, or the user is disabled.',
+    retriable: false,
+  },
+  BROKER_NO_PERMISSION: {
+    doc: 'The permissions of the topic, consumer group or broker do not allow the request.',
+    retriable: false,
+  },
+  BROKER_TOPIC_NOT_EXIST: {
+    doc: 'The topic does not exist and cannot be created automatically by this request.',
+    retriable: false,
+  },
+  BROKER_GROUP_NOT_EXIST: {
+    doc: 'The subscription group does not exist and cannot be created automatically by this request.',
+    retriable: false,
+  },
+  BROKER_SUBSCRIPTION_NOT_EXIST: {
+    doc: 'The consumer group has no connected member that subscribes to the topic.',
+    retriable: true,
+  },
+  BROKER_SUBSCRIPTION_NOT_LATEST: {
+    doc: 'The subscription registered on this node is older than the one in the request. The next heartbeat updates it.',
+    retriable: true,
+  },
+  BROKER_SUBSCRIPTION_UNREADABLE: {
+    doc: 'The subscription expression cannot be parsed.',
+    retriable: false,
+  },
+  BROKER_FILTER_NOT_EXIST: {
+    doc: 'The SQL92 expression of the registered subscription cannot be parsed.',
+    retriable: false,
+  },
+  BROKER_NO_MESSAGE: {
+    doc: 'The receipt handle of a popped message refers to a queue offset that has no message.',
+    retriable: false,
+  },
+  BROKER_NOT_FOUND: {
+    doc: 'The requested item was not found.',
+    retriable: false,
+  },
+  BROKER_CONSUMER_OFFLINE: {
+    doc: 'No consumer of the group is connected.',
+    retriable: true,
+  },
+  BROKER_CLIENT_TIMEOUT: {
+    doc: 'A consumer did not respond to a request from the broker in time.',
+    retriable: true,
+  },
+  BROKER_UNSUPPORTED: {
+    doc: 'This version does not support the operation. The error message names it.',
+    retriable: false,
+  },
+  BROKER_ILLEGAL_OPERATION: {
+    doc: 'The operation is not allowed on its target, or no longer is. The error message gives the reason.',
+    retriable: false,
+  },
+  BROKER_REMOVED: {
+    doc: 'This node was permanently removed from its group. Its data directory cannot be used to rejoin.',
+    retriable: false,
+  },
+  BROKER_LOG_DIVERGED: {
+    doc: 'After a power loss with async flush, the group elected a leader that lacks entries this node had committed; or the node lost its tables. The node archives its data and resyncs from the leader.',
+    retriable: false,
+  },
+  BROKER_UPGRADE_REQUIRED: {
+    doc: 'The group has finalized a feature level that this build does not support. The node stops; start it with a newer build.',
+    retriable: false,
+  },
+  BROKER_REJECTED: {
+    doc: 'The request was rejected. The error message gives the reason.',
+    retriable: false,
+  },
+})
+
+export type BrokerErrorCode = Extract<keyof typeof brokerErrors.specs, string>
+
+/** Shorthand for creating a broker error: `throw brokerError('BROKER_NO_PERMISSION', message)`. */
+export function brokerError(code: BrokerErrorCode, message: string): RaftmqError<BrokerErrorCode> {
+  return brokerErrors.create(code, message)
+}
+
+export function queueMoved({ topic, queueId }: { readonly topic: string; readonly queueId: number }): Error {
+  return brokerError('BROKER_QUEUE_MOVED', `queue ${queueId} of topic ${topic} is moving between broker groups; retry`)
+}

@@ -1,0 +1,159 @@
+/** Interfaces for proposing Raft entries and applying them to replicated tables. */
+import type { MessagesDraft } from '../../../message/batch-draft.ts'
+import type { Exemption, Growth, TableBudget } from './budgets.ts'
+
+/** The result of a successful send. */
+export interface Stored {
+  readonly queueOffset: number
+  /** Byte offset of the record in the CommitLog. */
+  readonly offset: number
+  readonly storeTimestampMs: number
+  /** The Raft index of the entry that contains the record. */
+  readonly index: number
+}
+
+/**
+ * When a send is acknowledged:
+ * - `written`: after the leader's local write (`early-acks.ts`).
+ * - `byMode`: according to the group's durability mode.
+ * - `applied`: after apply, in every mode. Used for half messages, which END_TRANSACTION looks up right afterwards.
+ */
+export type AckWhen = 'written' | 'byMode' | 'applied'
+
+/** What the `sends` table records about a request, in the entry that holds its records (`deduplication`). */
+export interface SendReceipt {
+  readonly value: unknown
+  /** Who is charged for it. */
+  readonly owner?: string | undefined
+  /** Its estimated size in the log. */
+  readonly bytes: number
+  /**
+   * The queues that its delayed and transactional messages will reach. They must be open, because what is known about a queue's sends
+   * moves with it, and a later receipt would stay behind.
+   */
+  readonly destinations?: readonly { readonly topic: string; readonly queueId: number }[]
+  /** Called once: after the entry is applied, or when this leader can no longer commit it. */
+  resolved(): void
+}
+
+/** Proposes Raft entries. Every change to replicated state goes through this interface. */
+export interface Proposals {
+  /**
+   * The error that `records` would return now for a proposal of at least `bytes`, such as `BROKER_NOT_LEADER` or
+   * `BROKER_BUSY`. Call it before decoding a request, so that an overloaded node sheds load cheaply. Capacity is shared
+   * between owners (`ownerOf`); the default is the broker itself.
+   */
+  admissionError(bytes: number, owner?: string): Error | undefined
+  /**
+   * Appends the records of `drafts` (one or more, consecutive in their queue) as one entry. Calls `done` with either an
+   * error or the results, at the point selected by `when` (by default, per the group's durability mode).
+   * Errors: `BROKER_NOT_LEADER` and `BROKER_BUSY` (not stored), `BROKER_OUTCOME_UNKNOWN` (possibly stored).
+   */
+  records(
+    drafts: readonly MessagesDraft[],
+    done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
+    when?: AckWhen,
+    receipt?: SendReceipt,
+    owner?: string,
+  ): void
+  /** Appends a table command and resolves with its result after it is committed and applied, in every mode. Also rejects with `BROKER_LIMIT_EXCEEDED`. */
+  command(command: Command): Promise<unknown>
+  /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
+  commandWithRecords(
+    command: Command,
+    drafts: readonly MessagesDraft[],
+    receipt?: SendReceipt,
+    owner?: string,
+  ): Promise<readonly Stored[]>
+}
+
+/**
+ * A change to a replicated table, stored in the log as the MessagePack array `[table, operation, ...arguments]`.
+ * Applying it depends only on its arguments and the tables, so every replica gets the same result.
+ */
+export interface Command {
+  readonly table: string
+  readonly op: string
+  readonly args: readonly unknown[]
+  /** Who is charged for what the command adds (`ownerOf`). Without one, rows keep their owner and new ones are the broker's. */
+  readonly owner?: string | undefined
+  /**
+   * Set only on commands in the log: the arguments of the `stored` operation of the `sends` table, applied after this command.
+   */
+  readonly receipts?: readonly unknown[] | undefined
+}
+
+export const chargedTo = (owner: string, command: Command): Command => ({ ...command, owner })
+
+/** The entry whose command is being applied. */
+export interface AppliedAt {
+  readonly timestampMs: number
+  /** Valid only during the call. */
+  readonly frame?: Buffer
+}
+
+export interface TopicQueueCount {
+  readonly topicName: string
+  readonly readQueueNums: number
+}
+
+/** The groups whose offsets in a deleted topic restart at 0, and the number of its queues. */
+export interface TopicReaders {
+  readonly readers: readonly string[]
+  readonly queues: number
+}
+
+/** Changes in other tables. Each is reported while its entry is applied, so the reaction must be deterministic too. */
+export interface TableListener {
+  topicChanged?(row: TopicQueueCount, previous: TopicQueueCount | undefined): void
+  /** At most how much `topicChanged` would add. */
+  growthOfTopic?(row: TopicQueueCount, previous: TopicQueueCount | undefined): Growth
+  forgetTopic?(topic: string, readers: TopicReaders): void
+  /** The queue was emptied (`restartQueueCommand`), and its next message gets `queueOffset`. */
+  queueRestarted?(start: { readonly topic: string; readonly queueId: number; readonly queueOffset: number }): void
+  forgetGroup?(group: string, withOffsets: boolean): void
+  offsetReset?(queue: { readonly topic: string; readonly group: string; readonly queueId: number }): void
+}
+
+/** Whether any table closes the queue. A closed queue takes no messages, and delivers none to POP consumers. */
+export type IsQueueClosed = (topic: string, queueId: number) => boolean
+
+/** The rows of a cluster-wide table, as they are copied between broker groups (`RowTable.share`). */
+export interface SharedRows {
+  readonly budgetName: string | undefined
+  /** Up to `count` keys in ascending order. */
+  keysAfter(after: string | undefined, count: number): string[]
+  /** The encoded row, or undefined. */
+  read(key: string): unknown
+  /** Throws unless `value` is an encoded row. */
+  decode(value: unknown, key: string): unknown
+  /** Sets a row, or deletes it if `value` is undefined. */
+  write(key: string, value: unknown): void
+  onChange(listener: (key: string) => void): void
+}
+
+/** One table of the replicated state machine. */
+export interface ReplicatedTable extends TableListener {
+  readonly name: string
+  readonly budget: TableBudget | Exemption
+  /** Only the metadata group applies this table's commands, and the other groups cache its rows (`broker/foundation/cluster`). */
+  readonly clusterWide?: SharedRows
+  /** Called once, with the tables of all features and a function that returns the feature level of each. */
+  tablesCreated?(tables: readonly ReplicatedTable[], levelOf: (table: string) => number): void
+  /** The feature level of a command that is newer than its table. */
+  featureLevelOf?(op: string, args: readonly unknown[]): number
+  /** Whether the table says that a queue is not served here, because it is moving between groups or lives in another. */
+  closesQueue?(topic: string, queueId: number): boolean
+  /** The error for any record of a topic that takes only copies from another cluster. */
+  refusesRecords?(topic: string): Error | undefined
+  /** Whether another cluster is taking over the consumers of the topic, so that their state must not change. */
+  isFenced?(topic: string): boolean
+  /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
+  apply(op: string, args: readonly unknown[], at: AppliedAt): unknown
+  /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
+  takeChanges(): ReadonlyMap<string, unknown>
+  /** All rows in key order, for full snapshots and digests. */
+  rows(): Iterable<readonly [key: string, value: unknown]>
+  /** Replaces the table's contents with `rows`. */
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void
+}

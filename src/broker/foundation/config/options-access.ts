@@ -1,0 +1,76 @@
+/** Access control options (RocketMQ AuthConfig), included in `options-table.ts`. */
+import { clusterSecretOptions } from '../../../lib/cluster-secret.ts'
+import { option, optional } from '../../../lib/options.ts'
+import { boolean, string, stringList, type TextType } from '../../../lib/value-types.ts'
+import { SessionCredentials, decoded, userOption } from '../../../net/user-option.ts'
+
+const requestCodes = stringList('comma-separated numbers', (code) => /^\d+$/.test(code))
+
+const credentials: TextType<{ readonly accessKey: string; readonly secretKey: string }> = {
+  allowed: '{"accessKey":"…","secretKey":"…"}',
+  fromText(text) {
+    const { accessKey = '', secretKey = '' } = decoded(SessionCredentials, text) ?? {}
+    return accessKey.trim() === '' || secretKey.trim() === '' ? undefined : { accessKey, secretKey }
+  },
+  toText: (value) => JSON.stringify(value),
+}
+
+export const accessOptions = {
+  authenticationEnabled: option(boolean, {
+    default: false,
+    scope: 'group',
+    doc: 'Requires every client request to be signed by a user (docs/operations/security.md).',
+  }),
+  authorizationEnabled: option(boolean, {
+    default: false,
+    scope: 'group',
+    doc: 'Checks the permissions of users other than super users. Without authenticationEnabled, the user name in a request is trusted without verification.',
+  }),
+  initAuthenticationUser: userOption({
+    scope: 'group',
+    doc: 'The initial super user, created if it does not exist.',
+  }),
+  innerClientAuthenticationCredentials: optional(credentials, {
+    isSecret: true,
+    scope: 'group',
+    doc: 'Credentials of an internal super user. Slaves use them to connect to their master, and so does a RocketMQ proxy configured with the same value.',
+  }),
+  authenticationWhitelist: option(requestCodes, {
+    default: [],
+    defaultDoc: 'none',
+    scope: 'group',
+    doc: 'Comma-separated request codes that are exempt from authentication.',
+  }),
+  authorizationWhitelist: option(requestCodes, {
+    default: [],
+    defaultDoc: 'none',
+    scope: 'group',
+    doc: 'Comma-separated request codes that are exempt from authorization.',
+  }),
+  ...clusterSecretOptions,
+  raftPeerSecretRequired: option(boolean, {
+    default: true,
+    doc: 'Rejects peers without the cluster secret, if one is set. Disable it only while rolling out a secret to a running group (docs/operations/security.md).',
+  }),
+  exposeUserPasswords: option(boolean, {
+    default: false,
+    doc: 'AUTH_GET_USER and AUTH_LIST_USER return passwords to super users. Needed to copy users, and by the RocketMQ proxy. Cannot be set remotely.',
+  }),
+  aclEnable: option(boolean, {
+    default: false,
+    scope: 'group',
+    doc: 'Enforces ACL 1.0 from aclFile (docs/operations/security.md). The node does not start if that is missing or invalid.',
+  }),
+  aclFile: option(string, {
+    default: '',
+    defaultDoc: '`conf/acl/` and `conf/plain_acl.yml` in `$ROCKETMQ_HOME`',
+    doc: 'The ACL 1.0 file, or a directory of such files. Reloaded when it changes.',
+  }),
+} as const
+
+/** Whether any client request can be rejected for missing credentials or permissions. */
+export function controlsAccess(
+  options: Readonly<Record<'authenticationEnabled' | 'authorizationEnabled' | 'aclEnable', boolean>>,
+): boolean {
+  return options.authenticationEnabled || options.authorizationEnabled || options.aclEnable
+}

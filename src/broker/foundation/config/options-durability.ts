@@ -1,0 +1,50 @@
+/** Options that control when a send is acknowledged and bound the loss window (`docs/concepts/durability.md`). */
+import { option } from '../../../lib/options.ts'
+import { boolean, integer, oneOf } from '../../../lib/value-types.ts'
+
+const KiB = 1024
+const MiB = 1024 * KiB
+
+export const durability = {
+  flushDiskType: option(oneOf(['SYNC_FLUSH', 'ASYNC_FLUSH']), {
+    default: 'SYNC_FLUSH',
+    scope: 'group',
+    isLive: true,
+    doc: 'When a replica counts an entry as stored: after fsync (SYNC_FLUSH), or after the write, within maxUnflushedBytes and maxUnflushedMs (ASYNC_FLUSH). The file sets only the initial value of a new group; change it with `raftmq mode`.',
+  }),
+  raftReplication: option(oneOf(['sync', 'async']), {
+    default: 'sync',
+    scope: 'group',
+    isLive: true,
+    doc: 'When a send is acknowledged: after a majority has stored it (sync), or after the leader has, within maxUnreplicatedBytes and maxUnreplicatedMs (async). The file sets only the initial value of a new group; change it with `raftmq mode`.',
+  }),
+  raftFlushWhenPeerDown: option(boolean, {
+    default: true,
+    scope: 'group',
+    doc: 'With ASYNC_FLUSH, falls back to SYNC_FLUSH while a member is down and one more failure would lose the quorum.',
+  }),
+  maxUnflushedBytes: option(integer(64 * KiB), {
+    default: 64 * MiB,
+    scope: 'group',
+    doc: 'With ASYNC_FLUSH, the maximum bytes written but not yet fsynced. At the limit, acknowledgements wait for fsync.',
+  }),
+  maxUnflushedMs: option(integer(10, 60_000), {
+    default: 500,
+    scope: 'group',
+    doc: 'With ASYNC_FLUSH, the maximum age of data not yet fsynced. If unset, a shorter flushIntervalCommitLog or flushCommitLogThoroughInterval lowers it.',
+  }),
+  maxUnreplicatedBytes: option(integer(64 * KiB), {
+    default: 64 * MiB,
+    scope: 'group',
+    doc: 'With raftReplication=async, the maximum bytes acknowledged but not yet committed. At the limit, acknowledgements wait for the commit.',
+  }),
+  maxUnreplicatedMs: option(integer(10, 60_000), {
+    default: 1000,
+    scope: 'group',
+    doc: 'With raftReplication=async, the maximum age of an acknowledged but uncommitted send.',
+  }),
+  slowDiskLimitMs: option(integer(1), {
+    default: 500,
+    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for 2 seconds.',
+  }),
+} as const

@@ -1,0 +1,43 @@
+/** Limits on the state that clients create (`limits/ledger.ts`). */
+import { option } from '../../../lib/options.ts'
+import { integer } from '../../../lib/value-types.ts'
+
+const MiB = 1024 * 1024
+
+export const limitOptions = {
+  maxStateBytes: option(integer(MiB), {
+    default: 192 * MiB,
+    scope: 'group',
+    isLive: true,
+    doc: 'Memory for the replicated state that clients create, such as topics, offsets, locks and MQTT sessions. The budget of each table is a fraction of it (docs/operations/limits.md).',
+  }),
+  maxOwnerSharePercent: option(integer(1, 100), {
+    default: 66,
+    scope: 'group',
+    isLive: true,
+    doc: 'How much of a budget one user (without authentication, one address) may hold, in percent of what the others leave. Lower it if there are many tenants.',
+  }),
+  maxCompactedBytes: option(integer(0), {
+    default: 0,
+    scope: 'group',
+    isLive: true,
+    doc: "Size of the messages in all compacted topics, which never expire. It is shared between the topics' owners like maxStateBytes, and sends beyond it are rejected. 0 means a quarter of the leader's CommitLog disk.",
+  }),
+  maxLogicalQueueBytes: option(integer(0), {
+    default: 192 * MiB,
+    scope: 'group',
+    isLive: true,
+    doc: "Memory for the keys of lite topics and the light message queues that have messages, at 80 bytes plus the length of each. It is shared between the topics' owners like maxStateBytes, and sends that would create more are rejected.",
+  }),
+  compactionScheduleInternal: option(integer(1_000), {
+    default: 900_000,
+    scope: 'group',
+    isLive: true,
+    doc: 'Interval between compactions, in milliseconds. Younger messages are not compacted, so a consumer that lags less than this receives every message.',
+  }),
+  maxOffsetMapSize: option(integer(100, 2 ** 31), {
+    default: 32 * MiB,
+    isLive: true,
+    doc: 'Memory for the keys of one compaction pass, at 25 bytes per key. A queue with more new keys needs several passes. In RocketMQ the default is 100 MiB.',
+  }),
+} as const

@@ -1,0 +1,217 @@
+/** Topic, consumer group and message options, included in `options-table.ts`. */
+import { option } from '../../../lib/options.ts'
+import { boolean, integer, oneOf, type TextType } from '../../../lib/value-types.ts'
+import { topicName } from './options-values.ts'
+
+const KiB = 1024
+const MiB = 1024 * KiB
+
+const permission: TextType<number> = {
+  allowed: '2 (write), 4 (read) or 6 (both)',
+  // Bit 0 is PERM_INHERIT, which does not apply to a broker.
+  fromText: (text) => (/^\+?0*[2-7]$/.test(text) ? Number(text) & 6 : undefined),
+  toText: String,
+}
+
+export const messageOptions = {
+  maxMessageSize: option(integer(1, 12 * MiB), {
+    default: 4 * MiB,
+    scope: 'group',
+    isLive: true,
+    doc: 'Maximum size in bytes of a message body or a whole batch.',
+  }),
+  maxInFlightBytes: option(integer(64 * KiB), {
+    default: 32 * MiB,
+    doc: 'Maximum bytes of accepted requests awaiting their outcome. Above it, sends are rejected with SYSTEM_BUSY. One user gets 80%.',
+  }),
+  maxConnectionBufferBytes: option(integer(20 * MiB), {
+    default: 96 * MiB,
+    doc: 'Memory budget for partial frames and unsent responses across all client connections. Above half of it, large frames are delayed and pulls return less data. Above the limit, the connections using the most memory are closed.',
+  }),
+  deduplicationMaxKeys: option(integer(1_000, 10_000_000), {
+    default: 250_000,
+    scope: 'group',
+    isLive: true,
+    doc: 'Maximum number of messages in the deduplication windows of all topics, at about 250 bytes of memory each. Above it, the oldest messages of the topic with the most are forgotten early.',
+  }),
+  brokerFastFailureEnable: option(boolean, {
+    default: true,
+    doc: 'Rejects a send immediately with SYSTEM_BUSY if it is expected to wait longer than waitTimeMillsInSendQueue.',
+  }),
+  waitTimeMillsInSendQueue: option(integer(10, 60_000), {
+    default: 200,
+    doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY.',
+  }),
+  proposalTimeoutMs: option(integer(100, 60_000), {
+    default: 2500,
+    doc: 'Time after which a send gets a response even if its outcome is unknown, and after which a follower stops waiting for the leader to answer a forwarded request. Keep it below the 3 s timeout of stock clients.',
+  }),
+  autoCreateTopicEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    isLive: true,
+    doc: 'Creates a topic on the first send to it, using TBW102 as the template.',
+  }),
+  autoCreateSubscriptionGroup: option(boolean, {
+    default: true,
+    scope: 'group',
+    isLive: true,
+    doc: 'Creates a consumer group when its first member connects or a proxy requests it.',
+  }),
+  defaultTopicQueueNums: option(integer(1, 1024), {
+    default: 8,
+    scope: 'group',
+    doc: 'Number of queues in TBW102, which is also the maximum for automatically created topics.',
+  }),
+  clusterTopicEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    doc: 'Enables the topic named after the cluster.',
+  }),
+  brokerTopicEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    doc: 'Enables the topic named after the broker.',
+  }),
+  traceTopicEnable: option(boolean, { default: false, scope: 'group', doc: 'Creates the message trace topic.' }),
+  msgTraceTopicName: option(topicName, {
+    default: 'RMQ_SYS_TRACE_TOPIC',
+    scope: 'group',
+    doc: 'Name of the message trace topic.',
+  }),
+  reviveQueueNum: option(integer(1, 1024), {
+    default: 8,
+    scope: 'group',
+    doc: 'Number of queues in the topic rmq_sys_REVIVE_LOG.',
+  }),
+  brokerPermission: option(permission, {
+    default: 6,
+    scope: 'group',
+    isLive: true,
+    doc: 'RocketMQ permission bits of this broker group: 4 allows reads and 2 allows writes.',
+  }),
+  enablePropertyFilter: option(boolean, {
+    default: false,
+    scope: 'group',
+    isLive: true,
+    doc: 'Allows consumers to filter with SQL92 expressions on message properties. When disabled, such requests fail with SYSTEM_ERROR, as in RocketMQ.',
+  }),
+  enableScriptFilter: option(boolean, {
+    default: false,
+    scope: 'group',
+    isLive: true,
+    doc: 'Allows consumer groups to register a JavaScript predicate that runs in a sandbox on the broker. When disabled, groups that have one receive their messages unfiltered.',
+  }),
+  scriptFilterTimeoutMs: option(integer(10, 5_000), {
+    default: 100,
+    scope: 'group',
+    isLive: true,
+    doc: 'Time limit of a script filter for one message. A message on which the filter exceeds it is delivered.',
+  }),
+  scriptFilterMemoryBytes: option(integer(16 * MiB, 256 * MiB), {
+    default: 32 * MiB,
+    scope: 'group',
+    doc: 'Memory of one script filter, including about 6 MiB for the interpreter. Each thread keeps up to 32 filters loaded.',
+  }),
+  scriptFilterThreads: option(integer(2, 64), {
+    default: 2,
+    doc: 'Maximum number of threads that run script filters. Filters that exceed their limits share one of them.',
+  }),
+  enableRetryTopicV2: option(boolean, {
+    default: false,
+    scope: 'group',
+    doc: 'Always write POP retries to %RETRY%group+topic. When false they go to %RETRY%group_topic, unless another group shares that name. Both are read.',
+  }),
+  popInflightMessageThreshold: option(integer(1), {
+    default: 10_000,
+    scope: 'group',
+    doc: 'Maximum number of unacknowledged popped messages per consumer group and queue. At the limit, POP returns no new messages.',
+  }),
+  orderedPopHolderTimeoutMs: option(integer(2_000), {
+    default: 2_500,
+    scope: 'group',
+    doc: 'How long a gRPC FIFO push consumer has to reach another gateway after the loss of its own. Then its messages are delivered again. A higher value means fewer duplicates, but longer stalls.',
+  }),
+  popFromRetryProbability: option(integer(0, 100), {
+    default: 20,
+    scope: 'group',
+    doc: 'Percentage of POP requests that check messages due for redelivery first. The others check them last.',
+  }),
+  popFromRetryProbabilityForPriority: option(integer(0, 100), {
+    default: 0,
+    scope: 'group',
+    doc: 'Replaces popFromRetryProbability for POP requests that follow the priorities of a PRIORITY topic.',
+  }),
+  priorityOrderAsc: option(boolean, {
+    default: true,
+    scope: 'group',
+    doc: 'Makes 0 the lowest priority of a PRIORITY topic. When disabled, 0 is the highest.',
+  }),
+  useSeparateRetryQueue: option(boolean, {
+    default: false,
+    scope: 'group',
+    doc: 'Gives each queue its own POP retry queue, so that redeliveries keep their priority among themselves.',
+  }),
+  serverLoadBalancerEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    doc: 'Divides queues among consumers that send QUERY_ASSIGNMENT. When disabled, each gets all queues.',
+  }),
+  defaultMessageRequestMode: option(oneOf(['PULL', 'POP']), {
+    default: 'PULL',
+    scope: 'group',
+    doc: 'Request mode of consumers that use QUERY_ASSIGNMENT, unless SET_MESSAGE_REQUEST_MODE set one for the group and topic.',
+  }),
+  defaultPopShareQueueNum: option(integer(-1), {
+    default: -1,
+    scope: 'group',
+    doc: 'In POP mode, the number of other consumers whose queues each consumer also reads. With 0 or less, every consumer reads all queues.',
+  }),
+  useServerSideResetOffset: option(boolean, {
+    default: true,
+    scope: 'group',
+    isLive: true,
+    doc: 'An offset reset (INVOKE_BROKER_TO_RESET_OFFSET) updates the committed offsets on the broker, whether or not consumers are online.',
+  }),
+  storeReplyMessageEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    isLive: true,
+    doc: 'Also stores request-reply responses in the topic <cluster>_REPLY_TOPIC.',
+  }),
+  longPollingEnable: option(boolean, {
+    default: true,
+    isLive: true,
+    doc: 'Holds a pull that finds no messages for as long as the consumer allows. When disabled, it is held for shortPollingTimeMills.',
+  }),
+  maxHeldPulls: option(integer(1), {
+    default: 200_000,
+    doc: 'Maximum number of held long-polling pulls. Further pulls are rejected with SYSTEM_BUSY, and clients retry after at least a second.',
+  }),
+  shortPollingTimeMills: option(integer(1, 60_000), {
+    default: 1000,
+    isLive: true,
+    doc: 'How long an empty pull is held when longPollingEnable is false.',
+  }),
+  notifyConsumerIdsChangedEnable: option(boolean, {
+    default: true,
+    isLive: true,
+    doc: 'Sends NOTIFY_CONSUMER_IDS_CHANGED to consumers when a member joins or leaves their group, and after a leader change.',
+  }),
+  maxTransferBytesOnMessageInMemory: option(integer(KiB, 15 * MiB), {
+    // Clients accept frames of up to 16 MiB, including the header.
+    default: 4 * MiB,
+    isLive: true,
+    doc: 'Maximum bytes in a pull response. A single message is always returned, even if it is larger.',
+  }),
+  maxTransferCountOnMessageInMemory: option(integer(1, 65_536), {
+    default: 8192,
+    isLive: true,
+    doc: 'Maximum number of messages in a pull response, regardless of the requested batch size.',
+  }),
+  defaultQueryMaxNum: option(integer(1, 10_000), {
+    default: 32,
+    isLive: true,
+    doc: 'Maximum number of messages returned by a query for a unique id. Values above 64 are treated as 64.',
+  }),
+} as const

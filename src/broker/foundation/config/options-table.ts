@@ -1,0 +1,236 @@
+/**
+ * The supported broker properties. Keys shared with RocketMQ keep its names, units and defaults, except that
+ * flushDiskType defaults to SYNC_FLUSH.
+ */
+import { host } from '../../../lib/hosts.ts'
+import { option, optional } from '../../../lib/options.ts'
+import { boolean, integer, matching, oneOf, port, string } from '../../../lib/value-types.ts'
+import { accessOptions } from './options-access.ts'
+import { durability } from './options-durability.ts'
+import { defaultRaftConfig } from '../../../raft/protocol/config.ts'
+import { amqpOptions } from './options-amqp.ts'
+import { discoveryOptions } from './options-discovery.ts'
+import { grpcOptions, remotingProxyOptions } from './options-grpc.ts'
+import { limitOptions } from './options-limits.ts'
+import { mqttOptions } from './options-mqtt.ts'
+import { messageOptions } from './options-messages.ts'
+import { metricsOptions } from '../../../net/metrics/options.ts'
+import { slaveOptions } from './options-slaves.ts'
+import { clientPortOptions } from '../../../net/tls/options.ts'
+import { liteOptions } from './options-lite.ts'
+import { timedOptions } from './options-timed.ts'
+import {
+  address,
+  addresses,
+  advertisedHost,
+  dialAddresses,
+  hours,
+  name,
+  NODE_ID,
+  peerAddresses,
+} from './options-values.ts'
+import { tierOptions } from './options-tier.ts'
+
+const KiB = 1024
+const MiB = 1024 * KiB
+const GiB = 1024 * MiB
+const raft = defaultRaftConfig
+
+const identity = {
+  brokerClusterName: option(name, {
+    default: 'DefaultCluster',
+    scope: 'group',
+    doc: 'Cluster name shown in routes and admin tools.',
+  }),
+  brokerName: optional(name, {
+    defaultDoc: 'the host name',
+    scope: 'group',
+    doc: 'Name of the broker group as seen by producers and consumers.',
+  }),
+  brokerId: option(integer(-1), {
+    default: 0,
+    doc: '0 for a master, and a positive number for a slave. In a Raft group the leader registers as 0, and a follower as the number in its node id plus 1.',
+  }),
+  brokerRole: option(oneOf(['ASYNC_MASTER', 'SYNC_MASTER', 'SLAVE']), {
+    default: 'ASYNC_MASTER',
+    doc: 'Role in a master/slave deployment. A master is never replaced automatically, a SLAVE replicates its master, and a SYNC_MASTER waits for its slaves before acknowledging. Ignored with enableDLegerCommitLog.',
+  }),
+} as const
+
+const network = {
+  listenPort: option(port, { default: 10_911, doc: 'Port for client connections.' }),
+  vipChannel: option(boolean, {
+    default: true,
+    doc: 'Also accepts clients on listenPort − 2, if that port is free. The RocketMQ dashboard and old Java clients use it as the VIP channel.',
+  }),
+  bindAddress: optional(host, {
+    defaultDoc: '`0.0.0.0`, or `::` if brokerIP1 or the address of this node in dLegerPeers is IPv6',
+    doc: 'Address to listen on for clients and peers.',
+  }),
+  brokerIP1: optional(advertisedHost, {
+    defaultDoc: 'bindAddress if it is a specific address, otherwise the first address of this machine',
+    doc: 'Host advertised to clients. Message ids contain its IP address, so a host name must resolve at start-up.',
+  }),
+  raftAdvertisedPort: optional(port, {
+    defaultDoc: 'listenPort',
+    doc: 'Port advertised to clients, if it differs from listenPort (NAT, proxies).',
+  }),
+  stableAddress: optional(address, {
+    scope: 'group',
+    doc: 'Address of a load balancer in front of all nodes of the Raft group. Routes show it to stock clients as the master, so they need no route refresh after a failover (docs/operations/failover.md).',
+  }),
+  healthCheckPort: optional(port, {
+    doc: 'Port on bindAddress for the HTTP checks of a load balancer: `/health` and `/leader`.',
+  }),
+  namesrvAddr: optional(addresses, {
+    defaultDoc: 'the `NAMESRV_ADDR` environment variable',
+    doc: 'Name servers to register with, such as `a:9876;b:9876`.',
+  }),
+  ...discoveryOptions,
+  serverChannelMaxIdleTimeSeconds: option(integer(1, 86_400), {
+    default: 120,
+    doc: 'Idle time after which a client connection is closed.',
+  }),
+  channelExpiredTimeout: option(integer(1000), {
+    default: 120_000,
+    doc: 'Milliseconds without a heartbeat after which a client is unregistered.',
+  }),
+  registerNameServerPeriod: option(integer(10_000, 60_000), {
+    default: 30_000,
+    doc: 'Interval in milliseconds between periodic name server registrations.',
+  }),
+  registerBrokerTimeoutMills: option(integer(100), { default: 24_000, doc: 'Timeout for a name server registration.' }),
+} as const
+
+const group = {
+  enableDLegerCommitLog: option(boolean, {
+    default: false,
+    scope: 'group',
+    doc: 'Runs the node as a member of the Raft group in dLegerPeers. Otherwise it is a master or slave (see brokerRole).',
+  }),
+  dLegerGroup: optional(name, {
+    defaultDoc: 'brokerName',
+    scope: 'group',
+    doc: 'Name of the Raft group. Peers with a different name are rejected.',
+  }),
+  dLegerPeers: optional(peerAddresses, {
+    scope: 'group',
+    doc: 'Initial members of a new group, with their peer addresses.',
+  }),
+  dLegerSelfId: optional(matching(NODE_ID, 'an id such as n0'), {
+    defaultDoc: 'the only member with the host name or an address of this machine',
+    doc: 'The id of this node in dLegerPeers.',
+  }),
+  preferredLeaderId: optional(matching(/^n\d{1,9}(;n\d{1,9})*;?$/, 'semicolon-separated ids such as n0;n1'), {
+    doc: 'Preferred leaders, in order. Leadership is transferred to the first one that is caught up.',
+  }),
+  raftBalanceLeaders: option(boolean, {
+    default: false,
+    isLive: true,
+    doc: 'Transfers leadership to a member whose host has at least two leaders fewer. Set it in all groups that share hosts.',
+  }),
+  raftListen: optional(address, {
+    defaultDoc: 'bindAddress and the port in dLegerPeers',
+    doc: 'Address to listen on for peers, if it differs from dLegerPeers.',
+  }),
+  raftPeerAddresses: option(dialAddresses, {
+    default: [],
+    defaultDoc: 'as in dLegerPeers',
+    doc: 'Addresses this node uses to connect to peers, if they differ from dLegerPeers, such as `n1=127.0.0.1:7001;…`.',
+  }),
+  raftHeartbeatMs: option(integer(10), {
+    default: raft.heartbeatMs,
+    doc: 'Interval between heartbeats from an idle leader.',
+  }),
+  raftElectionTimeoutMinMs: option(integer(20), {
+    default: raft.electionTimeoutMinMs,
+    doc: 'Lower bound of the randomized election timeout. A follower starts an election after this long without contact from a leader.',
+  }),
+  raftElectionTimeoutMaxMs: option(integer(20), {
+    default: raft.electionTimeoutMaxMs,
+    doc: 'Upper bound of the randomized election timeout.',
+  }),
+  raftSpareDelayMs: option(integer(0, 100), {
+    default: raft.spareDelayMs,
+    doc: 'With sync flush, how long a busy leader batches entries for voters outside the fastest majority. 0 sends to all voters immediately.',
+  }),
+} as const
+
+const store = {
+  storePathRootDir: optional(string, { defaultDoc: '`~/store`', doc: 'Data directory of this node.' }),
+  storePathCommitLog: optional(matching(/^[^,]+$/, 'a single directory'), {
+    defaultDoc: '`commitlog` under storePathRootDir',
+    doc: 'Directory of the CommitLog.',
+  }),
+  mappedFileSizeCommitLog: option(integer(64 * KiB, 4 * GiB), {
+    default: GiB,
+    doc: 'Size of a CommitLog segment in bytes. It may differ between nodes, because followers use the segment boundaries of the leader.',
+  }),
+  deleteWhen: option(hours, {
+    default: [4],
+    isLive: true,
+    doc: 'Hours of the day, in local time, at which expired segments are deleted.',
+  }),
+  fileReservedTime: option(integer(0, 876_000), {
+    default: 72,
+    isLive: true,
+    doc: 'Hours to retain a segment after its last write.',
+  }),
+  diskMaxUsedSpaceRatio: option(integer(10, 95), {
+    default: 75,
+    isLive: true,
+    doc: 'Disk usage percentage above which expired segments are deleted without waiting for deleteWhen.',
+  }),
+  diskSpaceCleanForciblyRatio: option(integer(30, 99), {
+    default: 85,
+    isLive: true,
+    doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable). A full disk on one node does not trigger this if a quorum can write without it.',
+  }),
+  cleanFileForciblyEnable: option(boolean, {
+    default: true,
+    isLive: true,
+    doc: 'Allows deleting unexpired segments when disk usage exceeds diskSpaceCleanForciblyRatio.',
+  }),
+  tailCacheBytes: option(integer(64 * KiB), {
+    // Covers one client's in-flight bytes. With less, entries are evicted before they are applied and must be reread.
+    default: 8 * MiB,
+    doc: 'Bytes at the end of the CommitLog cached in memory for followers and caught-up consumers.',
+  }),
+} as const
+
+export const brokerOptionTable = {
+  ...identity,
+  ...network,
+  ...group,
+  ...slaveOptions,
+  ...clientPortOptions,
+  'tls.enable': option(boolean, {
+    default: false,
+    doc: 'Uses TLS for outbound connections to name servers and peers. Implied by tls.server.mode=enforcing.',
+  }),
+  configBlackList: option(string, {
+    default: '',
+    doc: 'Semicolon-separated keys that UPDATE_BROKER_CONFIG must not change.',
+  }),
+  ...durability,
+  ...store,
+  ...messageOptions,
+  ...timedOptions,
+  ...liteOptions,
+  ...tierOptions,
+  ...limitOptions,
+  ...metricsOptions,
+  enableProxy: option(boolean, {
+    default: false,
+    doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',
+  }),
+  ...grpcOptions,
+  remotingListenPort: optional(port, {
+    defaultDoc: 'not set; 8080 with `--enable-proxy`, if that port is free',
+    doc: 'With enableProxy, a port for remoting clients that use this node as their proxy.',
+  }),
+  ...remotingProxyOptions,
+  ...mqttOptions,
+  ...amqpOptions,
+  ...accessOptions,
+} as const

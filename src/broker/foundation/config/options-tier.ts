@@ -1,0 +1,37 @@
+/** Options of tiered storage (docs/operations/retention.md). */
+import { option, optional } from '../../../lib/options.ts'
+import { integer, type TextType } from '../../../lib/value-types.ts'
+import { parseStoreUrl } from '../../../object-store/location.ts'
+
+const MiB = 1024 * 1024
+
+const storeUrl: TextType<string> = {
+  allowed:
+    'the path of a directory, or s3://BUCKET/PREFIX with the optional parameters endpoint and region, without credentials',
+  fromText(text) {
+    try {
+      parseStoreUrl(text)
+      return text
+    } catch {
+      return undefined
+    }
+  },
+  toText: String,
+}
+
+export const tierOptions = {
+  tierUrl: optional(storeUrl, {
+    doc: 'Object store for the topics whose maximum age exceeds fileReservedTime: `s3://bucket/prefix`, or a directory that all members share. All members must reach the same store.',
+  }),
+  tierCacheBytes: option(integer(MiB), {
+    default: 16 * MiB,
+    isLive: true,
+    doc: 'Memory for reads from tiered storage. Raise it by about 256 KiB for each queue beyond 64 that is replayed at the same time.',
+  }),
+  tierBackupHoldHours: option(integer(0, 876_000), {
+    default: 168,
+    scope: 'group',
+    isLive: true,
+    doc: 'Hours after a backup for which the objects that it refers to are not deleted from tiered storage. Set it to the time for which you keep backups.',
+  }),
+} as const

@@ -1,0 +1,69 @@
+/** Options for delayed, timer and transactional messages. */
+import { option } from '../../../lib/options.ts'
+import { boolean, integer } from '../../../lib/value-types.ts'
+import { delays } from './options-values.ts'
+
+export const timedOptions = {
+  messageDelayLevel: option(delays, {
+    default: '1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h'.split(' ').map(delayOf),
+    scope: 'group',
+    doc: 'Space-separated delays for delay levels 1, 2 and so on.',
+  }),
+  timerWheelEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    isLive: true,
+    doc: 'Enables timer messages (TIMER_DELIVER_MS, TIMER_DELAY_MS, TIMER_DELAY_SEC).',
+  }),
+  timerMaxDelaySec: option(integer(1, 315_360_000), {
+    default: 31_622_400,
+    scope: 'group',
+    isLive: true,
+    doc: 'Maximum delay of a timer message. The default is 366 days; in RocketMQ it is three days (259200).',
+  }),
+  recallMessageEnable: option(boolean, {
+    default: true,
+    scope: 'group',
+    isLive: true,
+    doc: 'Allows producers to recall pending timer messages (RECALL_MESSAGE). In RocketMQ the default is false.',
+  }),
+  enableTopicMessageTypeCheck: option(boolean, {
+    default: false,
+    scope: 'group',
+    isLive: true,
+    doc: 'Rejects messages that do not match the message.type attribute of their topic. In RocketMQ only the proxy has this option and checks types; its broker accepts every type.',
+  }),
+  enableMixedMessageType: option(boolean, {
+    default: false,
+    scope: 'group',
+    isLive: true,
+    doc: 'Allows topics with the message type MIXED.',
+  }),
+  rejectTransactionMessage: option(boolean, {
+    default: false,
+    scope: 'group',
+    isLive: true,
+    doc: 'Rejects transactional messages.',
+  }),
+  transactionTimeOut: option(integer(1), {
+    default: 6000,
+    isLive: true,
+    doc: 'Age in milliseconds at which an unresolved half message is first checked with its producer.',
+  }),
+  transactionCheckInterval: option(integer(100), {
+    default: 30_000,
+    isLive: true,
+    doc: 'Interval in milliseconds between transaction status checks.',
+  }),
+  transactionCheckMax: option(integer(1, 1000), {
+    default: 15,
+    scope: 'group',
+    isLive: true,
+    doc: 'Number of status checks after which an unresolved half message is moved to TRANS_CHECK_MAX_TIME_TOPIC.',
+  }),
+} as const
+
+function delayOf(text: string): number {
+  const size = { s: 1000, m: 60_000, h: 3_600_000 }[text.slice(-1)] ?? 0
+  return Number(text.slice(0, -1)) * size
+}

@@ -1,0 +1,131 @@
+/**
+ * The one encoding of an operation that another process executes, on peer connections and between proxies and brokers.
+ *
+ *     4            headLength           rest
+ *     | headLength | head, MessagePack  | body |
+ *
+ * If the request or result has a `body`, it follows the head, so that messages are not copied.
+ */
+import { pack } from 'msgpackr'
+import { unpackBounded } from '../../../lib/bounded-msgpack.ts'
+import { Lease } from '../../../lib/buffer-pool.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import {
+  between,
+  type Guard,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isNumber,
+  isObject,
+  isString,
+  maybe,
+  shape,
+  type ShapeOf,
+} from '../../../lib/guards.ts'
+import { Principal, ProtocolRequest, type RequestContext } from '../api/context.ts'
+import { type CallOutcome, invalidRequest, type Operation } from '../api/operation.ts'
+import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
+
+const unchecked = (_value: unknown): _value is unknown => true
+const carried = { value: unchecked, hasBody: isBoolean }
+
+const CallHead = shape({
+  ...carried,
+  operation: isString,
+  principal: Principal,
+  protocolRequest: maybe(ProtocolRequest),
+  remoteHost: isString,
+  remotePort: between(0, 65_535),
+  /** Time left until the caller's deadline. */
+  timeoutMs: isNumber,
+  /** Identifies the client among those of a proxy. */
+  sessionId: isCount,
+})
+
+const OutcomeHead = shape({ ...carried, error: maybe(shape({ code: maybe(isString), message: isString })) })
+
+export interface DecodedCall extends Omit<Guarded<typeof CallHead>, 'operation' | keyof typeof carried> {
+  readonly operation: Operation
+  /** It has passed the guard of the operation. */
+  readonly request: unknown
+}
+
+export function encodeCall(
+  { name: operation }: Operation,
+  { principal, protocolRequest, session: { remoteHost, remotePort } }: RequestContext,
+  request: unknown,
+  timeoutMs: number,
+  sessionId = 0,
+): Buffer[] {
+  return encode({ operation, principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId }, request)
+}
+
+/** @throws `BROKER_INVALID_PARAMETER`, or `BROKER_UNSUPPORTED` if `find` does not know the operation. */
+export function decodeCall(bytes: Buffer, find: (name: string) => Operation | undefined): DecodedCall {
+  const head = decode(CallHead, bytes)
+  if (head === undefined) throw brokerError('BROKER_INVALID_PARAMETER', 'the forwarded request is malformed')
+  const { principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId, value: request } = head
+  const operation = find(head.operation)
+  if (operation === undefined)
+    throw brokerError(
+      'BROKER_UNSUPPORTED',
+      `this node has no operation ${JSON.stringify(head.operation.slice(0, 100))}`,
+    )
+  if (!operation.request(request)) throw invalidRequest(operation, request)
+  return { operation, request, principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId }
+}
+
+/** Encoding copies leased records, so their lease ends here. */
+export function encodeOutcome(error: Error | undefined, result?: unknown): Buffer[] {
+  if (error !== undefined) return encode({ error: { code: errorCode(error), message: error.message } }, undefined)
+  if (!isObject(result) || !(result['lease'] instanceof Lease)) return encode({}, result)
+  const encoded = encode({}, { ...result, lease: undefined })
+  result['lease'].end()
+  return encoded
+}
+
+/** A malformed response is an unknown outcome. */
+export function decodeOutcome<Result>(guard: Guard<Result>, bytes: Buffer): CallOutcome<Result> {
+  const head = decode(OutcomeHead, bytes)
+  if (head?.error !== undefined) return [errorOf(head.error)]
+  if (head !== undefined && guard(head.value)) return [undefined, head.value]
+  return [brokerError('BROKER_OUTCOME_UNKNOWN', 'the response to the forwarded request is malformed')]
+}
+
+function encode(head: object, value: unknown): Buffer[] {
+  const body: unknown = isObject(value) ? value['body'] : undefined
+  const parts: readonly unknown[] = Array.isArray(body) ? body : [body]
+  const hasBody = isObject(value) && parts.every((part) => Buffer.isBuffer(part))
+  const packed = pack({ hasBody, value: hasBody ? { ...value, body: undefined } : value, ...head })
+  const prefixed = Buffer.allocUnsafe(4 + packed.length)
+  prefixed.writeUInt32BE(packed.length)
+  packed.copy(prefixed, 4)
+  return hasBody ? [prefixed, ...parts] : [prefixed]
+}
+
+/** Undefined if `bytes` are malformed. */
+function decode<Head extends ShapeOf<typeof carried>>(guard: Guard<Head>, bytes: Buffer): Head | undefined {
+  const end = bytes.length < 4 ? Infinity : 4 + bytes.readUInt32BE()
+  const head = end > bytes.length ? undefined : unpacked(guard, bytes.subarray(4, end))
+  if (head?.hasBody === true && isObject(head.value)) Object.assign(head.value, { body: bytes.subarray(end) })
+  return head
+}
+
+/** Undefined if `encoded` is malformed or fails the guard. */
+export function unpacked<T>(guard: Guard<T>, encoded: Buffer): T | undefined {
+  try {
+    const value = unpackBounded(encoded)
+    return guard(value) ? value : undefined
+  } catch {
+    return undefined
+  }
+}
+
+export function errorOf({ code, message }: { readonly code?: string | undefined; readonly message: string }): Error {
+  return code !== undefined && isBrokerErrorCode(code)
+    ? brokerError(code, message)
+    : Object.assign(new Error(message), { code })
+}
+
+const isBrokerErrorCode = (code: string): code is BrokerErrorCode => Object.hasOwn(brokerErrors.specs, code)

@@ -1,0 +1,76 @@
+/**
+ * The table commands that a follower may ask its leader to propose. Every replica applies a committed command at every start, so
+ * these are checked in full. All other commands arise only on a leader, from a validated request.
+ */
+import {
+  arrayOf,
+  between,
+  either,
+  type Guard,
+  isBoolean,
+  isCount,
+  isInteger,
+  isObject,
+  isString,
+  literal,
+  maybe,
+  recordOf,
+  struct,
+  tupleOf,
+} from '../../../lib/guards.ts'
+import { groupNameError } from '../../../message/topic-name.ts'
+import { isNodeId } from '../../../raft/protocol/message-guards.ts'
+import type { Command } from '../common/ports.ts'
+import { subscriptionGroup } from '../metadata/subscription-groups.ts'
+import { digestRows } from '../metadata/table-rows.ts'
+import { TOPIC_QUEUES_MAX, type TopicConfig } from '../metadata/topics.ts'
+
+/** `@` is reserved as a separator and marker in row keys. */
+const isName: Guard<string> = (value): value is string => isString(value) && /^[^@]{1,512}$/.test(value)
+const isQueueCount = between(0, TOPIC_QUEUES_MAX)
+
+const isTopic = struct<TopicConfig>({
+  topicName: isName,
+  readQueueNums: isQueueCount,
+  writeQueueNums: isQueueCount,
+  perm: isInteger,
+  topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
+  topicSysFlag: isInteger,
+  order: isBoolean,
+  attributes: recordOf(isString),
+  peakQueueNums: maybe(isQueueCount),
+})
+
+/** Followers create groups with default settings only. */
+function isDefaultGroup(row: unknown): row is unknown {
+  const name = isObject(row) ? row['groupName'] : undefined
+  if (!isString(name) || groupNameError(name) !== undefined) return false
+  return digestRows([[name, row]]) === digestRows([[name, subscriptionGroup(name)]])
+}
+
+/** `[topic, group, queueId, queueOffset, …]`. */
+function isOffsetCommit(commit: unknown): commit is unknown {
+  if (!Array.isArray(commit) || commit.length < 2 || commit.length % 2 !== 0) return false
+  return commit.every((value, at) => (at < 2 ? isString(value) : isInteger(value)))
+}
+
+const isModeChange = literal('sync', 'async', null)
+
+/** `[term, node, messages, bytes, corruptBytes?]`. */
+const isLossReport = either(
+  tupleOf(isCount, isNodeId, isCount, isCount),
+  tupleOf(isCount, isNodeId, isCount, isCount, isCount),
+)
+
+const argumentsOf: ReadonlyMap<string, Guard<unknown>> = new Map<string, Guard<unknown>>([
+  ['topics create', arrayOf(isTopic)],
+  ['topics update', tupleOf(arrayOf(isTopic), tupleOf())],
+  ['subscriptionGroups create', arrayOf(isDefaultGroup)],
+  ['consumerOffsets commit', tupleOf(arrayOf(isOffsetCommit))],
+  ['mode set', tupleOf(isModeChange, isModeChange)],
+  ['losses seen', isLossReport],
+])
+
+export function isForwardable({ table, op, args }: Command): boolean {
+  return argumentsOf.get(`${table} ${op}`)?.(args) === true
+}

@@ -1,0 +1,250 @@
+/**
+ * The one place where a gateway, a proxy or a follower holds a call through an election and repeats it at the new leader.
+ *
+ * - A call with an unknown outcome is repeated only if that is harmless. Sends get a send id for this (`message/send-id.ts`).
+ * - A call with `patience` is held for longer, and through an overload too.
+ * - An election never reorders a session's sends. While one is held, later ones queue behind it, and it is given up if a later one
+ *   that was already in flight succeeds.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { type WorkLimits, WorkShares } from '../../../lib/fair-shares.ts'
+import { isObject } from '../../../lib/guards.ts'
+import type { Random } from '../../../lib/prng.ts'
+import { newProducerId, SendSequence } from '../../../message/send-id.ts'
+import type { BrokerApi } from '../api/broker-api.ts'
+import type { ClientSession, RequestContext } from '../api/context.ts'
+import { type Callback, needsClient, type OperationPolicy, type OperationSpec } from '../api/operation.ts'
+import { brokerError } from '../common/errors.ts'
+import { ownerOf } from '../limits/owner.ts'
+import { busy } from '../replication/proposal-outcomes.ts'
+
+export interface RetrierDeps {
+  /** How long a call without a deadline is held, in addition to its poll time. */
+  readonly holdMs: number
+  /** Limits the calls that are held. */
+  readonly limits: WorkLimits
+  /** Called for each call that is given up. */
+  readonly onFailure?: (error: Error) => void
+  readonly clock: Clock
+  readonly random: Random
+}
+
+/** The calls that must keep their order: the sends of one session, or a single call. */
+interface Line {
+  held: PendingCall[]
+  /** The number of held calls. Unlike the length of `held`, it stays correct while they are being resumed. */
+  heldCount: number
+  inFlight: number
+  /** The `order` and the time of the latest success. */
+  storedOrder: number
+  storedMs: number
+}
+
+interface PendingCall {
+  readonly order: number
+  readonly line: Line
+  readonly context: RequestContext
+  readonly bytes: number
+  readonly startMs: number
+  readonly deadlineMs: number
+  readonly needsClient: boolean
+  /** The last failure, or the first that left the outcome unknown. */
+  failure: Error
+  /** The last attempt was refused for lack of capacity. */
+  isRefused: boolean
+  release: (() => void) | undefined
+  attempt(): void
+  fail(error: Error): void
+}
+
+const RETRY_MS = 50
+
+const QUEUED = brokerError('BROKER_NOT_LEADER', 'no leader accepted the request before the deadline')
+
+export function isPoll<T>(request: T): request is T & { readonly waitMs: number } {
+  return isObject(request) && typeof request['waitMs'] === 'number'
+}
+
+const newLine = (): Line => ({ held: [], heldCount: 0, inFlight: 0, storedOrder: -1, storedMs: -Infinity })
+const isUnknown = (error: Error): boolean => errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
+const isOverload = (error: Error): boolean => ['BROKER_BUSY', 'FILTER_SANDBOX'].includes(errorCode(error) ?? '')
+
+export class Retrier {
+  readonly #deps: RetrierDeps
+  readonly #shares: WorkShares
+  readonly #lines = new WeakMap<ClientSession, Line>()
+  readonly #waiting = new Set<Line>()
+  #sequence: SendSequence | undefined
+  #nextOrder = 0
+  #timer: Timer | undefined
+  #isClosed = false
+
+  constructor(deps: RetrierDeps) {
+    this.#deps = deps
+    this.#shares = new WorkShares(deps.limits)
+  }
+
+  get heldCount(): number {
+    return this.#shares.count
+  }
+
+  /** Repeats the calls of `broker`, which attempts each of them once. */
+  around(broker: BrokerApi): BrokerApi {
+    return {
+      call: (operation, context, request, done) =>
+        this.run(operation, context, request, done, (attempt, current, settle) =>
+          broker.call(operation, attempt, current, settle),
+        ),
+    }
+  }
+
+  /** Calls `attempt` until it has an outcome for `callback`. */
+  run<Request, Result>(
+    policy: OperationPolicy & Pick<OperationSpec<Request, Result>, 'repeated'>,
+    context: RequestContext,
+    request: Request,
+    callback: Callback<Result>,
+    attempt: (context: RequestContext, request: Request, done: Callback<Result>) => void,
+  ): void {
+    const { holdMs, clock } = this.#deps
+    const { principal, session, protocolRequest, isOneway, patience } = context
+    const fields = isObject(request) ? request : undefined
+    const sequence =
+      policy.takesSendId === true && fields?.['sendId'] === undefined ? this.#sequences().begin() : undefined
+    // A long poll is repeatable, because its client would repeat it anyway. The messages that a lost pop took are redelivered.
+    const isRepeatable = policy.isUnsafeToRetry !== true || policy.takesSendId === true || isPoll(request)
+    const line = policy.isOrdered === true ? this.#lineOf(session) : newLine()
+    const startMs = clock.monotonicMs()
+    const pollEndMs = startMs + (isPoll(request) ? Math.max(0, request.waitMs) : 0)
+    const done: typeof callback = (...outcome) => {
+      if (sequence !== undefined) this.#sequences().end(sequence)
+      callback(...outcome)
+    }
+    const settle: typeof callback = (...outcome) => {
+      const [error] = outcome
+      if (--line.inFlight === 0 && line.heldCount > 0 && error === undefined) clock.endOfTurn(() => this.#resume(line))
+      if (error === undefined) {
+        line.storedOrder = Math.max(line.storedOrder, pending.order)
+        if (patience !== undefined) line.storedMs = clock.monotonicMs()
+        return done(...outcome)
+      }
+      // An unknown outcome is kept, because a later failure does not show that the earlier attempt had no effect.
+      if (!isUnknown(pending.failure) || isPoll(request)) pending.failure = error
+      pending.isRefused = isOverload(error)
+      const isTransient = pending.isRefused ? patience?.isWanted() === true : isRepeatable && isUnknown(error)
+      if (isTransient || errorCode(error) === 'BROKER_NOT_LEADER') return this.#hold(pending)
+      const isNotStored = pending.isRefused || errorCode(error) === 'BROKER_DISK_FULL'
+      done(policy.storesMessages === true || isNotStored ? pending.failure : error)
+    }
+    const pending: PendingCall = {
+      order: this.#nextOrder++,
+      line,
+      context,
+      bytes: Buffer.isBuffer(fields?.['body']) ? fields['body'].length : 0,
+      startMs,
+      deadlineMs: context.deadlineMs ?? pollEndMs + holdMs,
+      needsClient: needsClient(policy, context) || isPoll(request),
+      failure: QUEUED,
+      isRefused: false,
+      release: undefined,
+      attempt: () => {
+        const isRetry = pending.failure !== QUEUED
+        const nowMs = isRetry || patience !== undefined ? clock.monotonicMs() : startMs
+        let current = request
+        if (sequence !== undefined) current = { ...request, sendId: this.#sequences().idOf(sequence) }
+        else if (isRetry && isPoll(request))
+          current = { ...request, waitMs: Math.max(0, Math.round(pollEndMs - nowMs)) }
+        else if (isRetry) current = policy.repeated?.(request, Math.floor(nowMs - startMs)) ?? request
+        const deadlineMs = patience === undefined ? pending.deadlineMs : Math.max(pending.deadlineMs, nowMs + holdMs)
+        line.inFlight++
+        attempt({ principal, session, protocolRequest, isOneway, deadlineMs }, current, settle)
+      },
+      fail: done,
+    }
+    if (line.heldCount > 0) this.#hold(pending)
+    else pending.attempt()
+  }
+
+  /** Repeats the held calls now, because there is a new leader. */
+  retry(): void {
+    this.#timer?.cancel()
+    this.#timer = undefined
+    for (const line of Array.from(this.#waiting)) this.#resume(line)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.retry()
+  }
+
+  #sequences(): SendSequence {
+    const { random, clock } = this.#deps
+    return (this.#sequence ??= new SendSequence(newProducerId(random, clock.nowMs())))
+  }
+
+  #lineOf(session: ClientSession): Line {
+    let line = this.#lines.get(session)
+    if (line === undefined) this.#lines.set(session, (line = newLine()))
+    return line
+  }
+
+  #hold(pending: PendingCall): void {
+    if (this.#isClosed) return this.#giveUp(pending, pending.failure)
+    pending.release = this.#shares.take(ownerOf(pending.context), pending.bytes)
+    if (pending.release === undefined)
+      return this.#giveUp(
+        pending,
+        isUnknown(pending.failure) ? pending.failure : busy('too many requests are waiting for the leader'),
+      )
+    pending.line.heldCount++
+    this.#keep(pending)
+  }
+
+  #keep(pending: PendingCall): void {
+    pending.line.held.push(pending)
+    this.#waiting.add(pending.line)
+    this.#timer ??= this.#deps.clock.after(RETRY_MS, () => this.retry())
+  }
+
+  #resume(line: Line): void {
+    const held = line.held.sort((a, b) => a.order - b.order)
+    line.held = []
+    this.#waiting.delete(line)
+    const nowMs = this.#deps.clock.monotonicMs()
+    // Held sends wait for those in flight, which may fail too and may belong before or between the held ones.
+    let isBlocked = line.inFlight > 0
+    for (const pending of held) {
+      const isOver = this.#isOver(pending, nowMs)
+      if (isBlocked && !isOver) {
+        this.#keep(pending)
+        continue
+      }
+      pending.release?.()
+      line.heldCount--
+      if (isOver) this.#giveUp(pending, pending.failure)
+      else {
+        // An overloaded leader accepts some requests and refuses others, so those that it has refused are repeated one by one.
+        isBlocked = pending.isRefused
+        pending.attempt()
+        isBlocked ||= line.held.length > 0
+      }
+    }
+  }
+
+  #isOver(pending: PendingCall, nowMs: number): boolean {
+    const { order, line, context, startMs, deadlineMs, isRefused } = pending
+    const { session, patience } = context
+    const isOvertaken = order < line.storedOrder && !isRefused
+    if (this.#isClosed || isOvertaken || (pending.needsClient && session.closed)) return true
+    // The patience restarts whenever a send of the line is stored, so a send does not time out behind others that make progress.
+    const isPatient =
+      patience !== undefined && nowMs < Math.max(startMs, line.storedMs) + patience.ms && patience.isWanted()
+    return nowMs >= deadlineMs && !isPatient
+  }
+
+  #giveUp(pending: PendingCall, error: Error): void {
+    this.#deps.onFailure?.(error)
+    pending.fail(error)
+  }
+}

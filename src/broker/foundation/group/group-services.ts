@@ -1,0 +1,177 @@
+/** Wires up a node's group-level services: leader placement, the durability mode and loss reporting. */
+import type { Clock } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { Replica } from '../../../raft/driver/replica.ts'
+import { membersOf } from '../../../raft/membership/memberships.ts'
+import type { StableStore } from '../../../raft/protocol/ports.ts'
+import type { CommitLog } from '../../../store/index.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import type { Command, Proposals } from '../common/ports.ts'
+import type { LiveConfiguration } from '../config/live-configuration.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import type { GroupMode } from '../metadata/group-mode.ts'
+import type { Losses } from '../metadata/losses.ts'
+import type { Peers } from '../peers/peers.ts'
+import { changesFlush } from '../replication/flush-changes.ts'
+import type { Draft } from '../replication/proposal-flight.ts'
+import type { StateMachine } from '../replication/state-machine.ts'
+import {
+  transferWithRetry,
+  OFFSET_FLUSH_TIMEOUT_MS,
+  type TransferableReplica,
+  withOffsetFlush,
+} from './leadership-transfer.ts'
+import { ApplyLagStepDown } from './apply-lag-step-down.ts'
+import { LeaderlessMonitor } from './leaderless-monitor.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { exposureOf, LossReport, type LossReportDeps } from './loss-report.ts'
+import type { Members } from './members.ts'
+import { ModeSwitch } from './mode-switch.ts'
+import { PreferredLeader } from './preferred-leader.ts'
+import { PromotionCheck, type PromotionCheckDeps } from './promotion-check.ts'
+import { LeaderBalancer, type LeaderBalancerDeps } from './leader-balancer.ts'
+import { Readiness } from './readiness.ts'
+import { ConfigDrift } from './config-drift.ts'
+import { SlaveJoins } from './slave-joins.ts'
+import { SlowDiskStepDown, type SlowDiskStepDownDeps } from './slow-disk-step-down.ts'
+import { flushDiskTypeOf, type Mode, modeOf } from '../config/mode.ts'
+
+export interface GroupServicesDeps {
+  readonly options: BrokerOptions
+  readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
+    SlowDiskStepDownDeps['state'] & { readonly log: CommitLog; readonly stableStore: StableStore }
+  readonly mode: GroupMode
+  readonly losses: Losses
+  readonly replica: Replica<Draft>
+  readonly machine: StateMachine
+  readonly members: Members
+  readonly proposals: Proposals
+  /** Resolves when the proposals in flight are complete, or after `withinMs`. */
+  readonly drain: (withinMs: number) => Promise<void>
+  readonly peers: Peers
+  readonly certificates: PromotionCheckDeps['certificates']
+  readonly groupHosts: LeaderBalancerDeps['groupHosts']
+  readonly clock: Clock
+  readonly log: Log
+  readonly leadership: Leadership
+  readonly configuration: LiveConfiguration
+  /** Pending consumer offsets, which are committed before leadership is transferred. */
+  readonly commits: Parameters<typeof withOffsetFlush>[1]
+  readonly fatal: (error: Error) => void
+}
+
+/** How long a shutdown waits for in-flight proposals, and then for the loss report on early acknowledgements. */
+const DRAIN_TIMEOUT_MS = 1_000
+const LOSS_REPORT_TIMEOUT_MS = 1_000
+
+export class GroupServices implements Lifecycle {
+  readonly slaves: SlaveJoins
+  readonly readiness: Readiness
+  readonly promotions: PromotionCheck
+  readonly #deps: GroupServicesDeps
+  readonly #replica: TransferableReplica
+  /** Periodic leadership monitors, one per condition. */
+  readonly #monitors: readonly { close(): void }[]
+  readonly #losses: LossReport
+  readonly #mode: ModeSwitch
+
+  constructor(deps: GroupServicesDeps) {
+    this.#deps = deps
+    const { options, state, losses, replica, members, peers, clock } = deps
+    const common = { ...deps, ownId: options.nodeId }
+    this.#replica = withOffsetFlush(replica, deps.commits)
+    this.readiness = new Readiness(common)
+    this.promotions = new PromotionCheck(deps)
+    const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
+    const preferredLeader = new PreferredLeader({ ...common, preferred, replica: this.#replica })
+    this.#monitors = [
+      preferredLeader,
+      new LeaderBalancer({ ...common, prefer: (ids) => preferredLeader.check(ids) }),
+      new SlowDiskStepDown(common),
+      new ApplyLagStepDown(common),
+      new ConfigDrift(common),
+      // A slave logs its own warning when it cannot find its master.
+      ...(options.role === undefined ? [new LeaderlessMonitor(common)] : []),
+    ]
+    this.#losses = new LossReport({
+      ...common,
+      early: state.early,
+      lost: state.lost,
+      flushLog: () => state.log.flush(),
+      exposure: () => {
+        const { electedUncleanly, members: membership } = replica.status()
+        if (!electedUncleanly) return exposureOf(losses.early, 0)
+        const unflushed = peers.maxUnflushedBytesOf(membersOf(membership), options.maxUnflushedBytes)
+        return exposureOf(losses.early, state.stableStore.load().wasForced === true ? Infinity : unflushed)
+      },
+      onDeclared: () => replica.lossReported(),
+    })
+    this.#mode = new ModeSwitch({
+      ...common,
+      table: deps.mode,
+      initialMode: modeOf(options),
+      file: deps.configuration.fileMode,
+      flushWhenPeerDown: options.raftFlushWhenPeerDown,
+    })
+    this.slaves = new SlaveJoins({
+      members,
+      clusterId: () => replica.clusterId,
+      isMaster: options.role === 'master',
+      clock,
+    })
+  }
+
+  start(): void {
+    this.applyMode()
+  }
+
+  entryApplied(term: number): void {
+    this.#losses.applied(term)
+  }
+
+  applied(command: Command): void {
+    if (changesFlush(command)) this.applyMode()
+  }
+
+  roleChanged(): void {
+    this.applyMode()
+    this.#losses.settle()
+  }
+
+  /** Applies the replicated durability mode to this node and to its reported configuration. */
+  applyMode(): void {
+    const mode = this.#deps.mode.current
+    if (mode !== undefined) {
+      const { flush, replication: raftReplication } = mode
+      this.#deps.configuration.setReportedMode({ flushDiskType: flushDiskTypeOf(flush), raftReplication })
+    }
+    this.#mode.settle()
+  }
+
+  changeMode(to: Partial<Mode>): Promise<void> {
+    return this.#mode.change(to)
+  }
+
+  transferLeadership(to: string): Promise<void> {
+    const { options, clock } = this.#deps
+    return transferWithRetry({ ownId: options.nodeId, replica: this.#replica, clock }, to)
+  }
+
+  /**
+   * Prepares a graceful shutdown: commits pending consumer offsets, transfers leadership, completes in-flight sends,
+   * and reports to the group that no early-acknowledged message was lost.
+   */
+  async leave(): Promise<void> {
+    const { replica, commits, drain } = this.#deps
+    this.close()
+    await commits.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
+    await replica.tryTransferLeadership()
+    await drain(DRAIN_TIMEOUT_MS)
+    await this.#losses.waitUntilReported(LOSS_REPORT_TIMEOUT_MS)
+    this.#losses.close()
+  }
+
+  close(): void {
+    for (const monitor of this.#monitors) monitor.close()
+  }
+}

@@ -1,0 +1,90 @@
+/** Leadership and membership of the Raft group. */
+import { errorMessage } from '../../../lib/errors.ts'
+import type { MemberChange } from '../../../raft/membership/member-change.ts'
+import { lastIds } from '../../../raft/membership/removed-ids.ts'
+import type { RequestOf } from '../api/operation.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import { formatAddress, NODE_ID, parseAddress } from '../config/options-values.ts'
+import type { GroupServices } from './group-services.ts'
+import type { MemberList } from './members.ts'
+import type { GroupHandlers, groupOperations } from './operations.ts'
+import type { PromotionCheck } from './promotion-check.ts'
+import type { SlaveJoins } from './slave-joins.ts'
+
+export interface GroupHandlersDeps {
+  readonly identity: BrokerIdentity
+  readonly group: Pick<GroupServices, 'transferLeadership'> & {
+    readonly promotions: Pick<PromotionCheck, 'verify'>
+    readonly slaves: Pick<SlaveJoins, 'join'>
+  }
+  readonly replica: { acceptUntrustedVotes(voters: readonly string[]): void }
+  readonly members: { list(): MemberList; change(change: MemberChange): Promise<void> }
+}
+
+/** A master whose slaves have ephemeral disks may have removed tens of thousands of ids. */
+const REMOVED_IDS_MAX = 1_000
+
+export function groupHandlers(deps: GroupHandlersDeps): GroupHandlers {
+  const { members } = deps
+  return {
+    transferLeadership: ({ to }) =>
+      deps.group.transferLeadership(to).catch((error: unknown) => {
+        throw brokerError('BROKER_REJECTED', errorMessage(error))
+      }),
+
+    acceptUntrustedVotes: ({ voters }) => deps.replica.acceptUntrustedVotes(voters),
+
+    listMembers() {
+      const list = members.list()
+      return { broker: deps.identity.brokerName, ...list, removed: lastIds(list.removed, REMOVED_IDS_MAX) }
+    },
+
+    changeMembers(request) {
+      const change = parseChange(request)
+      const promoted = promotedBy(change)
+      const isLearner = members.list().members.some(({ id, role }) => id === promoted && role === 'learner')
+      if (promoted === undefined || !isLearner) return members.change(change)
+      return deps.group.promotions.verify(promoted).then(() => members.change(change))
+    },
+
+    joinMaster: ({ id, clusterId, peerAddress }) =>
+      deps.group.slaves.join({
+        id: id === undefined ? id : checkedId(id),
+        clusterId,
+        peerAddress: checkedAddress(peerAddress),
+      }),
+  }
+}
+
+function promotedBy(change: MemberChange): string | undefined {
+  if (change.kind === 'replace') return change.by
+  return change.kind === 'promote' ? change.id : undefined
+}
+
+function parseChange({
+  change: kind,
+  id,
+  peerAddress = '',
+  by = '',
+}: RequestOf<typeof groupOperations.changeMembers>): MemberChange {
+  checkedId(id)
+  if (kind === 'promote' || kind === 'remove') return { kind, id }
+  if (kind === 'add' || kind === 'move') return { kind, id, peerAddress: checkedAddress(peerAddress) }
+  if (kind === 'replace') return { kind, id, by: checkedId(by) }
+  throw brokerError(
+    'BROKER_INVALID_PARAMETER',
+    `unknown membership change "${kind}": use add, move, promote, remove or replace`,
+  )
+}
+
+function checkedId(id: string): string {
+  if (!NODE_ID.test(id)) throw brokerError('BROKER_INVALID_PARAMETER', `invalid node id "${id}": use an id such as n3`)
+  return id
+}
+
+function checkedAddress(text: string): string {
+  const address = parseAddress(text)
+  if (address === undefined) throw brokerError('BROKER_INVALID_PARAMETER', `invalid address "${text}": use host:port`)
+  return formatAddress(address)
+}

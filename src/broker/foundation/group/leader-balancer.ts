@@ -1,0 +1,66 @@
+/**
+ * Spreads the leaders of groups that share hosts (`raftBalanceLeaders`). There is no coordinator: every leader reads the
+ * same table from a name server, and on each host only one of them finds that it should move.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+
+/** By group name: broker id → host. Id 0 is the leader, and id N is node `n<N-1>`. */
+export type GroupHosts = ReadonlyMap<string, ReadonlyMap<number, string>>
+
+export interface LeaderBalancerDeps {
+  /** Undefined if no name server responds. Never rejects. */
+  readonly groupHosts: () => Promise<GroupHosts | undefined>
+  /** Transfers leadership to the first of these nodes that is caught up. Never rejects. */
+  readonly prefer: (nodeIds: readonly string[]) => Promise<void>
+  readonly leadership: { readonly isReady: boolean }
+  readonly clock: Clock
+  readonly options: { readonly brokerName: string; readonly raftBalanceLeaders: boolean }
+}
+
+const PERIOD_MS = 5_000
+const LEADER_ID = 0
+
+export class LeaderBalancer {
+  readonly #deps: LeaderBalancerDeps
+  readonly #timer: Timer
+  #isClosed = false
+
+  constructor(deps: LeaderBalancerDeps) {
+    this.#deps = deps
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#timer.cancel()
+  }
+
+  async #check(): Promise<void> {
+    const { options, leadership, groupHosts, prefer } = this.#deps
+    if (!options.raftBalanceLeaders || !leadership.isReady) return
+    const groups = await groupHosts()
+    if (groups !== undefined && !this.#isClosed) await prefer(betterPlacements(options.brokerName, groups))
+  }
+}
+
+/**
+ * The nodes to which the leader of `brokerName` should move, best first. A move needs a host with at least two leaders
+ * fewer, so it always reduces the imbalance.
+ */
+export function betterPlacements(brokerName: string, groups: GroupHosts): readonly string[] {
+  const leaderHostOf = (name: string): string | undefined => groups.get(name)?.get(LEADER_ID)
+  const leadersAt = new Map<string | undefined, readonly string[]>()
+  for (const name of [...groups.keys()].sort()) {
+    leadersAt.set(leaderHostOf(name), [...(leadersAt.get(leaderHostOf(name)) ?? []), name])
+  }
+  const countAt = (host: string): number => leadersAt.get(host)?.length ?? 0
+  const ownHost = leaderHostOf(brokerName)
+  if (ownHost === undefined) return []
+  const targetsOf = (name: string): readonly string[] =>
+    [...(groups.get(name) ?? [])]
+      .filter(([, host]) => countAt(host) + 2 <= countAt(ownHost))
+      .sort(([a, hostA], [b, hostB]) => countAt(hostA) - countAt(hostB) || a - b)
+      .map(([brokerId]) => `n${brokerId - 1}`)
+  const moving = leadersAt.get(ownHost)?.findLast((name) => targetsOf(name).length > 0)
+  return moving === brokerName ? targetsOf(brokerName) : []
+}

@@ -1,0 +1,59 @@
+/**
+ * Warns once per outage when the group has no leader, a state in which nodes look healthy but serve no requests. Also
+ * drives the leader-side monitors `UnreachableMembers` and `LogRegressionDetector`.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import { UnreachableMembers } from './unreachable-members.ts'
+import { LogRegressionDetector } from './log-regression-detector.ts'
+
+export interface LeaderlessMonitorDeps {
+  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'term' | 'leader' | 'members' | 'progress'> }
+  readonly peers: { isConnected(peer: string): boolean }
+  readonly clock: Clock
+  readonly log: Log
+}
+
+const PERIOD_MS = 1_000
+/** Longer than an election takes, even on an overloaded machine. */
+const WARN_AFTER_CHECKS = 10
+
+export class LeaderlessMonitor {
+  readonly #deps: LeaderlessMonitorDeps
+  readonly #timer: Timer
+  readonly #unreachable: UnreachableMembers
+  readonly #regressions: LogRegressionDetector
+  /**
+   * Consecutive checks without a leader. Counting checks rather than time avoids false alarms after a process pause.
+   */
+  #leaderlessChecks = 0
+
+  constructor(deps: LeaderlessMonitorDeps) {
+    this.#deps = deps
+    this.#unreachable = new UnreachableMembers(deps)
+    this.#regressions = new LogRegressionDetector(deps)
+    this.#timer = deps.clock.every(PERIOD_MS, () => this.#check())
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  #check(): void {
+    const { replica, peers, log } = this.#deps
+    const status = replica.status()
+    const { id, leader, members } = status
+    this.#unreachable.check(status)
+    this.#regressions.check(status)
+    this.#leaderlessChecks = leader === null ? this.#leaderlessChecks + 1 : 0
+    if (this.#leaderlessChecks !== WARN_AFTER_CHECKS) return
+    const { voters } = members
+    const unreachable = voters.filter((voter) => voter !== id && !peers.isConnected(voter))
+    log.warn(
+      { voters, unreachable },
+      'no leader for 10 seconds: a majority of voters must be reachable, not counting those with an empty data directory or ' +
+        'a possibly incomplete log; a new node must be added first (raftmq member add)',
+    )
+  }
+}

@@ -1,0 +1,74 @@
+/** The operations of the Raft group: leadership and membership. */
+import * as field from '../api/fields.ts'
+import { arrayOf, either, isBoolean, isInteger, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../api/operation.ts'
+import { onCluster } from '../api/permissions.ts'
+import { names, noFields, none, strings } from '../api/shapes.ts'
+
+export const groupOperations = defineOperations({
+  transferLeadership: operation({
+    request: shape({ to: field.name }),
+    result: none,
+    placement: 'leader',
+    permissions: onCluster('Update'),
+    audit: ({ to }) => ['leadership transferred', { to }],
+  }),
+  /** Until a leader is elected, accepts the votes of `voters` even if their logs are untrusted. All must vote. */
+  acceptUntrustedVotes: operation({
+    request: shape({ voters: names }),
+    result: none,
+    placement: 'node',
+    permissions: onCluster('Update'),
+    audit: ({ voters }) => [
+      'votes of nodes with possibly incomplete logs are accepted until a leader is elected',
+      { voters: voters.join(',') },
+    ],
+  }),
+  listMembers: operation({
+    request: noFields,
+    result: shape({
+      broker: isString,
+      term: isInteger,
+      isChanging: isBoolean,
+      members: arrayOf(
+        shape({
+          id: isString,
+          role: literal('voter', 'learner', 'leaving'),
+          peerAddress: either(isString, literal(null)),
+          isLeader: isBoolean,
+          isSynced: isBoolean,
+          matchIndex: isInteger,
+          lagEntries: isInteger,
+          lastContactMs: (value): value is number => typeof value === 'number',
+        }),
+      ),
+      /** The most recently removed ids. */
+      removed: strings,
+    }),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  /** `change` is `add` or `move` (with `peerAddress`), `promote`, `remove`, or `replace` (with `by`). Fails with `RAFT_*` codes or `BROKER_UNVERIFIABLE_NODE`. */
+  changeMembers: operation({
+    request: shape({
+      change: field.keyword,
+      id: field.name,
+      peerAddress: maybe(field.shortText),
+      by: maybe(field.name),
+    }),
+    result: none,
+    placement: 'leader',
+    permissions: onCluster('Update'),
+    audit: ({ change, id, peerAddress, by }) => ['membership changed', { change, id, peerAddress, by }],
+  }),
+  /** Adds a slave to its master's group and returns its node id. */
+  joinMaster: operation({
+    request: shape({ peerAddress: field.shortText, id: maybe(field.name), clusterId: maybe(field.name) }),
+    result: isString,
+    placement: 'leader',
+    permissions: onCluster('Update'),
+    audit: ({ id, peerAddress }) => ['slave admitted', { id, peerAddress }],
+  }),
+})
+
+export type GroupHandlers = Handlers<typeof groupOperations>

@@ -1,0 +1,89 @@
+/**
+ * Preferred leaders (DLedger preferredLeaderIds). The leader transfers leadership to the first caught-up member that
+ * ranks above it in the list.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import { isFitToLead } from './step-down.ts'
+
+export interface PreferredLeaderDeps {
+  readonly ownId: string
+  /** In order of preference. Empty means no preference. */
+  readonly preferred: readonly string[]
+  readonly leadership: { readonly isReady: boolean }
+  readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
+  readonly clock: Clock
+  readonly log: Log
+}
+
+const PERIOD_MS = 1_000
+/**
+ * Maximum backoff after a transfer fails, or after leadership returns within this time (for example from an overloaded
+ * machine). Each attempt blocks writes and may cause an election.
+ */
+const BACKOFF_MAX_MS = 60_000
+/** Maximum lag of the target. Writes are blocked while it catches up during the transfer. */
+const LAG_MAX_ENTRIES = 1_000
+
+export class PreferredLeader {
+  readonly #deps: PreferredLeaderDeps
+  readonly #timer: Timer | undefined
+  #isTransferring = false
+  /** Doubles after each failed attempt. */
+  #backoffMs = PERIOD_MS
+  #nextAttemptMs = 0
+  /** When this node last transferred leadership to a preferred member. */
+  #transferredAtMs = Number.NEGATIVE_INFINITY
+
+  constructor(deps: PreferredLeaderDeps) {
+    this.#deps = deps
+    if (deps.preferred.length > 0) this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
+  }
+
+  /** Transfers leadership if a more preferred member is eligible. Never rejects. */
+  async check(preferred = this.#deps.preferred): Promise<void> {
+    const { ownId, leadership, replica, clock, log } = this.#deps
+    if (this.#isTransferring || !leadership.isReady || clock.monotonicMs() < this.#nextAttemptMs) return
+    const to = betterLeader({ ownId, preferred }, replica.status())
+    if (to === undefined) return
+    const sinceTransferMs = clock.monotonicMs() - this.#transferredAtMs
+    this.#transferredAtMs = Number.NEGATIVE_INFINITY
+    if (sinceTransferMs < BACKOFF_MAX_MS) return this.#backOff()
+    if (Number.isFinite(sinceTransferMs)) this.#backoffMs = PERIOD_MS
+    this.#isTransferring = true
+    try {
+      log.info({ to }, 'transferring leadership to a preferred member')
+      await replica.transferLeadership(to)
+      this.#transferredAtMs = clock.monotonicMs()
+    } catch (error) {
+      this.#backOff()
+      log.info({ to, reason: errorMessage(error) }, 'leadership transfer to the preferred member failed')
+    }
+    this.#isTransferring = false
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+  }
+
+  #backOff(): void {
+    this.#backoffMs = Math.min(2 * this.#backoffMs, BACKOFF_MAX_MS)
+    this.#nextAttemptMs = this.#deps.clock.monotonicMs() + this.#backoffMs
+  }
+}
+
+/** The first member ranked above this node that is fit to lead and nearly caught up. */
+export function betterLeader(
+  { ownId, preferred }: Pick<PreferredLeaderDeps, 'ownId' | 'preferred'>,
+  { progress, members, contactTimeoutMs }: Pick<ReplicaStatus, 'progress' | 'members' | 'contactTimeoutMs'>,
+): string | undefined {
+  const own = preferred.indexOf(ownId)
+  const above = own === -1 ? preferred : preferred.slice(0, own)
+  return above.find((id) => {
+    const follower = progress[id]
+    if (follower === undefined || !members.voters.includes(id)) return false
+    return isFitToLead(follower, { contactTimeoutMs }) && follower.lagEntries <= LAG_MAX_ENTRIES
+  })
+}

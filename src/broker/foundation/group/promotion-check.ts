@@ -1,0 +1,78 @@
+/**
+ * Refuses to promote a learner whose certificate clients would reject: as the leader, it would be unreachable for them.
+ * The peer handshake does not detect this, because it ignores host names. The learner reports its certificate over the
+ * peer link, since the leader may have no route to the address that clients use.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { arrayOf, isString, struct } from '../../../lib/guards.ts'
+import type { CertificateFiles } from '../../../net/tls/certificate-files.ts'
+import { serverCertificateError } from '../../../net/tls/chain.ts'
+import { certificateOf } from '../../../net/tls/pem.ts'
+import { raftErrors } from '../../../raft/protocol/errors.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import { fromPeer } from '../peers/peer-wire.ts'
+import type { PeerServices } from '../peers/peers.ts'
+
+export interface PromotionCheckDeps {
+  readonly options: Pick<BrokerOptions, 'advertised' | 'stableAddress'>
+  /** Undefined if this node has no certificate files. */
+  readonly certificates: Pick<CertificateFiles, 'current'> | undefined
+  readonly peers: PeerServices
+  readonly clock: Clock
+}
+
+interface ClientPort {
+  /** The certificate and its intermediate certificates, as PEM. */
+  readonly chain: readonly string[]
+  /** The names under which clients reach the node. */
+  readonly hosts: readonly string[]
+}
+
+const isClientPort = struct<ClientPort>({ chain: arrayOf(isString), hosts: arrayOf(isString) })
+const METHOD = 'clientPort'
+const TIMEOUT_MS = 1_000
+
+export class PromotionCheck {
+  readonly #deps: PromotionCheckDeps
+
+  constructor(deps: PromotionCheckDeps) {
+    this.#deps = deps
+    deps.peers.handle(METHOD, () => {
+      const chain = deps.certificates?.current.chain.map(String) ?? []
+      const meta: ClientPort = { chain, hosts: [deps.options.advertised.host, ...this.#stableHosts] }
+      return Promise.resolve({ meta })
+    })
+  }
+
+  get #stableHosts(): string[] {
+    const { stableAddress } = this.#deps.options
+    return stableAddress === undefined ? [] : [stableAddress.host]
+  }
+
+  /** Rejects with `BROKER_UNVERIFIABLE_NODE`, or with `RAFT_NOT_CAUGHT_UP` if the learner does not respond. */
+  async verify(id: string): Promise<void> {
+    const { certificates, peers, clock } = this.#deps
+    // Clients cannot verify this node either, so they do not try.
+    if (certificates === undefined) return
+    const { meta } = await peers.sendRequest(id, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch((error: unknown) => {
+      throw raftErrors.create(
+        'RAFT_NOT_CAUGHT_UP',
+        `${id} is not a reachable learner (${errorMessage(error)}); if it is running, check that the group's CA issued its certificate`,
+      )
+    })
+    const { chain, hosts } = fromPeer(isClientPort, meta, 'client port')
+    const reason = serverCertificateError(chain.map(certificateOf), {
+      trusted: certificates.current.trusted,
+      hosts: [...hosts, ...this.#stableHosts],
+      nowMs: clock.nowMs(),
+    })
+    if (reason === undefined) return
+    throw brokerError(
+      'BROKER_UNVERIFIABLE_NODE',
+      `cannot promote ${id}, because clients cannot verify it: ${reason}. Install a certificate from "raftmq cert issue" ` +
+        'or "raftmq cert renew --add-names", and repeat the command',
+    )
+  }
+}

@@ -1,0 +1,58 @@
+/**
+ * Reports a slow disk to the leader immediately. If this node is the leader and its disk stays slow, it transfers
+ * leadership to a member with a healthy disk. If all disks are slow (shared storage, or a paused host), leadership
+ * stays, since moving it would only cause elections.
+ *
+ * A disk that has used up its space reserve also counts as slow, because a leader on it rejects sends that other
+ * members could store.
+ */
+import type { Timer } from '../../../lib/clock.ts'
+import type { NodeHealth } from '../../../raft/protocol/types.ts'
+import { StepDown, type StepDownDeps } from './step-down.ts'
+import type { SlowDisk } from './slow-disk.ts'
+
+export interface SlowDiskStepDownDeps extends StepDownDeps {
+  readonly state: {
+    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'processPaused'>
+    readonly reserve: { readonly isReleased: boolean }
+  }
+  readonly leadership: { readonly isReady: boolean }
+  readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'diskSlow'>): void }
+}
+
+const PERIOD_MS = 200
+/** A gap this long between checks means that the process was paused. */
+const PROCESS_PAUSE_MS = 5 * PERIOD_MS
+
+export class SlowDiskStepDown {
+  readonly #deps: SlowDiskStepDownDeps
+  readonly #timer: Timer
+  readonly #stepDown: StepDown
+  #isUnhealthy = false
+  #checkedAtMs: number
+
+  constructor(deps: SlowDiskStepDownDeps) {
+    this.#deps = deps
+    this.#stepDown = new StepDown(deps)
+    this.#checkedAtMs = deps.clock.monotonicMs()
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
+  }
+
+  /** Runs one periodic check. Never rejects. */
+  async check(): Promise<void> {
+    const { state, leadership, replica, clock } = this.#deps
+    const nowMs = clock.monotonicMs()
+    if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) state.slowDisk.processPaused(this.#checkedAtMs, nowMs)
+    this.#checkedAtMs = nowMs
+    const isFull = state.reserve.isReleased
+    const isUnhealthy = state.slowDisk.isSlow(nowMs) || isFull
+    if (isUnhealthy !== this.#isUnhealthy) replica.setHealth({ diskSlow: isUnhealthy })
+    this.#isUnhealthy = isUnhealthy
+    if (!leadership.isReady || !(state.slowDisk.isTooSlow(nowMs) || isFull)) return
+    await this.#stepDown.attempt(`this leader's disk is ${isFull ? 'full' : 'too slow'}`)
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+}

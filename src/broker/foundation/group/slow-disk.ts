@@ -1,0 +1,125 @@
+/**
+ * Detects a disk that is too slow for a leader: its 99th percentile fsync latency has exceeded a limit for some time,
+ * or a single fsync has been pending for that long. Callers pass in monotonic times in milliseconds.
+ */
+import { Histogram } from '../../../lib/histogram.ts'
+
+export interface SlowDiskOptions {
+  /** An fsync that takes longer than this is slow. */
+  readonly limitMs: number
+  /** How long the slowness must last. */
+  readonly windowMs: number
+}
+
+/** Long enough to ride out a burst of writes by another process. */
+export const SLOW_WINDOW_MS = 2_000
+
+interface Sample {
+  readonly endMs: number
+  readonly durationMs: number
+}
+
+/** The fraction of fsyncs that may be slow while the 99th percentile stays below the limit. */
+const SLOW_FRACTION = 0.01
+const SAMPLES_MAX = 4096
+
+export class SlowDisk {
+  /** All fsyncs since start-up. */
+  readonly latency = new Histogram()
+  readonly #options: SlowDiskOptions
+  /** Oldest first. Samples from index `#from` on are within the window; earlier ones have expired. */
+  #samples: Sample[] = []
+  #from = 0
+  #slowCount = 0
+  /** Start time of the fsync in flight. */
+  #startedAtMs: number | undefined
+  /** Start of the current uninterrupted slow period. */
+  #slowSinceMs: number | undefined
+  /** End time of the last slow fsync. */
+  #lastSlowMs = 0
+
+  constructor(options: SlowDiskOptions) {
+    this.#options = options
+  }
+
+  syncStarted(nowMs: number): void {
+    this.#startedAtMs ??= nowMs
+  }
+
+  syncEnded(nowMs: number): void {
+    const { limitMs } = this.#options
+    if (this.#startedAtMs === undefined) return
+    const durationMs = nowMs - this.#startedAtMs
+    this.#startedAtMs = undefined
+    this.latency.record(durationMs)
+    this.#samples.push({ endMs: nowMs, durationMs })
+    if (durationMs > limitMs) {
+      this.#slowCount++
+      this.#lastSlowMs = nowMs
+    }
+    if (this.#count > SAMPLES_MAX) this.#dropFirst()
+    this.#update(nowMs)
+  }
+
+  /** Discards latencies measured between `fromMs` and `toMs`, when the process was paused. */
+  processPaused(fromMs: number, toMs: number): void {
+    if (this.#startedAtMs !== undefined) this.#startedAtMs = toMs
+    this.#samples = this.#samples.slice(this.#from).filter(({ endMs }) => endMs <= fromMs)
+    this.#from = 0
+    const slow = this.#samples.filter(({ durationMs }) => durationMs > this.#options.limitMs)
+    this.#slowCount = slow.length
+    this.#lastSlowMs = slow.at(-1)?.endMs ?? 0
+  }
+
+  /** Whether the disk is slow right now, however briefly. Such a node is not a leadership transfer target. */
+  isSlow(nowMs: number): boolean {
+    this.#update(nowMs)
+    return this.#slowSinceMs !== undefined
+  }
+
+  /**
+   * Whether the disk has been slow for the whole window. Poll this, so that a hung fsync is also detected. The duration
+   * runs from the first slow fsync to the last, because a single outlier stays among the samples for a whole window
+   * even if the disk has recovered.
+   */
+  isTooSlow(nowMs: number): boolean {
+    this.#update(nowMs)
+    if (this.#slowSinceMs === undefined) return false
+    const lastMs = this.#hangsSinceMs(nowMs) === undefined ? this.#lastSlowMs : nowMs
+    return lastMs - this.#slowSinceMs >= this.#options.windowMs
+  }
+
+  #update(nowMs: number): void {
+    const { windowMs } = this.#options
+    while ((this.#samples[this.#from]?.endMs ?? Infinity) < nowMs - windowMs) this.#dropFirst()
+    const hangsSinceMs = this.#hangsSinceMs(nowMs)
+    const isSlow = this.#slowCount > this.#count * SLOW_FRACTION
+    if (hangsSinceMs === undefined && !isSlow) this.#slowSinceMs = undefined
+    else this.#slowSinceMs ??= hangsSinceMs ?? this.#firstSlowMs(nowMs)
+  }
+
+  /** Start time of the fsync in flight, if it has already exceeded the limit. */
+  #hangsSinceMs(nowMs: number): number | undefined {
+    return this.#startedAtMs !== undefined && nowMs - this.#startedAtMs > this.#options.limitMs
+      ? this.#startedAtMs
+      : undefined
+  }
+
+  #firstSlowMs(nowMs: number): number {
+    const first = this.#samples.find(({ durationMs }, at) => at >= this.#from && durationMs > this.#options.limitMs)
+    return first === undefined ? nowMs : first.endMs - first.durationMs
+  }
+
+  get #count(): number {
+    return this.#samples.length - this.#from
+  }
+
+  /** Runs for every fsync with thousands of samples in the array, so compaction is amortized. */
+  #dropFirst(): void {
+    if ((this.#samples[this.#from]?.durationMs ?? 0) > this.#options.limitMs) this.#slowCount--
+    this.#from++
+    if (this.#from <= SAMPLES_MAX) return
+    this.#samples = this.#samples.slice(this.#from)
+    this.#from = 0
+  }
+}

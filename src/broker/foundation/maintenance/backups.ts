@@ -1,0 +1,164 @@
+/**
+ * Serves online backups. A backup is the snapshot that a new follower would receive, followed by the committed log up to
+ * one index, and is read as one stream of bytes. An incremental backup has only the log after an earlier one. It contains passwords, so only a super user may read it.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { LogPosition } from '../../../store/index.ts'
+import type { Principal } from '../api/context.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Users } from '../auth/users.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { MaintenanceHandlers } from './operations.ts'
+
+export interface BackupRequest {
+  /**
+   * The end of an earlier backup: an offset, and the checksum of the frame before it, which covers all earlier frames. If the
+   * log has that position, the backup continues there without a snapshot. Otherwise it is a snapshot without any log.
+   */
+  readonly afterOffset?: number | undefined
+  readonly afterCrc?: number | undefined
+  /** Ends the log with the entry that reaches this size. */
+  readonly maxLogBytes?: number | undefined
+}
+
+/** The contents of a backup, held until `close`. */
+export interface BackupSource {
+  /** The position before the first entry of the backup, and that after its last. */
+  readonly start: LogPosition
+  readonly end: LogPosition
+  /** The group had committed up to `commitIndex` at `createdMs`. The snapshot is not newer. */
+  readonly commitIndex: number
+  readonly createdMs: number
+  /** Where the node's log starts. */
+  readonly logStartOffset: number
+  readonly snapshotBytes: number
+  readonly logBytes: number
+  /** Reads about `maxBytes`, and at least one byte unless `position` is the end. */
+  read(position: number, maxBytes: number): Promise<Buffer>
+  close(): void
+}
+
+export interface BackupDeps {
+  /** `barrier` resolves when everything that was committed before its call is applied. */
+  readonly openBackup: (request: BackupRequest, barrier: () => Promise<unknown>) => Promise<BackupSource>
+  readonly featureLevel: { readonly current: number }
+  readonly users: Pick<Users, 'get' | 'size'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly identity: BrokerIdentity
+  readonly clock: Clock
+  readonly options: Readonly<Record<'authenticationEnabled' | 'authorizationEnabled', boolean>>
+}
+
+interface OpenBackup {
+  /** Undefined while it is being opened. */
+  source: BackupSource | undefined
+  expiry: Timer | undefined
+  isReading: boolean
+}
+
+/** Limits the open backups, because each holds a copy of the tables on disk. */
+const OPEN_MAX = 2
+const IDLE_TIMEOUT_MS = 60_000
+const READ_BYTES = 1024 * 1024
+
+export class Backups {
+  /** Runs on the leader before an admitted backup is opened, to protect data that the backup only refers to. */
+  beforeOpen: (() => Promise<void>) | undefined
+  readonly #deps: BackupDeps
+  readonly #open = new Map<string, OpenBackup>()
+  #count = 0
+
+  constructor(deps: BackupDeps) {
+    this.#deps = deps
+  }
+
+  readonly handlers: Pick<MaintenanceHandlers, 'openBackup' | 'readBackup' | 'closeBackup'> = {
+    openBackup: async (request, { principal }) => {
+      const { leadership, identity, clock, openBackup } = this.#deps
+      this.#checkSuper(principal)
+      if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'a backup must start at the leader')
+      if (this.#open.size >= OPEN_MAX) throw brokerError('BROKER_BUSY', `${OPEN_MAX} backups are already running`)
+      // The time distinguishes this id from those of backups that were opened before a restart.
+      const id = `${Math.floor(clock.nowMs())}-${++this.#count}`
+      const backup: OpenBackup = { source: undefined, expiry: undefined, isReading: false }
+      this.#open.set(id, backup)
+      try {
+        await this.beforeOpen?.()
+        backup.source = await openBackup(request, () => leadership.readBarrier())
+      } catch (error) {
+        this.#open.delete(id)
+        throw error
+      }
+      if (!this.#open.has(id)) {
+        backup.source.close()
+        throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
+      }
+      this.#restartExpiry(id, backup)
+      const { start, end, commitIndex, createdMs, logStartOffset, snapshotBytes, logBytes } = backup.source
+      const { brokerName: broker } = identity
+      const hasPasswords = this.#deps.users.size > 0
+      return {
+        id,
+        broker,
+        hasPasswords,
+        featureLevel: this.#deps.featureLevel.current,
+        startIndex: start.index,
+        startTerm: start.term,
+        startOffset: start.offset,
+        startCrc: start.crc,
+        index: end.index,
+        crc: end.crc,
+        commitIndex,
+        createdMs,
+        logStartOffset,
+        snapshotBytes,
+        logBytes,
+      }
+    },
+
+    readBackup: async ({ id, position }, { principal }) => {
+      this.#checkSuper(principal)
+      const backup = this.#open.get(id)
+      const source = backup?.source
+      if (backup === undefined || source === undefined)
+        throw brokerError('BROKER_NOT_FOUND', 'the backup has expired, or the node has restarted; start a new one')
+      const length = source.snapshotBytes + source.logBytes
+      if (!Number.isSafeInteger(position) || position < 0 || position > length)
+        throw brokerError('BROKER_INVALID_PARAMETER', `position must be from 0 to ${length}, got ${position}`)
+      if (backup.isReading) throw brokerError('BROKER_BUSY', 'another read of this backup is in progress')
+      this.#restartExpiry(id, backup)
+      backup.isReading = true
+      return { bytes: await source.read(position, READ_BYTES).finally(() => (backup.isReading = false)) }
+    },
+
+    closeBackup: ({ id }, { principal }) => {
+      this.#checkSuper(principal)
+      this.#close(id)
+    },
+  }
+
+  close(): void {
+    for (const id of this.#open.keys()) this.#close(id)
+  }
+
+  /** ACL 1.0 has no super users; there, the operation's permission requires an admin account. */
+  #checkSuper({ username }: Principal): void {
+    const { options, users } = this.#deps
+    if (!options.authenticationEnabled && !options.authorizationEnabled) return
+    if (users.get(username)?.userType !== 'Super')
+      throw brokerError('BROKER_NO_PERMISSION', 'a backup contains passwords, so only a super user may take one')
+  }
+
+  #restartExpiry(id: string, backup: OpenBackup): void {
+    backup.expiry?.cancel()
+    backup.expiry = this.#deps.clock.after(IDLE_TIMEOUT_MS, () => this.#close(id))
+  }
+
+  #close(id: string): void {
+    const backup = this.#open.get(id)
+    this.#open.delete(id)
+    backup?.expiry?.cancel()
+    backup?.source?.close()
+  }
+}

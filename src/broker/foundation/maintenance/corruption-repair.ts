@@ -1,0 +1,155 @@
+/**
+ * Repairs corruption in the durable part of the log, which is never truncated or served. The entries are fetched from a
+ * peer, verified against this node's indexes and terms, and rewritten in place (FAST'18, "Protocol-Aware Recovery"). If
+ * no peer still has entries that this node must apply, it needs a snapshot from the leader (`NodeHealth.unrepairableIndex`). Entries
+ * that no other node ever had are handled by `lost-entries.ts`.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { isCount, struct } from '../../../lib/guards.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { CorruptRange, EntryBytes } from '../../../store/index.ts'
+import { peerErrors } from '../peers/peer-errors.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import type { NodeHealth, Membership } from '../../../raft/protocol/types.ts'
+import type { LostEntries } from './lost-entries.ts'
+import type { Peers, PeerServices } from '../peers/peers.ts'
+import { fromPeer } from '../peers/peer-wire.ts'
+import type { ServiceHandler } from '../peers/service-handlers.ts'
+
+export interface CorruptionRepairDeps {
+  readonly log: {
+    readonly end: { readonly index: number }
+    corruptRanges(): readonly CorruptRange[]
+    read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined>
+    repairEntries(entries: EntryBytes): Promise<void>
+  }
+  readonly lost: Pick<LostEntries, 'check' | 'prune'>
+  readonly peers: PeerServices & Pick<Peers, 'ids'>
+  readonly replica: {
+    status(): Pick<ReplicaStatus, 'id' | 'appliedIndex' | 'commitIndex'> & {
+      readonly members: Pick<Membership, 'voters'>
+    }
+    setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'unrepairableIndex'>): void
+  }
+  readonly clock: Clock
+  readonly logger: Log
+}
+
+const METHOD = 'entries'
+const PERIOD_MS = 500
+const TIMEOUT_MS = 5_000
+const MAX_BYTES = 4 * 1024 * 1024
+
+interface EntryRange {
+  readonly first: number
+  readonly last: number
+}
+
+/** The result of asking a peer for corrupt entries: repaired, unavailable for now, or its log ends before them. */
+type FetchResult = 'repaired' | 'unavailable' | 'endsBefore'
+
+const isEntryRange = struct<EntryRange>({ first: isCount, last: isCount })
+
+export class CorruptionRepair {
+  readonly #deps: CorruptionRepairDeps
+  readonly #timer: Timer
+  #isRunning = false
+  #closed = false
+  /** The unrepairable index that was last logged. */
+  #loggedIndex = 0
+
+  constructor(deps: CorruptionRepairDeps) {
+    this.#deps = deps
+    deps.peers.handle(METHOD, (_from, meta) => this.#serve(meta))
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
+  }
+
+  /** Tries each corrupt range once with every peer. Never rejects; the next run retries the rest. */
+  async run(): Promise<void> {
+    if (this.#isRunning || this.#closed) return
+    this.#isRunning = true
+    const { log, lost } = this.#deps
+    lost.prune()
+    for (const range of log.corruptRanges()) await this.#repair(range)
+    this.#isRunning = false
+    if (!this.#closed) this.#updateFitness()
+  }
+
+  async #repair(range: CorruptRange): Promise<void> {
+    const { peers, lost } = this.#deps
+    const others = peers.ids
+    const results: FetchResult[] = []
+    for (const peer of others) {
+      if (this.#closed) return
+      const result = await this.#fetch(peer, range)
+      if (result === 'repaired') return
+      results.push(result)
+    }
+    if (!this.#closed && results.every((result) => result === 'endsBefore')) await lost.check(range, others)
+  }
+
+  /** Reports the ranges that no peer could repair. A sole voter must remain able to lead, so it reports none. */
+  #updateFitness(): void {
+    const { log, replica } = this.#deps
+    const { id, appliedIndex, commitIndex, members } = replica.status()
+    const ranges = log.corruptRanges()
+    const range = ranges.find(({ last }) => last > commitIndex)
+    const stuck = ranges.find(({ first, last }) => last > appliedIndex && first <= commitIndex)
+    const unrepairableIndex = stuck && Math.max(stuck.first, appliedIndex + 1)
+    if (unrepairableIndex !== undefined) this.#logStuck(unrepairableIndex)
+    if (members.voters.every((voter) => voter === id)) {
+      return replica.setHealth({ corruptFrom: undefined, unrepairableIndex: undefined })
+    }
+    replica.setHealth({ corruptFrom: range && Math.max(range.first, commitIndex + 1), unrepairableIndex })
+  }
+
+  /** Logs once per index, because a node that is stuck here looks alive but serves nothing. */
+  #logStuck(index: number): void {
+    if (index === this.#loggedIndex) return
+    this.#loggedIndex = index
+    const text =
+      `committed entry ${index} is corrupt and no peer can currently supply it, so this node cannot apply later entries. If no copy ` +
+      'exists, run raftmq recover --force-single-node to continue without it'
+    this.#deps.logger.error({ index }, text)
+  }
+
+  close(): void {
+    this.#closed = true
+    this.#timer.cancel()
+  }
+
+  async #fetch(peer: string, { first, last }: CorruptRange): Promise<FetchResult> {
+    const { peers, log, logger } = this.#deps
+    try {
+      const requested: EntryRange = { first, last }
+      const { meta, payload } = await peers.sendRequest(peer, {
+        method: METHOD,
+        meta: requested,
+        timeoutMs: TIMEOUT_MS,
+      })
+      // A peer may return only a prefix, leaving the rest marked corrupt. The log verifies what it receives.
+      const { last: returned } = fromPeer(isEntryRange, meta, 'repair response')
+      if (returned < first) return 'endsBefore'
+      await log.repairEntries({ first, last: returned, bytes: [payload] })
+      logger.warn({ first, last: returned, peer }, 'repaired corrupt entries from a peer')
+      return 'repaired'
+    } catch (error) {
+      logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
+      return 'unavailable'
+    }
+  }
+
+  async #serve(meta: unknown): ReturnType<ServiceHandler> {
+    const { log } = this.#deps
+    const { first, last } = fromPeer(isEntryRange, meta, 'repair request')
+    // The requester's log may be longer than this one. An empty range signals that this log ends earlier.
+    const end = Math.min(last, log.end.index)
+    if (first > end) return { meta: { first, last: first - 1 } satisfies EntryRange }
+    const found = await log.read(first, end, MAX_BYTES)
+    if (found === undefined)
+      throw peerErrors.create('PEER_FAILED', `entries ${first} to ${last} are not available on this node`)
+    const returned: EntryRange = { first: found.first, last: found.last }
+    return { meta: returned, payload: found.bytes }
+  }
+}

@@ -1,0 +1,69 @@
+/** Retention, the repair of corrupt entries, and backups. */
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import { type CommitLog, DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import { LogStartTable } from '../metadata/log-start-table.ts'
+import { type BackupDeps, Backups } from './backups.ts'
+import { CorruptionRepair, type CorruptionRepairDeps } from './corruption-repair.ts'
+import { LostEntries, type LostEntriesDeps } from './lost-entries.ts'
+import { maintenanceOperations } from './operations.ts'
+import { RetentionService, type RetentionServiceDeps } from './retention-service.ts'
+
+export type MaintenanceDeps = BasicDeps &
+  Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal'> &
+  Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
+  Omit<BackupDeps, 'openBackup'> & {
+    readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>
+    readonly replica: { status(): ReplicaStatus; logCompacted(): void } & Pick<
+      CorruptionRepairDeps['replica'],
+      'setHealth'
+    >
+    readonly logStart: LogStartTable
+    readonly schedule: RetentionServiceDeps['scheduleServices']
+    readonly popRetention: Pick<RetentionServiceDeps, 'pinnedOffset'>
+    readonly outbox: { pinnedOffset(): Promise<number> }
+    readonly options: BrokerOptions
+  }
+
+export const maintenanceFeature = defineFeature({
+  featureLevel: 1,
+  operations: maintenanceOperations,
+  tables: () => ({ logStart: new LogStartTable() }),
+  services(deps: MaintenanceDeps) {
+    const { state, replica, options, logStart: table, listen, log: logger } = deps
+    const retention = new RetentionService({
+      ...deps,
+      table,
+      logger,
+      scheduleServices: deps.schedule,
+      pinnedOffset: async (needsSpace) =>
+        Math.min(await deps.popRetention.pinnedOffset(needsSpace), await deps.outbox.pinnedOffset()),
+      status: () => replica.status(),
+      startMoved: () => replica.logCompacted(),
+      options: () => ({
+        ...DEFAULT_RETENTION_OPTIONS,
+        reservedMs: options.fileReservedTime * 3_600_000,
+        deleteHours: options.deleteWhen,
+        maxUsedRatio: options.diskMaxUsedSpaceRatio / 100,
+        forceUsedRatio: options.cleanFileForciblyEnable ? options.diskSpaceCleanForciblyRatio / 100 : 1,
+      }),
+    })
+    listen({
+      // Completes a deletion of segments that a crash may have interrupted.
+      start: () => retention.apply(),
+      applied(command) {
+        if (command.table === table.name) retention.apply()
+      },
+      close: () => retention.close(),
+    })
+    const lost = new LostEntries({ ...deps, log: state.log, logger })
+    listen(new CorruptionRepair({ ...deps, log: state.log, lost, logger }))
+    return { retention, backups: listen(new Backups({ ...deps, openBackup: state.openBackup })) }
+  },
+  handlers: ({ retention, backups }) => ({
+    deleteExpiredSegments: () => retention.decide(true),
+    cleanUp: () => undefined,
+    ...backups.handlers,
+  }),
+})

@@ -1,0 +1,134 @@
+/**
+ * Deletes the segments before the group's log start. Each node does this locally, once its queues no longer refer to
+ * them. The leader decides the log start (`retention-service.ts`).
+ */
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import { isBoolean, isCount, struct } from '../../../lib/guards.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import { type CommitLog, EXHAUSTION_CODES, type MessageStore } from '../../../store/index.ts'
+import type { LogStartTable } from '../metadata/log-start-table.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { PeerServices } from '../peers/peers.ts'
+import { fromPeer } from '../peers/peer-wire.ts'
+
+export interface LogStartMoverDeps {
+  readonly state: {
+    readonly log: Pick<CommitLog, 'start' | 'segments' | 'dropBefore'>
+    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart'>
+  }
+  /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
+  readonly isInstallingSnapshot: () => boolean
+  readonly table: Pick<LogStartTable, 'offset'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly peers: PeerServices
+  readonly status: () => Pick<ReplicaStatus, 'leader'>
+  /** On the leader: whether a quorum without `peer` has space for new entries. */
+  readonly canSpare: (peer: string) => boolean
+  /** Whether deleted segments may be freed gradually. */
+  readonly hasTime?: () => boolean
+  /** Notifies Raft that a prefix of the log was deleted. */
+  readonly startMoved: () => void
+  readonly logger: Log
+  readonly fatal: (error: Error) => void
+}
+
+/** The peer RPC that asks the leader for the group's log start, and whether the group can write without the caller. */
+const METHOD = 'logStart'
+const TIMEOUT_MS = 2_000
+
+interface LogStartResponse {
+  readonly offset: number
+  readonly isSpared: boolean
+}
+
+const isLogStartResponse = struct<LogStartResponse>({ offset: isCount, isSpared: isBoolean })
+
+export class LogStartMover {
+  readonly #deps: LogStartMoverDeps
+  /** The most recently queued move. */
+  #moving: Promise<void> = Promise.resolve()
+  /** The group's log start as reported by the leader. */
+  #leaderOffset = 0
+  #isSpared = false
+  /** The error code of the last move, or undefined if it succeeded. */
+  #lastErrorCode: string | undefined
+
+  constructor(deps: LogStartMoverDeps) {
+    this.#deps = deps
+    deps.peers.handle(METHOD, (peer) => {
+      const meta: LogStartResponse = { offset: deps.table.offset, isSpared: deps.canSpare(peer) }
+      return Promise.resolve({ meta })
+    })
+  }
+
+  /** Whether deletion is blocked because there is no space for the writes that must precede it. */
+  get isOutOfSpace(): boolean {
+    return EXHAUSTION_CODES.has(this.#lastErrorCode ?? '')
+  }
+
+  /** Whether the leader reported that the group can write without this node, which can then keep its space reserve. */
+  get isSpared(): boolean {
+    return this.#isSpared
+  }
+
+  /**
+   * The offset at which this node's log may start. A follower with a full disk cannot append the entry that moves the
+   * log start, so it uses the offset reported by the leader, capped at what it has applied.
+   */
+  get offset(): number {
+    const { state, table } = this.#deps
+    const leaderOffset = Math.min(this.#leaderOffset, state.store.endOffset)
+    if (leaderOffset <= table.offset) return table.offset
+    const segments = state.log.segments().slice(0, -1)
+    return Math.max(table.offset, segments.findLast(({ endOffset }) => endOffset <= leaderOffset)?.endOffset ?? 0)
+  }
+
+  /** Asks the leader for the group's log start. Never rejects; the caller retries every second. */
+  async queryLeader(): Promise<void> {
+    const { status, leadership, peers } = this.#deps
+    const { leader } = status()
+    const shouldQueryLeader = !leadership.isReady && leader !== null
+    const request = shouldQueryLeader ? peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
+    const response = await request
+      ?.then(({ meta }) => fromPeer(isLogStartResponse, meta, 'log start'))
+      .catch(() => undefined)
+    this.#isSpared = response?.isSpared ?? false
+    this.#leaderOffset = Math.max(this.#leaderOffset, response?.offset ?? 0)
+  }
+
+  /**
+   * Queues the deletion of everything before the log start. Moves run one at a time. A move that fails for lack of
+   * space is retried by a later call.
+   */
+  move(): void {
+    const { state, isInstallingSnapshot, startMoved, logger, fatal } = this.#deps
+    this.#moving = this.#moving
+      .then(async () => {
+        const { offset } = this
+        if (isInstallingSnapshot()) return
+        const isMoved = offset <= state.log.start.offset && offset <= state.store.logStart
+        if (isMoved && this.#lastErrorCode === undefined) return
+        // A follower may learn the new start before it has applied the log that far.
+        if (offset > state.store.endOffset) return
+        await state.store.moveLogStart(offset)
+        if (isInstallingSnapshot()) return
+        await state.log.dropBefore(offset, this.#deps.hasTime)
+        startMoved()
+      })
+      .then(() => void (this.#lastErrorCode = undefined))
+      .catch((error: unknown) => {
+        const code = errorCode(error) ?? ''
+        // Finding a queue's new minimum may read the log. Corruption there is repaired from a peer.
+        if (code !== 'STORE_CORRUPT' && !EXHAUSTION_CODES.has(code)) return fatal(toError(error))
+        // Log once: the move is retried every second, possibly for days.
+        if (this.#lastErrorCode !== code) logger.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
+        this.#lastErrorCode = code
+      })
+  }
+
+  /** Resolves when no move is in progress. */
+  whenIdle(): Promise<void> {
+    return this.#moving
+  }
+}

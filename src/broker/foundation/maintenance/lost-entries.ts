@@ -1,0 +1,136 @@
+/**
+ * Handles corrupt entries that no other node can have. The node first rereads them, in case the disk failure was
+ * transient; entries that stay corrupt are lost. A single node can live with that, but a new member's initial sync
+ * cannot get past them. The leader therefore overwrites each lost entry with a marker frame that lists the messages it
+ * held, and replicates the marker like any other entry (`docs/internals/decisions/0020-lost-entry-markers.md`).
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { membersOf } from '../../../raft/membership/memberships.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import type { CorruptRange, CommitLog, MessageStore } from '../../../store/index.ts'
+
+export interface LostEntriesDeps {
+  readonly log: Pick<CommitLog, 'corruptRanges' | 'recheck' | 'markLost'>
+  readonly store: Pick<MessageStore, 'messagesIn'>
+  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'role' | 'appliedIndex' | 'members'> }
+  readonly clock: Clock
+  readonly logger: Log
+}
+
+/** When to reread, measured from the detection of the corruption. */
+const REREAD_AFTER_MS = [1_000, 5_000, 20_000, 50_000]
+/** Entries still corrupt after this long are lost. Matches `corrupt-messages.ts`. */
+const LOST_AFTER_MS = 60_000
+
+/** The maximum size of an entry. */
+const SPAN_BYTES_MAX = 64 * 1024 * 1024
+
+const SPAN_TOO_LARGE = 'more than 64 MiB of consecutive entries are corrupt and have no replica'
+const MAY_HOLD_COMMANDS = 'the corrupt entries have no replica and may have changed topics, groups or offsets'
+
+interface RangeState {
+  /**
+   * Whether another member needs the entries. That restarts the rereads, since the disk may have recovered long ago.
+   */
+  readonly isNeeded: boolean
+  /** When this state began, or when a replacement last failed. */
+  readonly sinceMs: number
+  /** The number of rereads so far. */
+  readonly rereads: number
+  /** The last failure reason that was logged. */
+  readonly loggedReason?: string
+}
+
+export class LostEntries {
+  readonly #deps: LostEntriesDeps
+  /** By the start offset of the corrupt range. */
+  readonly #ranges = new Map<number, RangeState>()
+
+  constructor(deps: LostEntriesDeps) {
+    this.#deps = deps
+  }
+
+  /** Drops the state of ranges that are no longer corrupt. */
+  prune(): void {
+    const offsets = new Set(this.#deps.log.corruptRanges().map(({ offset }) => offset))
+    for (const offset of this.#ranges.keys()) if (!offsets.has(offset)) this.#ranges.delete(offset)
+  }
+
+  /** Called when all `others` have just confirmed that their logs end before `range`. Never rejects. */
+  async check(range: CorruptRange, others: readonly string[]): Promise<void> {
+    const { log, clock, logger } = this.#deps
+    const { offset, first, last } = range
+    const nowMs = clock.monotonicMs()
+    const isNeeded = others.length > 0
+    const known = this.#ranges.get(offset)
+    const state: RangeState = known?.isNeeded === isNeeded ? known : { isNeeded, sinceMs: nowMs, rereads: 0 }
+    if (isNeeded && state !== known) {
+      logger.warn({ first, last }, 'corrupt entries have no replica on any member; rereading them from disk')
+    }
+    const isDue = nowMs - state.sinceMs >= (REREAD_AFTER_MS[state.rereads] ?? Infinity)
+    this.#ranges.set(offset, isDue ? { ...state, rereads: state.rereads + 1 } : state)
+    // Ignore errors: the next reader will hit the same one.
+    if (isDue) return log.recheck(range).catch(() => undefined)
+    const span = this.#spanFrom(range)
+    const end = span.at(-1)
+    if (end === undefined || !span.every((bad) => this.#isLost(bad)) || !this.#mayReplace(end, others)) return
+    const failure = await this.#replace(span)
+    if (failure === undefined) return
+    if (failure !== state.loggedReason) {
+      const text = `new members cannot complete their initial sync until these entries are deleted (raftmq clean log): ${failure}`
+      logger.error({ first, last }, text)
+    }
+    this.#ranges.set(offset, { ...state, sinceMs: nowMs, loggedReason: failure })
+  }
+
+  /** The run of adjacent corrupt ranges that starts with `range`. Empty if `range` is mid-run or no longer corrupt. */
+  #spanFrom(range: CorruptRange): readonly CorruptRange[] {
+    const all = this.#deps.log.corruptRanges()
+    if (!all.includes(range) || all.some(({ end }) => end === range.offset)) return []
+    const span = [range]
+    for (const next of all) if (next.offset === span.at(-1)?.end) span.push(next)
+    return span
+  }
+
+  #isLost({ offset }: CorruptRange): boolean {
+    const { isNeeded, sinceMs, rereads } = this.#ranges.get(offset) ?? {
+      isNeeded: false,
+      sinceMs: Infinity,
+      rereads: 0,
+    }
+    return isNeeded && rereads === REREAD_AFTER_MS.length && this.#deps.clock.monotonicMs() - sinceMs >= LOST_AFTER_MS
+  }
+
+  /**
+   * Whether this node leads, has applied the range, and every other member is known to lack it. The condition is
+   * stable: their logs end before a committed entry, so they can neither be elected nor get it from another node. An
+   * unreachable member may have a copy, so it is waited for.
+   */
+  #mayReplace({ last }: CorruptRange, others: readonly string[]): boolean {
+    const { id, role, appliedIndex, members } = this.#deps.replica.status()
+    if (role !== 'leader' || appliedIndex < last) return false
+    return membersOf(members).every((member) => member === id || others.includes(member))
+  }
+
+  /** Returns the reason for a failure, or undefined on success. */
+  async #replace(span: readonly CorruptRange[]): Promise<string | undefined> {
+    const { log, store, logger } = this.#deps
+    const [offset, end] = [span[0]?.offset ?? 0, span.at(-1)?.end ?? 0]
+    if (end - offset > SPAN_BYTES_MAX) return SPAN_TOO_LARGE
+    try {
+      const messages = await store.messagesIn({ offset, end })
+      if (!(await log.markLost(span, messages))) return MAY_HOLD_COMMANDS
+      const [first, last] = [span[0]?.first, span.at(-1)?.last]
+      logger.error(
+        { first, last, messages: messages.length },
+        'entries are lost: they are corrupt and no member has a valid copy',
+      )
+      return undefined
+    } catch (error) {
+      // An adjacent entry was just found to be corrupt as well. The next round includes it.
+      return errorCode(error) === 'RAFT_BAD_ENTRIES' ? undefined : errorMessage(error)
+    }
+  }
+}

@@ -1,0 +1,57 @@
+/** The operations of retention and backups. */
+import * as field from '../api/fields.ts'
+import { isBoolean, isCount, isInteger, isNumber, isString, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../api/operation.ts'
+import { onCluster } from '../api/permissions.ts'
+import { bytes, noFields, none } from '../api/shapes.ts'
+
+export const maintenanceOperations = defineOperations({
+  /** Deletes expired segments now, regardless of `deleteWhen`. */
+  deleteExpiredSegments: operation({
+    request: noFields,
+    result: none,
+    placement: 'leader',
+    permissions: onCluster('Update'),
+    audit: () => ['deletion of expired segments requested'],
+  }),
+  /** Handles RocketMQ's clean-up requests as a no-op: queues are removed with their topic or segments. */
+  cleanUp: operation({ request: noFields, result: none, placement: 'leader', permissions: onCluster('Update') }),
+  /** Starts a backup (`backups.ts`) on this node, which must be the leader. All three require a super user. */
+  openBackup: operation({
+    request: shape({ afterOffset: maybe(isCount), afterCrc: maybe(isCount), maxLogBytes: maybe(isCount) }),
+    result: shape({
+      id: isString,
+      broker: isString,
+      createdMs: isInteger,
+      featureLevel: isInteger,
+      startIndex: isInteger,
+      startTerm: isInteger,
+      startOffset: isInteger,
+      startCrc: isInteger,
+      index: isInteger,
+      crc: isInteger,
+      commitIndex: isInteger,
+      logStartOffset: isInteger,
+      snapshotBytes: isInteger,
+      logBytes: isInteger,
+      hasPasswords: isBoolean,
+    }),
+    placement: 'node',
+    permissions: onCluster('Update'),
+    audit: () => ['backup started'],
+  }),
+  readBackup: operation({
+    request: shape({ id: field.name, position: isNumber }),
+    result: shape({ bytes }),
+    placement: 'node',
+    permissions: onCluster('Update'),
+  }),
+  closeBackup: operation({
+    request: shape({ id: field.name }),
+    result: none,
+    placement: 'node',
+    permissions: onCluster('Update'),
+  }),
+})
+
+export type MaintenanceHandlers = Handlers<typeof maintenanceOperations>

@@ -1,0 +1,78 @@
+/**
+ * Manages the space reserve on the log's disk (`SpaceReserve`). Deleting segments requires a few writes first, so on a
+ * full disk the reserve is released if that lets a segment be deleted. With a single segment, half of it is released to
+ * keep consumers working.
+ */
+import { errorCode, toError } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { type CommitLog, type DataDirectory, EXHAUSTION_CODES, type SpaceReserve } from '../../../store/index.ts'
+import type { LogStartMover } from './log-start-mover.ts'
+
+export interface ReserveManagerDeps {
+  readonly state: {
+    readonly log: Pick<CommitLog, 'segments' | 'isDiskFull'>
+    readonly directory: Pick<DataDirectory, 'space'>
+    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
+  }
+  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'queryLeader' | 'move' | 'whenIdle'>
+  /** Whether any segment would be deleted if there were space to do so. */
+  readonly hasDeletableSegments: () => Promise<boolean>
+  readonly logger: Log
+  readonly fatal: (error: Error) => void
+}
+
+export class ReserveManager {
+  readonly #deps: ReserveManagerDeps
+  /** The check in progress. */
+  #checking: Promise<void> | undefined
+
+  constructor(deps: ReserveManagerDeps) {
+    this.#deps = deps
+  }
+
+  /** Called every second. Checks do not overlap. */
+  check(): void {
+    this.#checking ??= this.#check().finally(() => (this.#checking = undefined))
+  }
+
+  /** Resolves when no check is in progress. */
+  async whenIdle(): Promise<void> {
+    await this.#checking
+  }
+
+  /** Never rejects. */
+  async #check(): Promise<void> {
+    const { state, mover, hasDeletableSegments, logger, fatal } = this.#deps
+    const { log, reserve } = state
+    try {
+      if (!log.isDiskFull && !mover.isOutOfSpace) {
+        await reserve.grow(log.segments().length === 1)
+      } else {
+        await mover.queryLeader()
+        if (!(await this.#wouldReserveHelp())) return
+        if (!(await hasDeletableSegments())) {
+          // With several segments keep the whole reserve: they may become deletable, and deleting needs space.
+          if (log.segments().length === 1 && (await reserve.releaseHalf()))
+            logger.warn({}, 'disk full: released reserved space for consumer offsets and POP; sends are rejected')
+          return
+        }
+        await reserve.whileReclaiming(async () => {
+          if (await reserve.release()) logger.warn({}, 'disk full: using reserved space to delete old segments')
+          mover.move()
+          await mover.whenIdle()
+        })
+      }
+    } catch (error) {
+      // Out of file descriptors, or no space even to unlink a file. The next check retries.
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) fatal(toError(error))
+    }
+  }
+
+  /** Whether the log's disk is the one that is out of space. The other data may be on a different disk. */
+  async #wouldReserveHelp(): Promise<boolean> {
+    const { log, directory } = this.#deps.state
+    if (log.isDiskFull) return true
+    const space = await directory.space()
+    return space.log.freeBytes <= space.data.freeBytes
+  }
+}

@@ -1,0 +1,458 @@
+/**
+ * Replicated retention. The leader considers segment age and the group's disk usage and proposes a new log start; every
+ * node then deletes the segments before it (`log-start-mover.ts`). No node deletes independently, so a failover never
+ * changes a queue's minimum offset.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import {
+  type CommitLog,
+  type DataDirectory,
+  datedSegments,
+  isUrgent,
+  type MessageStore,
+  RetentionClock,
+  type RetentionInput,
+  retentionOffset,
+  type RetentionOptions,
+  SegmentAgeTracker,
+  type SpaceReserve,
+} from '../../../store/index.ts'
+import type { Proposals } from '../common/ports.ts'
+import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
+import { fromPeer } from '../peers/peer-wire.ts'
+import type { PeerServices } from '../peers/peers.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { reservedHeadroom, DiskHeadroom } from './disk-headroom.ts'
+import { ForcedDeletion } from './forced-deletion.ts'
+import {
+  canSpare,
+  fullerRatio,
+  type KnownDisks,
+  isNodeDisks,
+  type NodeDisks,
+  availableForLog,
+  availableOn,
+  afterDeletion,
+  usedDisks,
+} from './group-disks.ts'
+import { LogStartMover } from './log-start-mover.ts'
+import { PinnedSegments } from './pinned-segments.ts'
+import { ReplicaProgress } from './replica-progress.ts'
+import { ReserveManager } from './reserve-manager.ts'
+
+export interface RetentionServiceDeps {
+  readonly state: {
+    readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
+    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
+    readonly directory: Pick<DataDirectory, 'space'>
+    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
+  }
+  /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
+  readonly isInstallingSnapshot: () => boolean
+  readonly table: Pick<LogStartTable, 'offset'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly peers: PeerServices
+  /** Pending delayed, timer and half messages. */
+  readonly scheduleServices: RewrittenMessages
+  /** The first message that cannot be rewritten: a popped one that is not acknowledged, or one for another group. */
+  readonly pinnedOffset: (needsSpace: boolean) => Promise<number>
+  /** The current leader and, on the leader, the followers' progress. */
+  readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
+  /** Notifies Raft that a prefix of the log was deleted. */
+  readonly startMoved: () => void
+  readonly clock: Clock
+  readonly logger: Log
+  readonly fatal: (error: Error) => void
+  readonly options: () => RetentionOptions
+}
+
+/** Messages that must outlive their segment, and are written to the end of the log before it is deleted. */
+export interface RewrittenMessages {
+  /** Total bytes written by `rewriteBefore`. */
+  readonly rewrittenBytes: number
+  hasPendingBefore(offset: number): Promise<boolean>
+  /** Rewrites as many messages before `offset` as possible. Resolves with the offset of the oldest one that remains. */
+  rewriteBefore(offset: number): Promise<number>
+}
+
+/** Holds back the log start until a feature has taken over a range, also under disk pressure. Sends are then rejected. */
+export interface RetentionPin {
+  /** Completes "no segment can be deleted: " in the log. */
+  readonly reason: string
+  /**
+   * On the leader: the lowest CommitLog offset that must be kept, or Infinity. `wanted` is the log start that is due. `expendable`
+   * is the end of the expired segments if a disk is nearly full, and otherwise 0.
+   */
+  offset(wanted: number, expendable: number): number | Promise<number>
+}
+
+/** A move of the log start between two CommitLog offsets. `isForced`: some of the segments have not expired. */
+export interface LogDeletion {
+  readonly from: number
+  readonly to: number
+  readonly isForced: boolean
+}
+
+/** What the limits of topics add to the retention of the log. */
+export interface RetentionGuard {
+  /** Segments are kept at least this long. */
+  readonly neededAgeMs: number
+  /** What the entry that moves the log start records about the messages that it deletes, if anything. */
+  count(deletion: LogDeletion): Promise<unknown>
+}
+
+/** The peer RPC that returns a node's disk usage. */
+const METHOD = 'disk'
+/** RocketMQ cleanResourceInterval. */
+const PERIOD_MS = 10_000
+/** The period under disk pressure. Gigabytes can arrive in ten seconds, and a full disk blocks even deletion. */
+const PRESSURE_PERIOD_MS = 1_000
+const TIMEOUT_MS = 2_000
+/** The fraction of the free space that rewritten messages may use before segments are deleted. */
+const REWRITE_FRACTION = 1 / 4
+/** Once the disk usage is this close to forced deletion, that fraction of the segments counts as threatened. */
+const THREATENED_RATIO = 0.1
+const THREATENED_FRACTION = 1 / 4
+/** This close to forced deletion, space is freed at once: while it still counts as used, more messages would be deleted. */
+const GRADUAL_MARGIN_RATIO = 0.05
+const FORCED_DELETION_WARNING =
+  'the disk is nearly full: deleting unexpired messages, whether consumed or not (diskSpaceCleanForciblyRatio)'
+
+export class RetentionService {
+  guard: RetentionGuard | undefined
+  readonly #deps: RetentionServiceDeps
+  readonly #timer: Timer
+  readonly #time: RetentionClock
+  readonly #seen = new SegmentAgeTracker()
+  readonly #mover: LogStartMover
+  readonly #reserve: ReserveManager
+  readonly #progress = new ReplicaProgress()
+  readonly #forcedDeletion = new ForcedDeletion()
+  readonly #pinned: PinnedSegments
+  readonly #headroom: DiskHeadroom
+  readonly #pins: RetentionPin[] = []
+  #rewritten: RewrittenMessages
+  /** The group's disk usage at the leader's last check. */
+  #knownDisks: KnownDisks | undefined
+  #dueOffset = 0
+  /** The usage of this node's log disk at the last check. */
+  #logUsedRatio = 1
+  #isClosed = false
+  /** The decision in progress. */
+  #deciding: Promise<void> | undefined
+  /** Check every second: a disk is filling up, or may be while this node is not the leader and cannot tell. */
+  #isUnderPressure = true
+  /** Times of the last retention pass and of the last check of follower progress. */
+  #passMs: number
+  #progressCheckMs: number
+
+  constructor(deps: RetentionServiceDeps) {
+    const options = (): RetentionOptions => {
+      const configured = deps.options()
+      return { ...configured, reservedMs: Math.max(configured.reservedMs, this.guard?.neededAgeMs ?? 0) }
+    }
+    this.#deps = { ...deps, options }
+    const { clock, peers, state } = deps
+    this.#rewritten = deps.scheduleServices
+    this.#pinned = new PinnedSegments({ clock, log: deps.logger })
+    this.#headroom = new DiskHeadroom(() => state.log.end.offset)
+    const now = { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
+    this.#time = RetentionClock.atStart(now, state.log.end.timestampMs, deps.options().reservedMs)
+    this.#mover = new LogStartMover({
+      ...deps,
+      hasTime: () => this.#hasTime(),
+      canSpare: (peer) => this.#knownDisks !== undefined && canSpare(this.#knownDisks, peer),
+    })
+    this.#reserve = new ReserveManager({
+      ...deps,
+      mover: this.#mover,
+      hasDeletableSegments: () => this.#hasDeletableSegments(),
+    })
+    peers.handle(METHOD, async () => ({ meta: await this.#ownDisks() }))
+    this.#passMs = clock.monotonicMs()
+    this.#progressCheckMs = this.#passMs
+    this.#timer = clock.every(PRESSURE_PERIOD_MS, () => {
+      const nowMs = clock.monotonicMs()
+      this.#reserve.check()
+      const isPassDue = this.#isUnderPressure || state.reserve.isReleased || this.#headroom.isHalfUsed
+      if (!isPassDue && nowMs - this.#passMs < PERIOD_MS) return
+      this.#passMs = nowMs
+      this.#recordSegments(nowMs)
+      // `RetentionClock` must be read regularly to advance.
+      this.nowMs()
+      this.apply()
+      void this.decide()
+    })
+    void this.#updateLocalHeadroom()
+  }
+
+  /**
+   * On a ready leader, proposes a new log start if any segment can be deleted. `isManual` deletes all expired segments
+   * regardless of deleteWhen. Never rejects; the next pass retries.
+   */
+  async decide(isManual = false): Promise<void> {
+    while (this.#deciding !== undefined) {
+      if (!isManual) return
+      // The decision in progress is not a manual one, so wait for it and then run another.
+      await this.#deciding
+    }
+    this.#deciding = this.#decide(isManual).finally(() => (this.#deciding = undefined))
+    await this.#deciding
+  }
+
+  async #decide(isManual: boolean): Promise<void> {
+    const { leadership, proposals, logger } = this.#deps
+    this.#isUnderPressure = !leadership.isReady
+    if (this.#isUnderPressure) {
+      this.#knownDisks = undefined
+      return this.#updateLocalHeadroom()
+    }
+    try {
+      const offset = await this.#desiredLogStart(isManual)
+      if (offset !== undefined && offset > this.#deps.table.offset) {
+        const isForced = offset > this.#expiredOffset
+        const deleted = this.guard && (await this.guard.count({ from: this.#deps.table.offset, to: offset, isForced }))
+        await proposals.command(logStartCommands.move(offset, deleted))
+        if (isForced) logger.warn({ offset }, FORCED_DELETION_WARNING)
+        else logger.info({ offset }, 'deleting old segments')
+      }
+    } catch (error) {
+      logger.warn({ reason: errorMessage(error) }, 'retention check failed')
+    }
+  }
+
+  addRewritten(added: RewrittenMessages): void {
+    const earlier = this.#rewritten
+    this.#rewritten = {
+      get rewrittenBytes() {
+        return earlier.rewrittenBytes + added.rewrittenBytes
+      },
+      hasPendingBefore: async (offset) => (await earlier.hasPendingBefore(offset)) || added.hasPendingBefore(offset),
+      async rewriteBefore(offset) {
+        const kept = await earlier.rewriteBefore(offset)
+        // Rewriting gains nothing while other messages pin the segment.
+        return kept < offset ? kept : Math.min(kept, await added.rewriteBefore(offset))
+      },
+    }
+  }
+
+  /** On the leader: the log start that was due at the last check, whether or not something held it back. */
+  get dueOffset(): number {
+    return this.#dueOffset
+  }
+
+  /** On the leader: the end of the segments that a filling disk will delete first, expired or not; 0 while there is enough space. */
+  get threatenedOffset(): number {
+    const { state, options } = this.#deps
+    const { forceUsedRatio } = options()
+    const usedRatio = this.#knownDisks === undefined ? 0 : usedDisks(this.#knownDisks).needed
+    if (forceUsedRatio >= 1 || usedRatio < forceUsedRatio - THREATENED_RATIO) return 0
+    const finished = state.log.segments().slice(0, -1)
+    return finished[Math.floor(finished.length * THREATENED_FRACTION)]?.endOffset ?? 0
+  }
+
+  addPin(pin: RetentionPin): void {
+    this.#pins.push(pin)
+  }
+
+  /** Deletes the segments before the group's log start. Called when it moves, and at start-up in case of a crash. */
+  apply(): void {
+    this.#mover.move()
+  }
+
+  /** Whether sends are rejected because the remaining disk space is reserved for deleting segments. */
+  get rejectsSends(): boolean {
+    return this.#deps.state.reserve.isReleased || this.#headroom.isExhausted
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    this.#timer.cancel()
+    await this.#reserve.whenIdle()
+    await this.#mover.whenIdle()
+  }
+
+  /** Whether deleted segments may be freed gradually. That can take minutes, and a shutdown or a snapshot would wait for it. */
+  #hasTime(): boolean {
+    const { state, options, isInstallingSnapshot } = this.#deps
+    if (this.#isClosed || isInstallingSnapshot() || state.log.isDiskFull) return false
+    return this.#logUsedRatio < options().forceUsedRatio - GRADUAL_MARGIN_RATIO
+  }
+
+  /** Whether segments are due for deletion, or would be if this node were the leader. */
+  async #hasDeletableSegments(): Promise<boolean> {
+    const { state, table, options } = this.#deps
+    if (this.#mover.offset > state.log.start.offset) return true
+    if (this.#mover.isSpared) return false
+    const input = this.#retentionInput(fullerRatio(await this.#ownDisks()))
+    return (retentionOffset({ ...input, replicatedOffset: Infinity }, options()) ?? 0) > table.offset
+  }
+
+  /** The offset before which everything is older than `fileReservedTime`. */
+  get #expiredOffset(): number {
+    const { options } = this.#deps
+    const input = { ...this.#retentionInput(1), replicatedOffset: 0 }
+    return retentionOffset(input, { ...options(), forceUsedRatio: 1, maxSegments: Infinity }) ?? 0
+  }
+
+  /** Records only committed segments, because uncommitted ones may be truncated and replaced. */
+  #recordSegments(nowMs: number): void {
+    const { log, store } = this.#deps.state
+    const finished = log.segments().slice(0, -1)
+    const last = finished.findLast(({ endOffset }) => endOffset <= store.endOffset)
+    this.#seen.observe({ offset: last?.endOffset ?? 0, startOffset: log.start.offset, nowMs })
+  }
+
+  /** The time by which messages age (`RetentionClock`). */
+  nowMs(): number {
+    const { clock } = this.#deps
+    return this.#time.nowMs({ wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() })
+  }
+
+  #retentionInput(diskUsedRatio: number): Omit<RetentionInput, 'replicatedOffset'> {
+    const { state, clock, options } = this.#deps
+    const nowMs = this.nowMs()
+    return {
+      segments: datedSegments(state.log.segments(), state.store.clockSteps, nowMs),
+      nowMs,
+      agedOffset: this.#seen.endSeenBy(clock.monotonicMs() - options().reservedMs),
+      hour: new Date(clock.nowMs()).getHours(),
+      diskUsedRatio,
+      coveredOffset: Math.min(state.store.endOffset, state.log.flushed.offset),
+    }
+  }
+
+  /**
+   * The desired log start, given disk usage, follower progress and pending messages in old segments. Undefined if
+   * nothing can be deleted.
+   */
+  async #desiredLogStart(isManual: boolean): Promise<number | undefined> {
+    const { clock, options, state, status, table } = this.#deps
+    const others = status()
+    const checkMs = clock.monotonicMs()
+    // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
+    const ids = this.#progress.update(others, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
+    this.#progressCheckMs = checkMs
+    const disks = await this.#disks(others, ids)
+    const { fullest, needed } = usedDisks(disks)
+    const input = this.#retentionInput(fullest)
+    const { maxUsedRatio, forceUsedRatio } = options()
+    this.#isUnderPressure = fullest > maxUsedRatio
+    const segments = state.log.segments()
+    const isForced = needed > forceUsedRatio && !isManual
+    const chosen = {
+      ...options(),
+      ...(isManual && { deleteHours: [input.hour], maxSegments: Infinity }),
+      // A ratio of 1 disables forced deletion.
+      forceUsedRatio: isForced ? forceUsedRatio : 1,
+    }
+    const { freeBytes } = (await state.directory.space()).log
+    const forcedOffset = isForced
+      ? this.#forcedDeletion.deletableOffset({ segments, rewrittenBytes: this.#rewritten.rewrittenBytes, freeBytes })
+      : undefined
+    await this.#updateHeadroom(disks, forcedOffset)
+    // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
+    const heldIndex = this.#progress.replicatedIndex(others, isUrgent(needed, options()) || this.#headroom.isExhausted)
+    const replicated = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
+    const forcedLimit = forcedOffset ?? replicated
+    const replicatedOffset = Math.min(replicated, forcedLimit)
+    const offset = retentionOffset({ ...input, replicatedOffset }, chosen) ?? 0
+    const isFull = isForced || this.#headroom.isExhausted
+    this.#dueOffset = offset
+    const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
+    // Last, so that little can change between a pin's answer and the proposal.
+    const pin = offset > table.offset ? await this.#lowestPin(offset, isFull ? this.#expiredOffset : 0) : undefined
+    const coveredOffset = Math.min(pending, pin?.offset ?? Infinity)
+    const kept =
+      coveredOffset >= offset ? offset : retentionOffset({ ...input, replicatedOffset, coveredOffset }, chosen)
+    const firstEnd = segments.slice(0, -1).find(({ endOffset }) => endOffset > table.offset)?.endOffset ?? 0
+    this.#pinned.check(isFull && (kept ?? 0) <= table.offset, {
+      firstEnd,
+      isForcible: forceUsedRatio < 1,
+      replicated,
+      forcedLimit,
+      pending,
+      pin,
+    })
+    return kept
+  }
+
+  async #lowestPin(wanted: number, expendable: number): Promise<{ offset: number; reason: string } | undefined> {
+    let lowest: { offset: number; reason: string } | undefined
+    for (const pin of this.#pins) {
+      const offset = await pin.offset(wanted, expendable)
+      if (offset < (lowest?.offset ?? Infinity)) lowest = { offset, reason: pin.reason }
+    }
+    return lowest
+  }
+
+  /**
+   * Updates the space available to sends. It excludes the space for rewriting the pending messages of the oldest
+   * segment, unless that segment ends after `forcedOffset` and so will not be deleted.
+   */
+  async #updateHeadroom(disks: KnownDisks, forcedOffset = Infinity): Promise<void> {
+    const { state, options } = this.#deps
+    const isNear = this.#isUnderPressure || this.#headroom.isHalfUsed
+    const first = state.log.segments().slice(0, -1)[0]
+    const isDeletable = isNear && first !== undefined && first.endOffset <= forcedOffset
+    const pendingBytes =
+      isDeletable && (await this.#rewritten.hasPendingBefore(first.endOffset)) ? first.endOffset - first.startOffset : 0
+    this.#knownDisks = disks
+    this.#headroom.update(availableForLog(disks, reservedHeadroom(pendingBytes, options())))
+  }
+
+  /**
+   * Rewrites the pending messages before `offset` one segment at a time, because rewriting uses space before deletion
+   * frees any. Resolves with the offset before which no message is pending.
+   */
+  async #rewriteBefore(offset: number, freeBytes: number): Promise<number> {
+    const { pinnedOffset, state } = this.#deps
+    const needsSpace = this.#isUnderPressure || this.#headroom.isExhausted
+    const before = this.#rewritten.rewrittenBytes
+    for (const { endOffset } of state.log.segments()) {
+      const kept = Math.min(await this.#rewritten.rewriteBefore(endOffset), await pinnedOffset(needsSpace))
+      if (kept < endOffset || endOffset >= offset) return kept
+      if (this.#rewritten.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
+    }
+    return offset
+  }
+
+  /** The disk usage of this node and of `members`. */
+  async #disks(status: KnownDisks['status'], members: readonly string[]): Promise<KnownDisks> {
+    const { peers, table } = this.#deps
+    const others = new Map<string, NodeDisks>()
+    const sendRequest = async (peer: string): Promise<void> => {
+      const { meta } = await peers.sendRequest(peer, { method: METHOD, timeoutMs: TIMEOUT_MS })
+      others.set(peer, afterDeletion(fromPeer(isNodeDisks, meta, 'disk report'), table.offset))
+    }
+    await Promise.allSettled(members.map(sendRequest))
+    return { status, own: afterDeletion(await this.#ownDisks(), table.offset), others }
+  }
+
+  /**
+   * Sets the headroom from the local disk, in case this node is elected and takes sends before polling others. Never
+   * rejects.
+   */
+  async #updateLocalHeadroom(): Promise<void> {
+    const { options, logger } = this.#deps
+    try {
+      this.#headroom.update(availableOn(await this.#ownDisks(), reservedHeadroom(0, options())))
+    } catch (error) {
+      logger.warn({ error: errorMessage(error) }, 'cannot determine the free disk space')
+    }
+  }
+
+  async #ownDisks(): Promise<NodeDisks> {
+    const { directory, store, log: commitLog } = this.#deps.state
+    const { data, log } = await directory.space()
+    // Queue files never shrink, so count their reusable space as free. Otherwise a log on a separate disk would be
+    // deleted entirely without freeing anything here.
+    const freeBytes = data.freeBytes + store.reusableBytes
+    this.#logUsedRatio = 1 - log.freeBytes / log.totalBytes
+    return { data: { ...data, freeBytes }, log, startOffset: commitLog.start.offset }
+  }
+}

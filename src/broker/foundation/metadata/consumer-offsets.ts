@@ -1,0 +1,300 @@
+/**
+ * The replicated table of committed consumer offsets (RocketMQ ConsumerOffsetManager). Each `topic@group` row holds the
+ * offsets of all queues. One command batches the commits of many consumers.
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `commit` | list of `[topic, group, queueId, queueOffset, queueId, …]` | sets the offsets, which may decrease |
+ * | `reset` | like `commit` | an admin reset; also invalidates the group's in-flight messages of those queues |
+ * | `remove` | topic, group | removes the group's offsets for the topic |
+ * | `restartQueue` | queue and start | none here; a migration gives an empty queue its end offset with it |
+ *
+ * Commits never create a row for a deleted topic or group. A late commit may follow the deletion in the log, and a
+ * recreated topic or group would otherwise inherit its offset.
+ */
+import { assert } from '../../../lib/assert.ts'
+import { parseLiteQueueName } from '../../../message/logical-queues.ts'
+import type { Command, ReplicatedTable, TopicReaders } from '../common/ports.ts'
+import { NO_GROWTH, sumOf, type TableBudget } from '../common/budgets.ts'
+import { MovedOffsets, QUEUES_KEPT } from './moved-offsets.ts'
+import { keyPart, RowTable, TableRows, unknownOperation } from './table-rows.ts'
+
+/** One group's committed offsets for the queues of one topic. */
+export interface OffsetCommit {
+  readonly topic: string
+  readonly group: string
+  readonly offsets: ReadonlyMap<number, number>
+}
+
+export interface GroupQueue {
+  readonly topic: string
+  readonly group: string
+  readonly queueId: number
+}
+
+export interface ConsumerOffsetsDeps {
+  /** Called while applying the entry that resets a group's offset. */
+  readonly onReset: (queue: GroupQueue) => void
+  /** Whether both exist. Checked when applying the group's first commit for the topic. */
+  readonly isKnown: (topic: string, group: string) => boolean
+  readonly moved: MovedOffsets
+}
+
+/** A queue in which a group's offset was reset or deleted. */
+export interface MovedQueue extends GroupQueue {
+  /** The new queueOffset, or undefined if the topic was deleted. */
+  readonly to: number | undefined
+}
+
+const NO_READERS: TopicReaders = { readers: [], queues: 0 }
+
+type Queues = Map<number, number>
+
+const TABLE = 'consumerOffsets'
+const SEPARATOR = '@'
+/** The memory of a row's map with its index entries, and of each queue in that map. */
+const ROW_BYTES = 360
+const QUEUE_BYTES = 48
+
+export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget: TableBudget = {
+    parts: [this.stored],
+    growth: (op, [commits]) => {
+      if ((op !== 'commit' && op !== 'reset') || !Array.isArray(commits)) return NO_GROWTH
+      return {
+        offsets: sumOf<readonly unknown[]>(commits, (commit) =>
+          this.growth(String(commit[0]), String(commit[1]), queueIdsOf(commit)),
+        ),
+      }
+    },
+  }
+  readonly #byTopic = this.stored.indexBy(keyPart(0))
+  /** The offsets in lite topics, which are deleted with their parent. */
+  readonly #byParent = this.stored.indexBy((_row, key) => parseLiteQueueName(key)?.parent)
+  readonly #byGroup = this.stored.indexBy(keyPart(1), 'group')
+  readonly #deps: ConsumerOffsetsDeps
+
+  constructor(deps: Partial<ConsumerOffsetsDeps> = {}) {
+    super(
+      { name: 'offsets', bytes: (queues) => ROW_BYTES + QUEUE_BYTES * queues.size },
+      { encode: encodeQueues, decode: decodeQueues },
+    )
+    this.#deps = { onReset: () => {}, isKnown: () => true, moved: new MovedOffsets(), ...deps }
+    const [byTopic, byParent] = [this.#byTopic, this.#byParent]
+    this.stored.dependents.topic = {
+      count: (topic) => byTopic.count(topic) + byParent.count(topic),
+      *values(topic) {
+        yield* byParent.values(topic)
+        yield* byTopic.values(topic)
+      },
+    }
+  }
+
+  get size(): number {
+    return this.stored.size
+  }
+
+  /** The next queueOffset to consume, or undefined if the group has never committed one for this queue. */
+  get(topic: string, group: string, queueId: number): number | undefined {
+    return this.stored.get(keyOf(topic, group))?.get(queueId)
+  }
+
+  /** The group's committed offsets for the topic, by queueId. */
+  ofTopic(topic: string, group: string): ReadonlyMap<number, number> {
+    return this.stored.get(keyOf(topic, group)) ?? new Map()
+  }
+
+  /** How many bytes offsets for these queues would add. A number stands for that many queues that have none. */
+  growth(topic: string, group: string, queueIds: readonly number[] | number): number {
+    const key = keyOf(topic, group)
+    const queues = this.stored.get(key)
+    const added = typeof queueIds === 'number' ? queueIds : sumOf(queueIds, (id) => (queues?.has(id) === true ? 0 : 1))
+    return QUEUE_BYTES * added + (queues === undefined ? TableRows.bytesOfNew(key, ROW_BYTES) : 0)
+  }
+
+  groupsOfTopic(topic: string): string[] {
+    return this.#byTopic.get(topic).map((key) => key.slice(topic.length + 1))
+  }
+
+  topicsOfGroup(group: string): string[] {
+    return this.#byGroup.get(group).map((key) => key.slice(0, -group.length - 1))
+  }
+
+  /** The queues whose offset was reset or deleted, with no commit above 0 since. */
+  *moved(): Generator<MovedQueue> {
+    for (const [key, { queueIds }] of this.#deps.moved.entries()) {
+      const [topic = '', group = ''] = key.split(SEPARATOR)
+      for (const queueId of queueIds) yield { topic, group, queueId, to: this.get(topic, group, queueId) }
+    }
+  }
+
+  /** Whether `moved` lists the queue. */
+  isMoved(topic: string, group: string, queueId: number): boolean {
+    const { moved } = this.#deps
+    return !moved.isEmpty && moved.has(keyOf(topic, group), queueId)
+  }
+
+  /** All rows: `topic@group` → queueId → queueOffset. */
+  all(): Iterable<readonly [key: string, offsets: ReadonlyMap<number, number>]> {
+    return this.stored.entries()
+  }
+
+  apply(op: string, args: readonly unknown[]): undefined {
+    switch (op) {
+      case 'commit':
+      case 'reset': {
+        const commits = args[0]
+        assert(Array.isArray(commits), 'commits must be an array')
+        const list: readonly unknown[] = commits
+        for (const commit of list) {
+          this.#commit(commit)
+          if (op === 'commit') continue
+          for (const queue of queuesOf(commit)) {
+            this.#deps.onReset(queue)
+            const { topic, group, queueId } = queue
+            if (this.get(topic, group, queueId) !== undefined) this.#deps.moved.add(keyOf(topic, group), [queueId])
+          }
+        }
+        this.#deps.moved.evict()
+        return undefined
+      }
+      case 'restartQueue':
+        return undefined
+      case 'remove':
+        this.remove(String(args[0]), String(args[1]))
+        return undefined
+      default:
+        return unknownOperation(TABLE, op)
+    }
+  }
+
+  /** Sets an offset while applying another table's entry, such as a POP checkpoint. */
+  move({ topic, group, queueId }: GroupQueue, queueOffset: number): void {
+    this.#commit([topic, group, queueId, queueOffset])
+  }
+
+  /** Called during apply. */
+  remove(topic: string, group: string): void {
+    this.stored.delete(keyOf(topic, group))
+  }
+
+  /** The offsets in the lite topics of a parent. The iterator remains valid while the table changes. */
+  *inLiteTopics(parent: string): Generator<{ readonly name: string; readonly group: string }> {
+    for (const key of this.#byParent.values(parent)) {
+      const [name = '', group = ''] = key.split(SEPARATOR)
+      yield { name, group }
+    }
+  }
+
+  /** Gives the group an offset of 0 in the queues `[first, end)` in which it has none. The group need not exist here. */
+  startAtBeginning(topic: string, group: string, first: number, end: number): void {
+    if (first >= end) return
+    const key = keyOf(topic, group)
+    const queues: Queues = this.stored.get(key) ?? new Map<number, number>()
+    for (let queueId = first; queueId < end; queueId++) if (!queues.has(queueId)) queues.set(queueId, 0)
+    this.stored.set(key, queues)
+  }
+
+  /** Called while applying an entry that moves the queue to or from another broker group. */
+  forgetQueue({ topic, queueId }: Omit<GroupQueue, 'group'>): void {
+    for (const key of this.#byTopic.get(topic)) {
+      if (this.stored.get(key)?.delete(queueId) === true) this.stored.touch(key)
+      this.#deps.moved.remove(key, [queueId])
+    }
+  }
+
+  /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
+  forgetTopic(topic: string, { readers, queues }: TopicReaders = NO_READERS): void {
+    for (const key of this.#byParent.get(topic)) this.stored.delete(key)
+    const { moved } = this.#deps
+    // More queues would only be evicted. The groups are sorted, so that every replica omits the same ones.
+    let room = QUEUES_KEPT
+    const note = (group: string, queueIds: readonly number[]): void => {
+      if ((room -= queueIds.length) >= 0) moved.add(keyOf(topic, group), queueIds)
+    }
+    const allQueues = Array.from({ length: queues }, (_, queueId) => queueId)
+    for (const group of readers) note(group, allQueues)
+    for (const group of this.groupsOfTopic(topic).sort()) {
+      if (room > 0) note(group, [...this.ofTopic(topic, group).keys()])
+      this.stored.delete(keyOf(topic, group))
+    }
+    moved.evict()
+  }
+
+  /**
+   * Called while applying a group deletion. Keeps the moved queues of deleted topics, which running consumers may still use.
+   */
+  forgetGroup(group: string, withOffsets = true): void {
+    if (!withOffsets) return
+    for (const topic of this.topicsOfGroup(group)) {
+      this.#deps.moved.remove(keyOf(topic, group), this.ofTopic(topic, group).keys())
+      this.stored.delete(keyOf(topic, group))
+    }
+  }
+
+  #commit(commit: unknown): void {
+    assert(Array.isArray(commit) && commit.length % 2 === 0, 'commit must be a topic, a group and offset pairs')
+    const [topic, group]: readonly unknown[] = commit
+    assert(typeof topic === 'string' && typeof group === 'string', 'commit must have a topic and a group')
+    const key = keyOf(topic, group)
+    let queues = this.stored.get(key)
+    if (queues === undefined) {
+      if (!this.#deps.isKnown(topic, group)) return
+      this.stored.set(key, (queues = new Map()))
+    } else this.stored.touch(key)
+    setPairs(queues, commit, 2)
+    if (this.#deps.moved.isEmpty) return
+    // A member that takes a queue over for a moment commits 0, while its usual consumer may still hold an offset of a deleted topic.
+    const advanced = queueIdsOf(commit).filter((queueId) => queues.get(queueId) !== 0)
+    this.#deps.moved.remove(key, advanced)
+  }
+}
+
+export const offsetCommands = {
+  commit: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'commit', args: [listOf(commits)] }),
+  reset: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'reset', args: [listOf(commits)] }),
+  remove: (topic: string, group: string): Command => ({ table: TABLE, op: 'remove', args: [topic, group] }),
+}
+
+function listOf(commits: Iterable<OffsetCommit>): unknown[] {
+  return Array.from(commits, ({ topic, group, offsets }) => [topic, group, ...[...offsets].flat()])
+}
+
+function keyOf(topic: string, group: string): string {
+  return topic + SEPARATOR + group
+}
+
+/** `[queueId, queueOffset, …]` sorted by queueId, so that the encoding does not depend on insertion order. */
+function encodeQueues(queues: Queues): number[] {
+  const pairs: number[] = []
+  for (const queueId of [...queues.keys()].sort((a, b) => a - b)) pairs.push(queueId, queues.get(queueId) ?? 0)
+  return pairs
+}
+
+function decodeQueues(value: unknown): Queues {
+  assert(Array.isArray(value) && value.length % 2 === 0, 'offsets row must be an array of pairs')
+  const queues: Queues = new Map()
+  setPairs(queues, value, 0)
+  return queues
+}
+
+/** The queues named by a commit that has already been applied. */
+function queuesOf(commit: unknown): GroupQueue[] {
+  assert(Array.isArray(commit), 'commit must be an array')
+  const [topic, group]: readonly unknown[] = commit
+  return queueIdsOf(commit).map((queueId) => ({ topic: String(topic), group: String(group), queueId }))
+}
+
+function queueIdsOf(commit: readonly unknown[]): number[] {
+  return commit.filter((_value, at) => at >= 2 && at % 2 === 0).map(Number)
+}
+
+function setPairs(queues: Queues, pairs: readonly unknown[], from: number): void {
+  for (let at = from; at < pairs.length; at += 2) {
+    const queueId = pairs[at]
+    const queueOffset = pairs[at + 1]
+    assert(typeof queueId === 'number' && typeof queueOffset === 'number', 'offsets must be pairs of numbers')
+    queues.set(queueId, queueOffset)
+  }
+}

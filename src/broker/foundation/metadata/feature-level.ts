@@ -1,0 +1,82 @@
+/**
+ * The group's feature level, as a replicated table of one row (like Kafka's `metadata.version`). A build writes nothing that belongs
+ * to a higher level, on disk or to its peers, so every node can return to an earlier build until the level is raised.
+ *
+ * | op | argument | effect |
+ * | --- | --- | --- |
+ * | `initialize` | level | sets the level of a new group |
+ * | `finalize` | level | raises the level |
+ */
+import { assert } from '../../../lib/assert.ts'
+import { isCount } from '../../../lib/guards.ts'
+import type { LevelGate } from '../api/operation.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { RowTable, unknownOperation } from './table-rows.ts'
+
+/** The highest level that this build supports, unless a feature declares a higher one. Raise it with any change of a format. */
+export const FEATURE_LEVEL = 1
+
+const TABLE = 'featureLevel'
+const KEY = 'level'
+
+const EXEMPTION = { exempt: 'it has one row' }
+
+export class FeatureLevel extends RowTable<number> implements ReplicatedTable, LevelGate {
+  readonly name = TABLE
+  readonly budget = EXEMPTION
+  /** The highest level that this build supports. */
+  readonly supported: number
+
+  constructor(supported: number) {
+    super(EXEMPTION, { decode: (level) => checked(level, supported) })
+    this.supported = supported
+  }
+
+  get current(): number {
+    return this.stored.get(KEY) ?? 1
+  }
+
+  /** False until the group's first leader has set the level. */
+  get isInitialized(): boolean {
+    return this.stored.has(KEY)
+  }
+
+  refusal(level: number, what: string): Error | undefined {
+    return level === 1 ? undefined : levelRefusal(this.current, level, what)
+  }
+
+  /** Throws `BROKER_UPGRADE_REQUIRED`, which stops the node, if this build could not apply the entries that follow. */
+  apply(op: string, [level]: readonly unknown[]): undefined {
+    if (op !== 'initialize' && op !== 'finalize') return unknownOperation(TABLE, op)
+    if (op === 'initialize' && this.isInitialized) return undefined
+    this.stored.set(KEY, Math.max(this.current, checked(level, this.supported)))
+    return undefined
+  }
+}
+
+function checked(level: unknown, supported: number): number {
+  assert(isCount(level), 'a feature level must be an integer')
+  if (level <= supported) return level
+  const message = `the group is at feature level ${level}, but this build supports only level ${supported}; upgrade this node`
+  throw brokerError('BROKER_UPGRADE_REQUIRED', message)
+}
+
+/** See `LevelGate`. */
+export function levelRefusal(current: number, level: number, what: string): Error | undefined {
+  if (level <= current) return undefined
+  const remedy = 'upgrade every node, then run raftmq upgrade finalize'
+  return brokerError(
+    'BROKER_UNSUPPORTED',
+    `${what} needs feature level ${level}, but the group is at level ${current}; ${remedy}`,
+  )
+}
+
+export const featureLevelCommand = (op: 'initialize' | 'finalize', level: number): Command => ({
+  table: TABLE,
+  op,
+  args: [level],
+})
+
+export const isFinalization = (command: Command | undefined): boolean =>
+  command?.table === TABLE && command.op === 'finalize'

@@ -1,0 +1,77 @@
+/** Topics, consumer groups and what is stored for each pair of them. */
+import { isLightQueue, parseLiteQueueName } from '../../../message/logical-queues.ts'
+import { defineFeature, type TableDeps } from '../api/feature.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
+import { AutoCreate, type AutoCreateDeps } from './auto-create.ts'
+import { ConsumerOffsets } from './consumer-offsets.ts'
+import { forbiddenCommands, GroupForbidden } from './group-forbidden.ts'
+import { MovedOffsets } from './moved-offsets.ts'
+import { QueueLocks, type QueueLocksDeps } from './queue-locks.ts'
+import { requestModeCommands, RequestModes } from './request-modes.ts'
+import { createSubscriptionGroups } from './subscription-groups.ts'
+import { keyParts } from './table-rows.ts'
+import { createTopics } from './topics.ts'
+import { RetentionPolicy, type RetentionPolicyDeps } from './topic-limits.ts'
+
+/** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime. */
+const LOCK_LEASE_MS = 60_000
+
+export const metadataFeature = defineFeature({
+  featureLevel: 1,
+  tables({ cascades, applying, proposals, clock }: TableDeps & Pick<QueueLocksDeps, 'proposals' | 'clock'>) {
+    const topics = createTopics({
+      changed: cascades.topicChanged,
+      cascadeGrowth: cascades.growthOfTopic,
+      deleted: cascades.deleteTopic,
+    })
+    const groups = createSubscriptionGroups({ deleted: cascades.forgetGroup })
+    const isKnown = (topic: string, group: string): boolean =>
+      (topics.has(parseLiteQueueName(topic)?.parent ?? topic) || isLightQueue(topic)) && groups.has(group)
+    const movedOffsets = new MovedOffsets(() => applying().index)
+    return {
+      topics,
+      groups,
+      offsets: new ConsumerOffsets({ onReset: cascades.offsetReset, isKnown, moved: movedOffsets }),
+      movedOffsets,
+      forbidden: new GroupForbidden(),
+      requestModes: new RequestModes(),
+      locks: new QueueLocks({ proposals, clock, leaseMs: LOCK_LEASE_MS }),
+    }
+  },
+  services: (
+    deps: Omit<AutoCreateDeps, 'checkRoom'> & RetentionPolicyDeps & { readonly owners: Pick<RowOwners, 'checkRoom'> },
+  ) => ({
+    autoCreate: new AutoCreate({ ...deps, checkRoom: (commands) => deps.owners.checkRoom(commands) }),
+    retentionPolicy: new RetentionPolicy(deps),
+  }),
+  budgets: {
+    topics: {
+      size: 1,
+      remedy: 'delete unused topics, and create topics with fewer queues',
+      deleteRow: 'topic',
+    },
+    groups: {
+      size: 3 / 4,
+      remedy: 'delete unused consumer groups',
+      deleteRow: 'group',
+    },
+    queueLocks: {
+      size: 1 / 2,
+      remedy: 'unlock queues',
+      deleteRow: (key, { locks }) => locks.revoke(key),
+    },
+    requestModes: {
+      size: 1 / 8,
+      remedy: 'delete unused consumer groups',
+      deleteRow: (key, { proposals }) => proposals.command(requestModeCommands.delete(key)),
+    },
+    forbiddenTopics: {
+      size: 1 / 8,
+      remedy: 'allow groups to read their topics again',
+      deleteRow(key, { proposals }) {
+        const [group, topic] = keyParts(key)
+        return proposals.command(forbiddenCommands.set(group, topic, false))
+      },
+    },
+  },
+})

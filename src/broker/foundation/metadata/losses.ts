@@ -1,0 +1,277 @@
+/**
+ * The replicated table of possible message losses, so that every node reports the same history. An election opens a row
+ * with an upper bound if the previous leader made early acknowledgements, or if possibly incomplete logs decided the
+ * vote. When the previous leader rejoins and its log is reconciled, the row records exactly what it quarantined
+ * (`lost-messages.ts`).
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `early` | term, maxBytes | the term's leader may acknowledge up to maxBytes before the commit |
+ * | `open` | term, maxBytes, logs possibly incomplete | the term's election may have lost up to maxBytes |
+ * | `seen` | former term, node id, messages, bytes, unrecoverable bytes | a former leader reports its actual loss |
+ */
+import { assert } from '../../../lib/assert.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+
+const TABLE = 'losses'
+/** Key of the row for the term with early acknowledgements. It sorts after the loss rows. */
+const EARLY_KEY = 'early'
+/** Only the newest rows are kept. */
+const ROWS_MAX = 32
+/** Only a row's newest reports are kept, but its totals include the older ones. */
+const REPORTS_MAX = 32
+const NO_ROW = { maxBytes: 0, isUnclean: false, found: undefined }
+const NO_EARLY: EarlyAckBound = { term: 0, maxBytes: 0 }
+const NOTHING_REPORTED = { messages: 0, bytes: 0, reports: [] }
+
+export interface Loss {
+  /** The term of the election. */
+  readonly term: number
+  /** Infinity after `raftmq recover --force-single-node`, because the surviving node's gap is unknown. */
+  readonly maxBytes: number
+  /** Possibly incomplete logs decided the election. Anything lost is in no log and cannot be recovered. */
+  readonly isUnclean: boolean
+  /** Undefined until the former leader has reported. */
+  readonly found: ReportedLoss | undefined
+}
+
+/** The maximum bytes that a term's leader may have acknowledged but not committed. */
+export type EarlyAckBound = Pick<Loss, 'term' | 'maxBytes'>
+
+interface Count {
+  /** Quarantined messages, and the total size of their bodies. */
+  readonly messages: number
+  readonly bytes: number
+  /** Upper bound on log bytes that could not be quarantined because of corruption or power loss. Absent if 0. */
+  readonly corruptBytes?: number
+}
+
+/** Totals and individual reports. There are several reports if several terms preceded the election. */
+interface ReportedLoss extends Count {
+  /** In commit order, at most one per node and term. */
+  readonly reports: readonly Report[]
+}
+
+interface Report extends Count {
+  readonly node: string
+  /** The term in which the node was the leader. */
+  readonly term: number
+}
+
+export class Losses implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = { exempt: 'only leaders report losses, at most one for each term' }
+  #rows: Loss[] = []
+  #early = NO_EARLY
+  #isChanged = false
+  #dropped: number[] = []
+
+  /** The early-acknowledging term whose loss has been neither reported nor declared. Term 0 means none. */
+  get early(): EarlyAckBound {
+    return this.#early
+  }
+
+  /** Oldest first. */
+  get all(): readonly Loss[] {
+    return this.#rows
+  }
+
+  /** The term of the last election that may have lost messages, or 0 if none is known. */
+  get lastTerm(): number {
+    return this.#rows.findLast(({ isUnclean, found }) => isUnclean || found === undefined || isLoss(found))?.term ?? 0
+  }
+
+  apply(op: string, args: readonly unknown[]): undefined {
+    const [term, second, third, bytes, corruptBytes = 0] = args
+    assert(typeof term === 'number', 'loss command must have a term')
+    if (op === 'early') {
+      assert(typeof second === 'number', 'early must have a byte bound')
+      this.#setEarly({ term, maxBytes: second })
+    } else if (op === 'open') {
+      if (term > this.#early.term) this.#setEarly(NO_EARLY)
+      assert(typeof second === 'number' && typeof third === 'boolean', 'open must have a byte bound and a flag')
+      this.#open({ term, maxBytes: second, isUnclean: third })
+    } else {
+      assert(op === 'seen', 'unknown loss operation %', op)
+      assert(
+        typeof second === 'string' && typeof third === 'number' && typeof bytes === 'number',
+        'seen must have a node and counts',
+      )
+      assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
+      this.account(term)
+      this.#addReport({ node: second, term, messages: third, bytes, ...unrecoverableOf(corruptBytes) })
+    }
+    return undefined
+  }
+
+  /** Marks the early acknowledgements of `term` as accounted for: they are committed, or their loss was reported. */
+  account(term: number): void {
+    if (term === this.#early.term) this.#setEarly(NO_EARLY)
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    const changes = new Map<string, unknown>(this.#isChanged ? this.rows() : [])
+    if (this.#isChanged && this.#early.term === 0) changes.set(EARLY_KEY, undefined)
+    for (const term of this.#dropped) changes.set(keyOf(term), undefined)
+    this.#isChanged = false
+    this.#dropped = []
+    return changes
+  }
+
+  *rows(): Generator<readonly [key: string, value: unknown]> {
+    for (const { term, maxBytes, isUnclean, found } of this.#rows) {
+      yield [keyOf(term), [term, maxBytes, isUnclean, found === undefined ? null : encodeFound(found)]]
+    }
+    const { term, maxBytes } = this.#early
+    if (term > 0) yield [EARLY_KEY, [term, maxBytes]]
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    const all = [...rows]
+    const losses = all.filter(([key]) => key !== EARLY_KEY)
+    this.#rows = losses.map(([, value]) => decode(value)).sort((a, b) => a.term - b.term)
+    this.#early = decodeEarly(all.find(([key]) => key === EARLY_KEY)?.[1])
+    this.#isChanged = false
+    this.#dropped = []
+  }
+
+  #setEarly(early: EarlyAckBound): void {
+    this.#isChanged ||= this.#early.term !== early.term
+    this.#early = early
+  }
+
+  #open({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>): void {
+    const row = this.#rows.find((candidate) => candidate.term === term)
+    if (row !== undefined && !isUndeclared(row)) return
+    // A report that arrived before the declaration is kept, giving the same row as the opposite order.
+    const reportedBytes = lostBytes(row?.found)
+    const bound = isUnclean ? maxBytes + reportedBytes : Math.max(maxBytes, reportedBytes)
+    this.#put({ term, maxBytes: bound, isUnclean, found: row?.found })
+  }
+
+  #addReport(report: Report): void {
+    const next = this.#rows.find((row) => row.term > report.term)
+    const reported = next?.found
+    // A duplicate, retried because the response was lost.
+    if (reported?.reports.some(({ node, term }) => node === report.node && term === report.term) === true) return
+    // A node that lost nothing may have reported first.
+    const isLost = isLoss(report)
+    const replacesReport = reported === undefined || (!isLoss(reported) && isLost)
+    if (next !== undefined && !next.isUnclean && replacesReport) {
+      return this.#put({ ...next, found: sum(NOTHING_REPORTED, report) })
+    }
+    if (!isLost) return
+    // Either the node was re-elected immediately and opened no row, or this loss adds to others (incomplete logs, or
+    // several terms).
+    const row = next ?? { term: report.term + 1, ...NO_ROW }
+    this.#put({ ...row, maxBytes: row.maxBytes + lostBytes(report), found: sum(reported ?? NOTHING_REPORTED, report) })
+  }
+
+  #put(row: Loss): void {
+    this.#rows = [...this.#rows.filter(({ term }) => term !== row.term), row].sort((a, b) => a.term - b.term)
+    for (const { term } of this.#rows.slice(0, -ROWS_MAX)) this.#dropped.push(term)
+    this.#rows = this.#rows.slice(-ROWS_MAX)
+    this.#isChanged = true
+  }
+}
+
+export const lossCommands = {
+  early: ({ term, maxBytes }: EarlyAckBound): Command => ({ table: TABLE, op: 'early', args: [term, maxBytes] }),
+  open: (row: Pick<Loss, 'term' | 'maxBytes' | 'isUnclean'>): Command => ({
+    table: TABLE,
+    op: 'open',
+    args: [row.term, row.maxBytes, row.isUnclean],
+  }),
+  seen: (term: number, { node, messages, bytes, corruptBytes = 0 }: Omit<Report, 'term'>): Command => ({
+    table: TABLE,
+    op: 'seen',
+    args: [term, node, messages, bytes, ...(corruptBytes > 0 ? [corruptBytes] : [])],
+  }),
+}
+
+/** Whether `command` announces early acknowledgements or reports their loss. */
+export function isEarlyAckCommand(command: Command | undefined): boolean {
+  return command?.table === TABLE && (command.op === 'early' || command.op === 'seen')
+}
+
+/** Whether the row was created by a report, in which case its bound equals the reported bytes. */
+function isUndeclared({ maxBytes, isUnclean, found }: Loss): boolean {
+  return !isUnclean && found !== undefined && maxBytes === lostBytes(found)
+}
+
+function isLoss({ messages, corruptBytes = 0 }: Count): boolean {
+  return messages > 0 || corruptBytes > 0
+}
+
+function lostBytes({ bytes, corruptBytes = 0 }: Pick<Count, 'bytes' | 'corruptBytes'> = { bytes: 0 }): number {
+  return bytes + corruptBytes
+}
+
+function unrecoverableOf(corruptBytes: number): Pick<Count, 'corruptBytes'> {
+  return corruptBytes > 0 ? { corruptBytes } : {}
+}
+
+function sum(found: ReportedLoss, report: Report): ReportedLoss {
+  return {
+    messages: found.messages + report.messages,
+    bytes: found.bytes + report.bytes,
+    ...unrecoverableOf((found.corruptBytes ?? 0) + (report.corruptBytes ?? 0)),
+    reports: [...found.reports, report].slice(-REPORTS_MAX),
+  }
+}
+
+/** Zero-padded, so that keys sort by term. */
+function keyOf(term: number): string {
+  return String(term).padStart(16, '0')
+}
+
+function decodeEarly(value: unknown): EarlyAckBound {
+  if (value === undefined) return NO_EARLY
+  assert(Array.isArray(value), 'early row must be an array')
+  const fields: readonly unknown[] = value
+  const [term, maxBytes] = fields
+  assert(typeof term === 'number' && typeof maxBytes === 'number', 'row fields have the wrong types')
+  return { term, maxBytes }
+}
+
+function decode(value: unknown): Loss {
+  assert(Array.isArray(value), 'loss row must be an array')
+  const fields: readonly unknown[] = value
+  const [term, maxBytes, isUnclean, found] = fields
+  assert(
+    typeof term === 'number' && typeof maxBytes === 'number' && typeof isUnclean === 'boolean',
+    'loss row fields have the wrong types',
+  )
+  return { term, maxBytes, isUnclean, found: found === null ? undefined : decodeFound(found) }
+}
+
+function encodeFound({ messages, bytes, reports, corruptBytes = 0 }: ReportedLoss): unknown {
+  const rows = reports.map((report) => {
+    return [report.node, report.term, report.messages, report.bytes, report.corruptBytes ?? 0]
+  })
+  return [messages, bytes, rows, corruptBytes]
+}
+
+function decodeFound(value: unknown): ReportedLoss {
+  assert(Array.isArray(value), 'loss totals must be an array')
+  const fields: readonly unknown[] = value
+  const [messages, bytes, reports, corruptBytes] = fields
+  assert(
+    typeof messages === 'number' && typeof bytes === 'number' && Array.isArray(reports),
+    'row fields have the wrong types',
+  )
+  assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
+  return { messages, bytes, ...unrecoverableOf(corruptBytes), reports: reports.map(decodeReport) }
+}
+
+function decodeReport(value: unknown): Report {
+  assert(Array.isArray(value), 'loss report must be an array')
+  const fields: readonly unknown[] = value
+  const [node, term, messages, bytes, corruptBytes] = fields
+  assert(
+    typeof node === 'string' && typeof term === 'number' && typeof messages === 'number' && typeof bytes === 'number',
+    'loss report fields have the wrong types',
+  )
+  assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
+  return { node, term, messages, bytes, ...unrecoverableOf(corruptBytes) }
+}

@@ -1,0 +1,134 @@
+/** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
+import * as field from '../api/fields.ts'
+import { arrayOf, either, isBoolean, isInteger, jsonOf, literal, maybe, struct } from '../../../lib/guards.ts'
+import { groupNameError, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../../message/topic-name.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Attributes } from './attributes.ts'
+import { ConfigTable } from './config-table.ts'
+
+/** A row, with RocketMQ's field names (SubscriptionGroupConfig). */
+export interface SubscriptionGroup {
+  readonly groupName: string
+  readonly consumeEnable: boolean
+  readonly consumeFromMinEnable: boolean
+  readonly consumeBroadcastEnable: boolean
+  readonly consumeMessageOrderly: boolean
+  readonly retryQueueNums: number
+  readonly retryMaxTimes: number
+  /** Stored and returned unchanged (RocketMQ GroupRetryPolicy). */
+  readonly groupRetryPolicy: {
+    readonly type: string
+    readonly customizedRetryPolicy: unknown
+    readonly exponentialRetryPolicy: unknown
+  }
+  readonly brokerId: number
+  readonly whichBrokerWhenConsumeSlowly: number
+  readonly notifyConsumerIdsChangedEnable: boolean
+  readonly groupSysFlag: number
+  readonly consumeTimeoutMinute: number
+  /** Stored and returned unchanged (RocketMQ SimpleSubscriptionData). */
+  readonly subscriptionDataSet: readonly GroupSubscription[] | null
+  readonly attributes: Attributes
+}
+
+export interface GroupSubscription {
+  readonly topic: string
+  readonly expressionType: string
+  readonly expression: string | undefined
+  readonly version: number
+}
+
+export type SubscriptionGroups = ConfigTable<SubscriptionGroup>
+
+/**
+ * Creates the table. `deleted` removes a group's rows from other tables, including its offsets if `withOffsets`. It
+ * runs during apply and must be deterministic.
+ */
+export function createSubscriptionGroups(deps: {
+  readonly deleted: (group: string, withOffsets: boolean) => void
+}): SubscriptionGroups {
+  return new ConfigTable<SubscriptionGroup>({
+    name: 'subscriptionGroups',
+    budgetName: 'groups',
+    nameOf: (row) => row.groupName,
+    deleted: (group, withOffsets) => deps.deleted(group, withOffsets === true),
+  })
+}
+
+/** A group with RocketMQ's defaults. */
+export function subscriptionGroup(
+  groupName: string,
+  overrides: Partial<Omit<SubscriptionGroup, 'groupName'>> = {},
+): SubscriptionGroup {
+  return {
+    groupName,
+    consumeEnable: true,
+    consumeFromMinEnable: true,
+    consumeBroadcastEnable: true,
+    consumeMessageOrderly: false,
+    retryQueueNums: 1,
+    retryMaxTimes: 16,
+    groupRetryPolicy: { customizedRetryPolicy: undefined, exponentialRetryPolicy: undefined, type: 'CUSTOMIZED' },
+    brokerId: 0,
+    whichBrokerWhenConsumeSlowly: 1,
+    notifyConsumerIdsChangedEnable: true,
+    groupSysFlag: 0,
+    consumeTimeoutMinute: 15,
+    subscriptionDataSet: null,
+    attributes: {},
+    ...overrides,
+  }
+}
+
+/** The built-in subscription groups (RocketMQ SubscriptionGroupManager.init). */
+export function systemGroups(): SubscriptionGroup[] {
+  return SYSTEM_GROUPS.map((group) => subscriptionGroup(group))
+}
+
+/** Uses RocketMQ's error text. */
+export function groupNotFound(name: string): Error {
+  return brokerError('BROKER_GROUP_NOT_EXIST', `subscription group not exist, ${name} `)
+}
+
+/**
+ * Throws if a retry topic's group name is invalid. Otherwise the topic would be created before the group is rejected.
+ */
+export function checkRetryTopicGroup(retryTopic: string): void {
+  const name = retryTopic.slice(RETRY_TOPIC_PREFIX.length)
+  if (groupNameError(name) !== undefined) throw groupNotFound(name)
+}
+
+const retryPolicy = jsonOf(4_096)
+
+export const isSubscriptionGroup = struct<SubscriptionGroup>({
+  groupName: field.name,
+  consumeEnable: isBoolean,
+  consumeFromMinEnable: isBoolean,
+  consumeBroadcastEnable: isBoolean,
+  consumeMessageOrderly: isBoolean,
+  retryQueueNums: isInteger,
+  retryMaxTimes: isInteger,
+  groupRetryPolicy: struct<SubscriptionGroup['groupRetryPolicy']>({
+    type: field.keyword,
+    customizedRetryPolicy: retryPolicy,
+    exponentialRetryPolicy: retryPolicy,
+  }),
+  brokerId: isInteger,
+  whichBrokerWhenConsumeSlowly: isInteger,
+  notifyConsumerIdsChangedEnable: isBoolean,
+  groupSysFlag: isInteger,
+  consumeTimeoutMinute: isInteger,
+  subscriptionDataSet: either(
+    literal(null),
+    arrayOf(
+      struct<GroupSubscription>({
+        topic: field.name,
+        expressionType: field.keyword,
+        expression: maybe(field.longText),
+        version: isInteger,
+      }),
+      field.LIST_LENGTH_MAX,
+    ),
+  ),
+  attributes: field.attributes,
+})

@@ -1,0 +1,89 @@
+/** The `BrokerApi` that checks bounds, authorizes, executes and audits an operation on this node. */
+import { assert, present } from '../../../lib/assert.ts'
+import { type BrokerApi, fail, promised } from '../api/broker-api.ts'
+import type { RequestContext } from '../api/context.ts'
+import { wired } from '../api/feature.ts'
+import { type Callback, DEFERRED, type Handler, invoke, type LevelGate, type Operation } from '../api/operation.ts'
+import type { Auditor } from '../audit/auditor.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { brokerError } from '../common/errors.ts'
+import { AdminTurns } from '../limits/admin-turns.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+
+export interface LocalBrokerDeps {
+  /** `operations` and `handlers` are keyed by the name of the operation. */
+  readonly operations: ReadonlyMap<string, Operation>
+  readonly handlers: Readonly<Record<string, Handler<unknown, unknown>>>
+  readonly featureLevel: LevelGate
+  readonly authorizer: Authorizer
+  readonly cluster: Pick<Cluster, 'run'>
+  readonly stats: Pick<BrokerStats, 'rejected'>
+  readonly auditor: Pick<Auditor, 'run'>
+}
+
+/** Does not forward: the caller checks `dispositionOf` first, as `Forwarder` does. */
+export class LocalBroker implements BrokerApi {
+  readonly #deps: LocalBrokerDeps
+  readonly #implementations = new Map<string, { readonly handler: unknown; readonly level: number }>()
+  readonly #adminTurns = new AdminTurns()
+
+  constructor(deps: LocalBrokerDeps) {
+    this.#deps = deps
+    for (const [name, { featureLevel: level = 1 }] of deps.operations)
+      this.#implementations.set(name, { handler: present(deps.handlers[name], `the handler of ${name}`), level })
+  }
+
+  call<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    callback: Callback<Result>,
+  ): void {
+    const { authorizer, cluster, featureLevel, stats } = this.#deps
+    const done: typeof callback = (...outcome) => {
+      if (outcome[0] !== undefined) stats.rejected(outcome[0])
+      callback(...outcome)
+    }
+    const found = this.#implementations.get(operation.name)
+    if (found === undefined)
+      return done(brokerError('BROKER_UNSUPPORTED', `this node has no operation ${operation.name}`))
+    const refusal = operation.boundsError(request) ?? featureLevel.refusal(found.level, operation.name)
+    if (refusal !== undefined) return done(refusal)
+    const handler: Handler<Request, Result> = wired(found.handler)
+    let identified: RequestContext
+    try {
+      authorizer.check(operation, context, request)
+      identified = authorizer.identify(context)
+    } catch (error) {
+      return fail(done, error)
+    }
+    if (operation.placement !== 'cluster') return this.#execute(operation, handler, identified, request, done)
+    const execute = (): Promise<Result> =>
+      promised((settle) => this.#execute(operation, handler, identified, request, settle))
+    cluster.run(operation, identified, request, execute).then(
+      (value) => done(undefined, value),
+      (error: unknown) => fail(done, error),
+    )
+  }
+
+  #execute<Request, Result>(
+    operation: Operation<Request, Result>,
+    handler: Handler<Request, Result>,
+    context: RequestContext,
+    request: Request,
+    done: Callback<Result>,
+  ): void {
+    if (operation.audit === undefined) return invoke(handler, request, context, done)
+    const audited = (): Promise<Result> =>
+      this.#deps.auditor.run(operation, context, request, () => {
+        const result = handler(request, context, () => {})
+        assert(result !== DEFERRED, 'the handler of an audited operation must return its result')
+        return result
+      })
+    // The operations that `deleteRows` calls would wait for the turn that it holds.
+    const inTurn = operation.name === 'deleteRows' ? audited : () => this.#adminTurns.run(ownerOf(context), audited)
+    invoke(inTurn, request, context, done)
+  }
+}

@@ -1,0 +1,84 @@
+/** Resolves peer addresses for `Peers`: from the configuration file at first, then from the membership in the log. */
+import { isRemoved, membersOf } from '../../../raft/membership/memberships.ts'
+import type { MembershipEntry } from '../../../raft/protocol/types.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import { formatAddress, parseAddress } from '../config/options-values.ts'
+import type { PeerAddress } from './peer-link.ts'
+import type { PeerMembers } from './peers.ts'
+
+type AddressOptions = Pick<BrokerOptions, 'nodeId' | 'peers' | 'dialPeers'>
+
+export class PeerAddresses {
+  readonly #options: AddressOptions
+  /** Addresses that override both the configuration file and the log. */
+  readonly #overrides = new Map<string, PeerAddress>()
+  /** The committed and the latest membership. Empty until the log provides them. */
+  #members: readonly MembershipEntry[] = []
+  #own: string | undefined
+
+  constructor(options: AddressOptions) {
+    this.#options = options
+    this.#own = configuredPeerAddresses(options).get(options.nodeId)
+  }
+
+  /** This node's advertised peer address, as `host:port`. */
+  get own(): string | undefined {
+    return this.#own
+  }
+
+  /** The addresses to connect to, according to the configuration file. */
+  get configured(): ReadonlyMap<string, PeerAddress> {
+    const { peers } = this.#options
+    const dialled = this.#dialled
+    return new Map(peers.map((advertised) => [advertised.id, dialled.get(advertised.id) ?? advertised]))
+  }
+
+  /**
+   * Returns the peers to connect to: the members of both the latest and the committed membership, except those that the
+   * committed one has removed.
+   */
+  membersChanged(current: MembershipEntry, committed: MembershipEntry): PeerMembers | undefined {
+    this.#members = [committed, current]
+    return this.#linked()
+  }
+
+  /** Overrides the address of `peer`, as when a slave learns its master's. Returns undefined if no link changes. */
+  dial(peer: string, address: PeerAddress): PeerMembers | undefined {
+    const previous = this.#overrides.get(peer)
+    if (previous?.host === address.host && previous.port === address.port) return undefined
+    this.#overrides.set(peer, address)
+    return this.#linked()
+  }
+
+  #linked(): PeerMembers | undefined {
+    const [committed] = this.#members
+    if (committed === undefined) return undefined
+    const configured = configuredPeerAddresses(this.#options)
+    const dialled = this.#dialled
+    const addresses = new Map<string, PeerAddress>()
+    for (const { membership } of this.#members) {
+      for (const id of membersOf(membership)) {
+        const advertised = membership.addresses?.[id] ?? configured.get(id)
+        const address = this.#overrides.get(id) ?? (advertised === undefined ? undefined : parseAddress(advertised))
+        if (address === undefined) continue
+        const fromConfig = dialled.get(id)
+        // The file may override the route to a peer. If the log has a different address, either may be stale, so try
+        // both.
+        if (fromConfig === undefined) addresses.set(id, address)
+        else addresses.set(id, advertised === configured.get(id) ? fromConfig : { ...address, fallback: fromConfig })
+        if (id === this.#options.nodeId) this.#own = advertised
+      }
+    }
+    return { addresses, removed: { has: (id) => isRemoved(committed.membership, id) } }
+  }
+
+  /** The configured addresses of the other members, with raftPeerAddresses applied. */
+  get #dialled(): ReadonlyMap<string, PeerAddress> {
+    return new Map(this.#options.dialPeers.map((advertised) => [advertised.id, advertised]))
+  }
+}
+
+/** The members' advertised peer addresses (`host:port`) from this node's configuration file. */
+export function configuredPeerAddresses({ peers }: Pick<BrokerOptions, 'peers'>): ReadonlyMap<string, string> {
+  return new Map(peers.map((advertised) => [advertised.id, formatAddress(advertised)]))
+}

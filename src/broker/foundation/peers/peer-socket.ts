@@ -1,0 +1,175 @@
+/** A framed socket between two nodes. */
+import { nextTick } from 'node:process'
+import { BufferPool, type Lease } from '../../../lib/buffer-pool.ts'
+import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
+import { toError } from '../../../lib/errors.ts'
+import type { Listeners } from '../../../net/listeners.ts'
+import { plainHost, shareReadBuffer, type Sockets, type StreamSocket, writeAll } from '../../../net/sockets.ts'
+import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
+
+export interface PeerSocketEvents {
+  /** The memory of a `fixedLayout` frame is reused after this call returns. */
+  frame(frame: PeerFrame): void
+  /** Called once. `error` is undefined for a clean close. */
+  closed(error: Error | undefined): void
+}
+
+export interface PeerSocket {
+  /** Sends a frame, or returns false if the socket is closed or its send buffer is full. `lease` covers the payload. */
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], lease?: Lease): boolean
+  listen(events: PeerSocketEvents): void
+  /**
+   * Marks the handshake as complete, which lifts its deadline and frame size limit. With `yields`, reading pauses
+   * whenever its frames have used up a time slice: they carry the work of clients, which must not delay Raft.
+   */
+  admit(yields?: boolean): void
+  /** The remote address, for logging. */
+  readonly remoteHost: string
+  readonly isClosed: boolean
+  close(): void
+}
+
+export interface PeerListener {
+  readonly port: number
+  close(): Promise<void>
+}
+
+export interface PeerNetwork {
+  dial(host: string, port: number, timeoutMs: number): Promise<PeerSocket>
+  listen(host: string, port: number, accept: (socket: PeerSocket) => void): Promise<PeerListener>
+}
+
+/** Limits of one socket, in bytes. */
+export interface PeerSocketLimits {
+  readonly maxFrameBytes: number
+  /** Send buffer limit. Further frames are dropped, and Raft retransmits as needed. */
+  readonly maxOutgoingBytes: number
+}
+
+export interface PeerNetworkDeps {
+  readonly listeners: Listeners
+  readonly sockets: Sockets
+  readonly clock: Clock
+  readonly limits: PeerSocketLimits
+}
+
+/** Size of the buffer pool for received appends, which arrive one at a time and vary in size. */
+const POOL_BYTES = 4 * 1024 * 1024
+
+/**
+ * Each connection uses a file descriptor that the log may need. Input is not scheduled with that of clients: the
+ * handshake allows two small frames, and Raft's messages have priority.
+ */
+const PORT_LIMITS = { connectionsMax: 512, unauthenticatedMax: 64, authenticateWithinMs: 10_000, bufferBytesMax: 0 }
+
+export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
+  const blocks = new BufferPool(POOL_BYTES)
+  return {
+    dial(host, port, timeoutMs) {
+      return new Promise((resolve, reject) => {
+        const socket = sockets.connect({ host, port }, () => {
+          timeout.cancel()
+          socket.off('error', reject)
+          resolve(wrap(socket, { limits, blocks, clock }))
+        })
+        const timeout = clock.after(timeoutMs, () => socket.destroy(new Error(`no connection to ${host}:${port}`)))
+        socket.once('error', reject)
+        socket.once('close', () => timeout.cancel())
+      })
+    },
+    async listen(host, port, accept) {
+      const listener = listeners.port({
+        protocol: 'peer',
+        sockets,
+        accept: (inbound) => accept(wrap(inbound.socket, { limits, blocks, clock }, () => inbound.authenticated())),
+        ...PORT_LIMITS,
+      })
+      await listener.bind({ host, port })
+      return listener
+    },
+  }
+}
+
+/** Up to this size, a tick's frames are concatenated, because the copy is cheaper than a vectored write. */
+const CONCAT_MAX_BYTES = 4_096
+
+/** Handshake frames are a few hundred bytes. */
+const HANDSHAKE_FRAME_BYTES = 4_096
+
+const SLICE_MS = 10
+
+type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & { readonly blocks: BufferPool }
+
+/** Returns a function that reports the time spent on input, and pauses the socket until timers have run if that is too much. */
+function timeSlice(socket: StreamSocket, clock: Clock): (ms: number) => void {
+  let spentMs = 0
+  const turnEnded = oncePerTurn(clock, () => (spentMs = 0))
+  return (ms) => {
+    if (ms === 0) return
+    turnEnded()
+    if ((spentMs += ms) < SLICE_MS || socket.isPaused()) return
+    socket.pause()
+    clock.after(0, () => socket.resume())
+  }
+}
+
+function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, admitted?: () => void): PeerSocket {
+  let spend: ((ms: number) => void) | undefined
+  const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
+  /** The frames queued in this tick, written with one system call. */
+  let queued: Uint8Array[] = []
+  let queuedBytes = 0
+  let loans: Lease[] = []
+  let failure: Error | undefined
+  socket.on('error', (error) => {
+    failure = error
+  })
+  function flush(): void {
+    const parts = queued.length > 1 && queuedBytes <= CONCAT_MAX_BYTES ? [Buffer.concat(queued, queuedBytes)] : queued
+    const written = loans
+    queued = []
+    queuedBytes = 0
+    loans = []
+    if (!socket.destroyed) writeAll(socket, parts, written)
+  }
+  return {
+    remoteHost: plainHost(socket.remoteAddress),
+    get isClosed() {
+      return socket.destroyed
+    },
+    admit(yields) {
+      if (yields === true) spend = timeSlice(socket, clock)
+      splitter.maxFrameBytes = limits.maxFrameBytes
+      admitted?.()
+    },
+    send(kind, meta, payload, lease) {
+      if (socket.destroyed || queuedBytes + socket.writableLength > limits.maxOutgoingBytes) return false
+      if (queued.length === 0) nextTick(flush)
+      for (const part of encodePeerFrame(kind, meta, payload)) {
+        queued.push(part)
+        queuedBytes += part.byteLength
+      }
+      if (lease !== undefined) loans.push(lease)
+      return true
+    },
+    listen(events) {
+      shareReadBuffer(socket)
+      socket.on('data', (chunk) => {
+        const startMs = clock.monotonicMs()
+        try {
+          for (const frame of splitter.push(chunk)) {
+            if (!socket.destroyed) events.frame(frame)
+            if (frame.kind === PeerFrameKind.fixedLayout) frame.block?.release()
+          }
+        } catch (error) {
+          socket.destroy(toError(error))
+        }
+        spend?.(clock.monotonicMs() - startMs)
+      })
+      socket.once('close', () => events.closed(failure))
+    },
+    close() {
+      socket.destroy()
+    },
+  }
+}

@@ -1,0 +1,38 @@
+/** The operations of quotas. */
+import * as field from '../api/fields.ts'
+import { arrayOf, isBoolean, isString, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../api/operation.ts'
+import { onCluster } from '../api/permissions.ts'
+import { Propagation } from '../cluster/shapes.ts'
+import { QuotaChange, QuotaEntity, QuotaRow } from './shapes.ts'
+
+export const quotaOperations = defineOperations({
+  /** Changes the limits that the request names, and keeps the others. */
+  setQuota: operation({
+    request: QuotaChange,
+    result: Propagation,
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: ({ type, name, messagesPerSecond, bytesPerSecond, connections }) => [
+      'quota set',
+      { type, entity: name, messagesPerSecond, bytesPerSecond, connections },
+    ],
+  }),
+  deleteQuota: operation({
+    request: QuotaEntity,
+    result: shape({ existed: isBoolean, ...Propagation.fields }),
+    placement: 'cluster',
+    permissions: onCluster('Update'),
+    audit: ({ type, name }) => ['quota deleted', { type, entity: name }],
+  }),
+  /** A page of quotas. Pass `next` as `after` to continue; it is absent on the last page. */
+  listQuotas: operation({
+    request: shape({ after: maybe(field.shortText) }),
+    result: shape({ quotas: arrayOf(QuotaRow), next: maybe(isString) }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onCluster('Get'),
+  }),
+})
+
+export type QuotaHandlers = Handlers<typeof quotaOperations>

@@ -1,0 +1,117 @@
+/** Data structures for in-flight proposals: the draft that the log encodes and the callers waiting for its outcome. */
+import { assert } from '../../../lib/assert.ts'
+import type { MessagesDraft } from '../../../message/batch-draft.ts'
+import type { EntryDraft } from '../../../message/entry-frame.ts'
+import { SENDS_TABLE } from '../../../message/send-id.ts'
+import type { EntryId } from '../../../raft/protocol/types.ts'
+import type { Appended } from '../../../store/index.ts'
+import type { AckWhen, Command, SendReceipt, Stored } from '../common/ports.ts'
+import type { Reservation } from '../limits/row-owners.ts'
+
+/** The argument of `Replica.propose`. The log adapter sets `placed` when it encodes the entry. */
+export interface Draft {
+  readonly entry: EntryDraft
+  placed: Appended | undefined
+}
+
+export type Done = (error: Error | undefined, stored: readonly Stored[] | undefined, result: unknown) => void
+
+export interface ProposalItem {
+  readonly owner: string
+  /** Increases with each arrival. */
+  readonly order: number
+  /** Cleared once encoded, so that the drafts are not retained while the entry is in flight. */
+  drafts: readonly MessagesDraft[]
+  /** The number of records. */
+  readonly records: number
+  readonly command: Command | undefined
+  readonly receipt: SendReceipt | undefined
+  readonly reservation: Reservation | undefined
+  readonly bytes: number
+  readonly queuedMs: number
+  /** See `LogBacklog.isExempt`. */
+  readonly isExempt: boolean
+  /** At this time a queued item is rejected, and a proposed one fails with `BROKER_OUTCOME_UNKNOWN`. */
+  readonly deadlineMs: number
+  readonly when: AckWhen
+  /** Undefined once called. */
+  done: Done | undefined
+}
+
+export interface InFlightEntry {
+  readonly index: number
+  readonly term: number
+  readonly items: readonly ProposalItem[]
+  /** One per record. */
+  readonly queueOffsets: readonly number[]
+  readonly placed: Appended
+  readonly bytes: number
+  /** The unacknowledged bytes in the log when it was appended, including its own. */
+  readonly depthBytes: number
+  readonly proposedMs: number
+  /** Whether the entry has been removed from the backlog. */
+  isDrained: boolean
+  isCommitted: boolean
+  /** Bytes of its items that were acknowledged before the commit. */
+  earlyBytes: number
+}
+
+/** Concatenates the items' drafts. Uses a loop because `flatMap` costs 70 to 110 ns per element. */
+export function draftsOf(items: readonly ProposalItem[]): readonly MessagesDraft[] {
+  const [first] = items
+  if (items.length === 1 && first !== undefined) return first.drafts
+  const all: MessagesDraft[] = []
+  for (const { drafts } of items) for (const draft of drafts) all.push(draft)
+  return all
+}
+
+/** The command that records the items' receipts, if they have any. Unlike other commands, it delays no acknowledgement. */
+export function receiptsCommand(items: readonly ProposalItem[]): Command | undefined {
+  const args: unknown[] = []
+  let record = 0
+  for (const { receipt, records } of items) {
+    if (receipt !== undefined)
+      args.push(receipt.owner === undefined ? [record, receipt.value] : [record, receipt.value, receipt.owner])
+    record += records
+  }
+  return args.length === 0 ? undefined : { table: SENDS_TABLE, op: 'stored', args }
+}
+
+export function inFlightEntry(
+  { index, term }: EntryId,
+  {
+    items,
+    queueOffsets,
+    placed,
+    bytes,
+    depthBytes,
+    proposedMs,
+  }: Pick<InFlightEntry, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'depthBytes' | 'proposedMs'>,
+): InFlightEntry {
+  // Avoid spread syntax: each property after a spread is a slow call into the V8 runtime.
+  return {
+    index,
+    term,
+    items,
+    queueOffsets,
+    placed,
+    bytes,
+    depthBytes,
+    proposedMs,
+    isDrained: false,
+    isCommitted: false,
+    earlyBytes: 0,
+  }
+}
+
+/** The send results for the entry's records in the range [`from`, `to`). */
+export function storedOf(flight: InFlightEntry, from: number, to: number): Stored[] {
+  const stored: Stored[] = []
+  for (let at = from; at < to; at++) {
+    const queueOffset = flight.queueOffsets[at]
+    const offset = flight.placed.offsets[at]
+    assert(queueOffset !== undefined && offset !== undefined, 'every record of an entry must have an offset')
+    stored.push({ queueOffset, offset, storeTimestampMs: flight.placed.timestampMs, index: flight.index })
+  }
+  return stored
+}

@@ -1,0 +1,654 @@
+/**
+ * Admits proposals to the Raft log. Requests that arrive in one event loop turn are batched into as few entries as
+ * possible at the end of the turn, and in-flight entries are tracked by index.
+ *
+ * Every request completes exactly once, with one of these outcomes:
+ * - Stored: its entry is committed (sync replication) or stable on this node (async replication, within the bounds). An
+ *   entry with a command is also applied.
+ * - `BROKER_NOT_LEADER` or `BROKER_BUSY`: not stored. It was never proposed, or a committed entry of another term has
+ *   its index.
+ * - `BROKER_QUEUE_MOVED`: never proposed, because its queue is moving to another group or has moved.
+ * - `BROKER_DISK_FULL`: never proposed, because no quorum has disk space.
+ * - `BROKER_LIMIT_EXCEEDED`: never proposed, because the command is too large or its owner has no room for it.
+ * - `BROKER_OUTCOME_UNKNOWN`: proposed, but the outcome was not known before the deadline.
+ *
+ * Every limit is shared between owners (`FairShares`, `LogSharing`): under overload, those that hold most wait or are rejected.
+ *
+ * Losing leadership does not fail in-flight entries, because the next leader may still commit them.
+ */
+import { assert, present } from '../../../lib/assert.ts'
+import { type Clock, type Timer, oncePerTurn } from '../../../lib/clock.ts'
+import { FairShares, SOLE_SHARE } from '../../../lib/fair-shares.ts'
+import { Histogram } from '../../../lib/histogram.ts'
+import { TransitMap } from '../../../lib/transit-map.ts'
+import { draftLength, draftMessages, type MessagesDraft } from '../../../message/batch-draft.ts'
+import type { ProposalRejection } from '../../../raft/core/core.ts'
+import type { EntryId } from '../../../raft/protocol/types.ts'
+import { queueMoved } from '../common/errors.ts'
+import type { AckWhen, Command, IsQueueClosed, Proposals, SendReceipt, Stored } from '../common/ports.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
+import { encodeCommand } from '../metadata/command-codec.ts'
+import { deletedTopic } from './deleted-topic.ts'
+import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
+import { changesFlush } from './flush-changes.ts'
+import type { Leadership } from './leadership.ts'
+import { largeBytesOf, LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
+import { LogSharing, SHORT_LOG_BYTES } from './log-sharing.ts'
+import {
+  type InFlightEntry,
+  type ProposalItem,
+  draftsOf,
+  inFlightEntry,
+  receiptsCommand,
+  storedOf,
+  type Done,
+  type Draft,
+} from './proposal-flight.ts'
+import { busy, diskFull, notLeader, outcomeUnknown } from './proposal-outcomes.ts'
+import { type Capacity, ProposalQueue } from './proposal-queue.ts'
+import type { QueueCounters } from './queue-counters.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
+import { dataBytes } from '../common/budgets.ts'
+import { advancedQueue, emptiedQueue, sealsQueue } from './queue-restarts.ts'
+
+export interface ProposalOptions {
+  /**
+   * Limit on admitted, unresolved bytes; the excess gets `BROKER_BUSY`. A single larger request is admitted when idle.
+   */
+  readonly maxInFlightBytes: number
+  readonly maxEntryBytes: number
+  /** Queue timeout for records, or Infinity (see `LogBacklog`; RocketMQ waitTimeMillsInSendQueue). */
+  readonly queueWaitMs: number
+  /** Time after which a request completes even if its outcome is unknown. Below the stock client's 3 s timeout. */
+  readonly proposalTimeoutMs: number
+  /**
+   * Limits on acknowledged, uncommitted data in async replication. Beyond either, acknowledgements wait for the commit.
+   */
+  readonly maxUnreplicatedBytes: number
+  readonly maxUnreplicatedMs: number
+}
+
+export interface ProposalsDeps {
+  readonly log: {
+    propose(draft: Draft): EntryId | undefined
+    proposalRejection(): ProposalRejection | undefined
+    /** Immediately replicates and writes the entries proposed in this turn. */
+    flush(): void
+  }
+  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>
+  readonly counters: QueueCounters
+  readonly owners: Pick<RowOwners, 'admit'>
+  readonly replication: () => 'sync' | 'async'
+  readonly mayBegin: EarlyAcksDeps['mayBegin']
+  /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
+  readonly proposing: (command: Command) => void
+  /** The error for a command that the group's feature level does not allow yet. */
+  readonly levelError: (command: Command) => Error | undefined
+  readonly isQueueClosed: IsQueueClosed
+  /** See `ReplicatedTable.refusesRecords`. */
+  readonly recordRefusal?: (topic: string) => Error | undefined
+  readonly clock: Clock
+  readonly options: ProposalOptions
+}
+
+/** The minimum size that is charged for a command, excluding its records. */
+const COMMAND_BYTES = 256
+/** Commands cannot overtake each other, so this bounds how long those of one owner delay the others. */
+const OWNER_COMMANDS_MAX = 2_048
+const DISK_FULL = 'disk full after the request entered the log; it may take effect when space is freed'
+
+export class LocalProposals implements Proposals {
+  /** From proposing an entry to its commit. */
+  readonly commitLatency = new Histogram()
+  readonly #deps: ProposalsDeps
+  readonly #queue: ProposalQueue
+  readonly #flights = new TransitMap<number, InFlightEntry>()
+  readonly #exclusive = new ExclusiveChanges()
+  readonly #backlog: LogBacklog
+  readonly #sharing = new LogSharing()
+  /** The bytes in the queue and in flight. */
+  readonly #shares = new FairShares()
+  /** The commands in the queue and in flight. */
+  readonly #commands = new FairShares()
+  readonly #proposeAtEndOfTurn: () => void
+  #nextOrder = 0
+  #flightBytes = 0
+  /** The timeout check, which runs only while proposals are pending. */
+  #sweep: Timer | undefined
+  #stableIndex = 0
+  readonly #early: EarlyAcks
+  readonly #atCommit: CommitAcks
+
+  constructor(deps: ProposalsDeps) {
+    this.#deps = deps
+    this.#queue = new ProposalQueue(deps.options)
+    this.#backlog = new LogBacklog(deps.options.queueWaitMs)
+    this.#early = new EarlyAcks({ ...deps, flights: this.#flights, bounds: deps.options })
+    this.#atCommit = new CommitAcks({ ...deps, flights: this.#flights })
+    this.#proposeAtEndOfTurn = oncePerTurn(deps.clock, () => this.#propose())
+  }
+
+  /** See `EarlyAcks.bytes`. */
+  get unreplicatedBytes(): number {
+    return this.#early.bytes
+  }
+
+  get inFlightBytes(): number {
+    return this.#queue.bytes + this.#flightBytes
+  }
+
+  admissionError(bytes: number, owner = BROKER_OWNER): Error | undefined {
+    return this.#rejection(bytes, false, owner, this.#deps.clock.monotonicMs())
+  }
+
+  records(
+    drafts: readonly MessagesDraft[],
+    done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
+    when: AckWhen = 'byMode',
+    receipt?: SendReceipt,
+    owner?: string,
+  ): void {
+    assert(drafts.length > 0, 'records need at least one draft')
+    this.#admit(drafts, undefined, done, when, receipt, owner)
+  }
+
+  command(command: Command): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.#admit([], command, (error, _stored, result) => {
+        const failure = error ?? result
+        if (failure instanceof Error) reject(failure)
+        else resolve(result)
+      })
+    })
+  }
+
+  commandWithRecords(
+    command: Command,
+    drafts: readonly MessagesDraft[],
+    receipt?: SendReceipt,
+    owner?: string,
+  ): Promise<readonly Stored[]> {
+    return new Promise((resolve, reject) => {
+      const done: Done = (error, stored) => (error === undefined ? resolve(stored ?? []) : reject(error))
+      this.#admit(drafts, command, done, 'applied', receipt, owner)
+    })
+  }
+
+  /**
+   * Called when entries up to `index` are committed but not yet applied. Returns false if a proposer waits for apply.
+   */
+  committed(index: number): boolean {
+    return this.#atCommit.onProgress(index, this.#flightBytes, (flight) => this.#acknowledge(flight, undefined))
+  }
+
+  /** Called after entry `id` is applied. `result` is the return value of its command. */
+  applied(id: EntryId, result: unknown): void {
+    const flight = this.#flights.get(id.index)
+    if (flight === undefined) return
+    this.#resolve(id.index, flight)
+    if (flight.term === id.term) this.#acknowledge(flight, result)
+    else for (const item of flight.items) this.#fail(item, notLeader('the entry was overwritten by another leader'))
+  }
+
+  /** Called when entries up to `index` are stable on this node, which may allow early acknowledgements. */
+  stable(index: number): void {
+    this.#stableIndex = index
+    this.#acknowledgeEarly()
+  }
+
+  /** Called when a snapshot skips entries up to `index`, whose outcomes can no longer be determined. */
+  skippedTo(index: number): void {
+    for (const [at, flight] of this.#flights) {
+      if (at > index) continue
+      this.#resolve(at, flight)
+      for (const item of flight.items) this.#fail(item, outcomeUnknown('a snapshot replaced the log on this node'))
+    }
+  }
+
+  /** Called on a leadership change, to resolve or reschedule pending proposals. */
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady) this.#failOlderTerms(this.#deps.leadership.term)
+    if (this.#deps.leadership.isReadOnly) this.#failSendsInFlight()
+    this.#backlog.restart(this.#deps.clock.monotonicMs())
+    this.#early.roleChanged()
+    this.#atCommit.roleChanged()
+    this.#schedule()
+  }
+
+  close(): void {
+    this.#stopSweep()
+    for (const item of this.#queue.takeAll()) this.#drop(item, notLeader('this node is shutting down'))
+    for (const [index, flight] of this.#flights) {
+      this.#resolve(index, flight)
+      for (const item of flight.items) this.#fail(item, outcomeUnknown('this node is shutting down'))
+    }
+  }
+
+  #admit(
+    drafts: readonly MessagesDraft[],
+    command: Command | undefined,
+    done: Done,
+    when: AckWhen = 'applied',
+    receipt?: SendReceipt,
+    owner = BROKER_OWNER,
+  ): void {
+    const { options, clock, levelError } = this.#deps
+    // This is the decoded size. The encoded one is about half of it.
+    const commandBytes = command === undefined ? 0 : dataBytes(command.args)
+    const nowMs = clock.monotonicMs()
+    const bytes = drafts.reduce(
+      (sum, draft) => sum + draftLength(draft),
+      (receipt?.bytes ?? 0) + (command === undefined ? 0 : Math.max(COMMAND_BYTES, commandBytes >>> 1)),
+    )
+    const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
+    const rejection =
+      this.#rejection(bytes, command !== undefined, owner, nowMs) ??
+      (command?.owner && this.#commands.of(command.owner) >= OWNER_COMMANDS_MAX
+        ? busy(`${OWNER_COMMANDS_MAX} changes of ${command.owner} are waiting for the log`)
+        : undefined) ??
+      (command && levelError(command)) ??
+      this.#exclusive.rejection(drafts, command) ??
+      this.#closedQueueError(drafts, receipt)
+    const reservation = rejection ?? (command && this.#deps.owners.admit(command, commandBytes))
+    if (reservation instanceof Error) {
+      receipt?.resolved()
+      return done(reservation, undefined, undefined)
+    }
+    this.#exclusive.began(command)
+    if (command?.owner) this.#commands.add(command.owner, 1)
+    const deadlineMs = nowMs + options.proposalTimeoutMs
+    const isExempt = this.#backlog.isExempt(bytes) || this.#isLight(owner, bytes, nowMs)
+    const item: ProposalItem = {
+      owner,
+      order: this.#nextOrder++,
+      drafts,
+      records,
+      command,
+      receipt,
+      reservation,
+      bytes,
+      queuedMs: nowMs,
+      isExempt,
+      deadlineMs,
+      when,
+      done,
+    }
+    this.#queue.push(item)
+    this.#shares.add(owner, bytes)
+    this.#backlog.queued(bytes, nowMs)
+    this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
+    this.#schedule()
+  }
+
+  /** The error with which `bytes` of records, or a command, would be rejected now. */
+  #rejection(bytes: number, isCommand: boolean, owner: string, nowMs: number): Error | undefined {
+    const { leadership, log, options } = this.#deps
+    const shares = this.#shares
+    if (leadership.isReadOnly) return diskFull()
+    if (!leadership.isReady) return notLeader('this node is not the leader')
+    this.#sharing.saw(owner, nowMs)
+    // Always admit one request, since a message with its properties may exceed the limit.
+    if (this.inFlightBytes > 0 && !shares.fits(owner, bytes, options.maxInFlightBytes))
+      return busy(`${this.inFlightBytes} bytes are in flight`)
+    // Commands cannot overtake each other, so an owner's records that come with one must fit its window on arrival.
+    if (
+      isCommand &&
+      owner !== BROKER_OWNER &&
+      this.#sharing.isShared(nowMs) &&
+      shares.of(owner) > this.#sharing.windowBytes(1)
+    )
+      return busy(`${shares.of(owner)} bytes of ${owner} are waiting for the log`)
+    // Commands are rare and other requests depend on them, so they bypass the backlog limit.
+    if (isCommand || this.#backlog.admits(bytes, nowMs) || this.#isLight(owner, bytes, nowMs)) return undefined
+    if (shares.owners > 1 && shares.fits(owner, bytes, this.#backlog.limitBytes(nowMs) / SOLE_SHARE)) return undefined
+    if (log.proposalRejection() === 'transferring') return undefined
+    return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`)
+  }
+
+  /** A closed queue takes only the copies of a queue that is moving here, or is mirrored. */
+  #closedQueueError(drafts: readonly MessagesDraft[], receipt: SendReceipt | undefined): Error | undefined {
+    for (const draft of drafts) {
+      const refusal = this.#isClosed(draft) ? queueMoved(draft) : this.#deps.recordRefusal?.(draft.topic)
+      if (refusal !== undefined && !('originalStoreTimestampMs' in draft)) return refusal
+    }
+    for (const queue of receipt?.destinations ?? []) if (this.#isClosed(queue)) return queueMoved(queue)
+    return undefined
+  }
+
+  #isClosed({ topic, queueId }: Pick<MessagesDraft, 'topic' | 'queueId'>): boolean {
+    return this.#deps.isQueueClosed(topic, queueId) || this.#exclusive.isSealing(topic, queueId)
+  }
+
+  #isLight(owner: string, bytes: number, nowMs: number): boolean {
+    return this.#sharing.isShared(nowMs) && this.#shares.isLight(owner, bytes)
+  }
+
+  #capacity(nowMs: number): Capacity {
+    const sharing = this.#sharing
+    const bytes = this.#backlog.capacity(nowMs)
+    if (!sharing.isShared(nowMs)) return { bytes, atLeastOne: this.#backlog.isLogEmpty }
+    return {
+      bytes,
+      // Owners with small writes may keep the log from ever being empty, so a short log also accepts one item of any size.
+      atLeastOne: this.#backlog.isLogEmpty || (bytes > 0 && sharing.logged.total <= SHORT_LOG_BYTES),
+      shares: {
+        windowBytes: (owners) => sharing.windowBytes(owners),
+        loggedBytes: (owner) => sharing.logged.of(owner),
+      },
+    }
+  }
+
+  #schedule(): void {
+    if (!this.#queue.isEmpty) this.#proposeAtEndOfTurn()
+  }
+
+  /** Proposes queued items until the queue is empty or the log has no capacity. */
+  #propose(): void {
+    const { log, leadership, clock } = this.#deps
+    const nowMs = clock.monotonicMs()
+    let isProposed = false
+    while (!this.#queue.isEmpty) {
+      const rejection = leadership.isReady ? log.proposalRejection() : 'notLeader'
+      // The next commit reopens a full window, and a transfer ends with a role change. Both reschedule this.
+      if (rejection === 'busy' || rejection === 'transferring') break
+      if (rejection === 'diskFull') {
+        for (const item of this.#queue.takeAll()) this.#drop(item, diskFull())
+        break
+      }
+      if (rejection === 'notLeader') {
+        for (const item of this.#queue.takeAll())
+          this.#drop(item, notLeader('leadership changed before the request was proposed'))
+        return
+      }
+      const items = this.#queue.take(this.#capacity(nowMs))
+      if (items.length === 0) break
+      this.#append(items)
+      isProposed = true
+    }
+    if (isProposed) log.flush()
+  }
+
+  #append(items: readonly ProposalItem[]): void {
+    const { counters, log, clock } = this.#deps
+    const first = present(items[0], 'entry must have an item')
+    const records = counters.list(draftsOf(items))
+    const restarted = emptiedQueue(first.command)
+    if (restarted !== undefined) counters.restart(restarted)
+    const queueOffsets = counters.take(records)
+    let bytes = 0
+    for (const item of items) bytes += item.bytes
+    const receipts = receiptsCommand(items)
+    const command =
+      first.command === undefined
+        ? receipts && encodeCommand(receipts)
+        : encodeCommand({ receipts: receipts?.args, ...first.command })
+    if (first.command !== undefined) this.#deps.proposing(first.command)
+    const draft: Draft = { entry: { records, queueOffsets, command }, placed: undefined }
+    const id = log.propose(draft)
+    // `proposalRejection` was checked synchronously above, so nothing can have changed.
+    assert(id !== undefined && draft.placed !== undefined, 'the log must accept a proposal that it did not reject')
+    for (const item of items) item.drafts = []
+    charge(this.#sharing.logged, items, 1)
+    this.#flightBytes += bytes
+    this.#backlog.logged(bytes, clock.monotonicMs())
+    assert(!this.#flights.has(id.index), 'index is already in flight')
+    const { placed } = draft
+    this.#flights.set(
+      id.index,
+      inFlightEntry(id, {
+        items,
+        queueOffsets,
+        placed,
+        bytes,
+        depthBytes: this.#sharing.logged.total,
+        proposedMs: clock.monotonicMs(),
+      }),
+    )
+  }
+
+  /**
+   * Fails in-flight entries from older terms. A ready leader has applied everything before its own term, so any that
+   * remain were truncated by another leader. They would otherwise count against the backlog forever.
+   */
+  #failOlderTerms(term: number): void {
+    for (const [index, flight] of this.#flights) {
+      if (flight.term === term) continue
+      this.#resolve(index, flight)
+      for (const item of flight.items) this.#fail(item, outcomeUnknown('the entry was truncated by another leader'))
+    }
+  }
+
+  /**
+   * Fails sends now rather than at their deadline. Their entries stay in the log and are written once there is space.
+   */
+  #failSendsInFlight(): void {
+    for (const [, { items }] of this.#flights) {
+      for (const item of items) if (item.command === undefined) this.#fail(item, outcomeUnknown(DISK_FULL))
+    }
+  }
+
+  #acknowledge(flight: InFlightEntry, result: unknown): void {
+    if (!flight.isCommitted) this.commitLatency.record(this.#deps.clock.monotonicMs() - flight.proposedMs)
+    flight.isCommitted = true
+    this.#drain(flight)
+    let from = 0
+    for (const item of flight.items) {
+      this.#acknowledgeItem(flight, item, from, result)
+      from += item.records
+    }
+  }
+
+  #acknowledgeItem(flight: InFlightEntry, item: ProposalItem, from: number, result: unknown): void {
+    const { done } = item
+    if (done === undefined) return
+    item.done = undefined
+    done(undefined, storedOf(flight, from, from + item.records), result)
+  }
+
+  #acknowledgeEarly(): void {
+    this.#early.advance(this.#stableIndex, (flight, item, from) => {
+      this.#acknowledgeItem(flight, item, from, undefined)
+      if (flight.earlyBytes === flight.bytes) this.#drain(flight)
+    })
+  }
+
+  #resolve(index: number, flight: InFlightEntry): void {
+    this.#flights.take(index)
+    this.#flightBytes -= flight.bytes
+    charge(this.#shares, flight.items, -1)
+    this.#early.resolved(flight)
+    this.#commandEnded(present(flight.items[0], 'entry must have an item'))
+    for (const { receipt } of flight.items) receipt?.resolved()
+    this.#drain(flight)
+    this.#schedule()
+  }
+
+  #commandEnded({ command, reservation }: ProposalItem): void {
+    this.#exclusive.ended(command)
+    reservation?.release()
+    if (command?.owner) this.#commands.add(command.owner, -1)
+  }
+
+  /** Removes an entry from the backlog once it is acknowledged or resolved. */
+  #drain(flight: InFlightEntry): void {
+    if (flight.isDrained) return
+    flight.isDrained = true
+    let largeBytes = 0
+    for (const { bytes } of flight.items) largeBytes += largeBytesOf(bytes)
+    const nowMs = this.#deps.clock.monotonicMs()
+    this.#backlog.drained(flight.bytes, flight.proposedMs, nowMs, largeBytes)
+    charge(this.#sharing.logged, flight.items, -1)
+    this.#sharing.drained(flight.bytes, flight.depthBytes, nowMs - flight.proposedMs)
+    // The log has capacity again.
+    this.#schedule()
+  }
+
+  /** Fails expired items. Queued items were definitely not stored; in-flight ones may have been. */
+  #expire(): void {
+    if (this.#queue.isEmpty && this.#flights.size === 0) return this.#stopSweep()
+    const { log, clock } = this.#deps
+    const nowMs = clock.monotonicMs()
+    const isTransferring = log.proposalRejection() === 'transferring'
+    if (isTransferring) this.#backlog.restart(nowMs)
+    else this.#backlog.check(nowMs)
+    const timeoutMs = this.#backlog.queueTimeoutMs + (this.#sharing.isShared(nowMs) ? this.#backlog.spareMs : 0)
+    for (const item of this.#queue.takeExpired(nowMs, timeoutMs, isTransferring)) {
+      this.#drop(item, busy('timed out waiting for the log'))
+    }
+    const reason = this.#deps.leadership.isReadOnly ? DISK_FULL : 'timed out waiting for a quorum'
+    const oldest = this.#flights.first()?.[1]
+    if (oldest?.isDrained === false && !isTransferring) this.#backlog.waited(oldest.proposedMs, nowMs)
+    for (const [, flight] of this.#flights) {
+      if ((flight.items[0]?.deadlineMs ?? Infinity) > nowMs) break
+      // Keep the entry itself, because its bytes remain in the log until it is resolved.
+      for (const item of flight.items) {
+        if (item.deadlineMs <= nowMs) this.#fail(item, outcomeUnknown(reason))
+      }
+    }
+    this.#acknowledgeEarly()
+    this.#schedule()
+  }
+
+  #stopSweep(): void {
+    this.#sweep?.cancel()
+    this.#sweep = undefined
+  }
+
+  /** Fails an item that was dequeued without being proposed. */
+  #drop(item: ProposalItem, error: Error): void {
+    this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
+    this.#shares.add(item.owner, -item.bytes)
+    this.#commandEnded(item)
+    item.receipt?.resolved()
+    this.#fail(item, error)
+  }
+
+  #fail(item: ProposalItem, error: Error): void {
+    const done = item.done
+    if (done === undefined) return
+    item.done = undefined
+    done(error, undefined, undefined)
+  }
+}
+
+/** Adds the bytes of `items` to their owners' shares, or subtracts them. The items of an owner are adjacent. */
+function charge(shares: FairShares, items: readonly ProposalItem[], sign: 1 | -1): void {
+  let bytes = 0
+  for (const [at, item] of items.entries()) {
+    bytes += item.bytes
+    if (items[at + 1]?.owner === item.owner) continue
+    shares.add(item.owner, sign * bytes)
+    bytes = 0
+  }
+}
+
+export interface CommitAcksDeps {
+  /** Entries proposed but not yet applied, by index. */
+  readonly flights: Pick<TransitMap<number, InFlightEntry>, 'get' | 'first'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+}
+
+/** The amount applied within one turn: less than a state machine batch, and fully in the tail cache. */
+const IN_FLIGHT_MAX_BYTES = 512 * 1024
+
+/**
+ * Acknowledges records at commit, without waiting for them to be applied to their queues. This is safe as long as they
+ * are applied before the sender's next request (such as END_TRANSACTION) is read. It is therefore skipped while the
+ * state machine lags, or while too much is in flight to apply in this event loop turn. Entries with a command are
+ * acknowledged only after apply, which produces their result.
+ */
+export class CommitAcks {
+  readonly #deps: CommitAcksDeps
+  /** The first index not yet examined. */
+  #next = 0
+
+  constructor(deps: CommitAcksDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight. Returns false if a
+   * proposer still waits for apply.
+   */
+  onProgress(index: number, flightBytes: number, acknowledge: (flight: InFlightEntry) => void): boolean {
+    const { flights, leadership } = this.#deps
+    // A ready leader's log still holds the entries it proposed in this term, since no other leader has written to it.
+    if (!leadership.isReady || flightBytes > IN_FLIGHT_MAX_BYTES) return flightBytes === 0
+    let areAllAcknowledged = true
+    for (let at = Math.max(this.#next, flights.first()?.[0] ?? Infinity); at <= index; at++) {
+      const flight = flights.get(at)
+      if (flight?.term === leadership.term && flight.items[0]?.command === undefined) acknowledge(flight)
+      else if (flight !== undefined) areAllAcknowledged = false
+    }
+    this.#next = index + 1
+    return areAllAcknowledged
+  }
+
+  /** Indexes may be reused after a role change. */
+  roleChanged(): void {
+    this.#next = 0
+  }
+}
+
+/** Tracks commands that exclude other proposals while they are queued or in flight. */
+export class ExclusiveChanges {
+  /**
+   * Topic deletions that are queued or in flight, even after their caller has timed out. A record proposed after one
+   * would carry a queueOffset from the deleted queue and break the sequence of the recreated queue.
+   */
+  readonly #deletions = new Map<Command, string>()
+  readonly #seals = new Set<Command>()
+  /** The queued or in-flight command that overrides the flush mode. */
+  #flushChange: Command | undefined
+
+  /** The error with which these records or this command must be rejected now, if any. */
+  rejection(records: readonly { readonly topic: string }[], command: Command | undefined): Error | undefined {
+    const advanced = advancedQueue(command)
+    const closing = this.#deletions.size > 0 ? this.#findDeleting(advanced ? [advanced] : records) : undefined
+    if (closing !== undefined) return busy(`topic ${closing.topic} is being deleted`)
+    if (!changesFlush(command) || this.#flushChange === undefined) return undefined
+    return busy('a mode change or a loss report is in progress')
+  }
+
+  isSealing(topic: string, queueId: number): boolean {
+    return this.#seals.size > 0 && [...this.#seals].some(({ args }) => args[0] === topic && args[1] === queueId)
+  }
+
+  began(command: Command | undefined): void {
+    if (sealsQueue(command)) this.#seals.add(command)
+    const deleted = deletedTopic(command)
+    if (command !== undefined && deleted !== undefined) this.#deletions.set(command, deleted)
+    if (changesFlush(command)) this.#flushChange = command
+  }
+
+  /** Called when the command's outcome is known, or when it is dropped without being proposed. */
+  ended(command: Command | undefined): void {
+    if (command === undefined) return
+    this.#deletions.delete(command)
+    this.#seals.delete(command)
+    if (command === this.#flushChange) this.#flushChange = undefined
+  }
+
+  #findDeleting(records: readonly { readonly topic: string }[]): { readonly topic: string } | undefined {
+    const closing = new Set(this.#deletions.values())
+    return records.find(({ topic }) => closing.has(topic))
+  }
+}
+
+/** A gap of this many periods between ticks means that the process was paused. */
+const STALL_PERIODS = 3
+
+/**
+ * Like `clock.every`, but skips the first tick after a pause, so that I/O completed in the meantime is processed before
+ * anything times out. Two late ticks in a row indicate a busy process, so the second one runs.
+ */
+export function everyUnlessStalled(clock: Clock, periodMs: number, run: () => void): Timer {
+  let lastMs = clock.monotonicMs()
+  let wasStalled = false
+  return clock.every(periodMs, () => {
+    const nowMs = clock.monotonicMs()
+    wasStalled = nowMs - lastMs > STALL_PERIODS * periodMs && !wasStalled
+    lastMs = nowMs
+    if (!wasStalled) run()
+  })
+}

@@ -1,0 +1,200 @@
+/**
+ * Copies the messages of a queue to the queue of the same name in another group, with their queue offsets and store times. The
+ * feature that moves the queue decides when that is allowed, and carries the pages in its own operation.
+ */
+
+import { type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import { withStockListings } from '../../../message/logical-queues.ts'
+import { draftFrom } from '../../../message/real-destination.ts'
+import {
+  recordBodyCrc,
+  recordQueueOffset,
+  recordStoreTimestampMs,
+  type StoredMessage,
+} from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Proposals } from '../common/ports.ts'
+import { busy } from './proposal-outcomes.ts'
+import type { QueueCounters } from './queue-counters.ts'
+
+export interface Queue {
+  readonly topic: string
+  readonly queueId: number
+}
+
+/** The queue offsets `[from, next)`. */
+export interface QueueSpan {
+  readonly from: number
+  readonly next: number
+}
+
+/** What a copy needs from `broker/extensions/compaction`. */
+export interface CompactedCopies {
+  /** Throws `BROKER_LIMIT_EXCEEDED` if the topic is compacted and its owner has no room. */
+  admitCopy(topic: string, bytes: number): void
+  /** Stores a page with gaps, which starts at the end of the queue. */
+  appendSurvivors(queue: Queue, span: QueueSpan, messages: readonly StoredMessage[]): Promise<void>
+  markersFrom(queue: Queue): number
+}
+
+/** How far a copy has come. */
+export const CopyPosition = shape({
+  min: isCount,
+  /** The queue offset that the copy needs next. */
+  end: isCount,
+  /** Identifies the last message, if there is one. */
+  last: maybe(isString),
+})
+export type CopyPosition = Guarded<typeof CopyPosition>
+
+export interface QueueCopierDeps {
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
+  readonly counters: Pick<QueueCounters, 'peek'>
+  readonly proposals: Pick<Proposals, 'records'>
+  readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly compactedCopies: CompactedCopies
+}
+
+/** A page is one log entry of the target, so clients' sends there wait for at most this much. */
+const PAGE = { maxCount: 4_096, maxBytes: 512 * 1024 }
+/** The target shares its log between owners. With an owner of their own, copies cannot crowd out clients. */
+const COPY_OWNER = 'queue copy'
+
+export class QueueCopier {
+  readonly #deps: QueueCopierDeps
+  readonly #busy = new Set<string>()
+
+  constructor(deps: QueueCopierDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * Source: the committed records from `queueOffset` on, up to one page. Empty at the end of the queue, and undefined if retention
+   * has deleted that message. The page ends before `next`; that of a compacted queue may have gaps. Rejects with `STORE_CORRUPT` or `STORE_LOST`.
+   */
+  async read(
+    { topic, queueId }: Queue,
+    queueOffset: number,
+  ): Promise<{ body: Buffer; count: number; next: number } | undefined> {
+    const {
+      status,
+      slices,
+      count,
+      nextQueueOffset: next,
+    } = await this.#deps.store.pull({ topic, queueId, queueOffset, ...PAGE })
+    if (status === 'tooSmall' || status === 'removing') return undefined
+    if (status === 'offsetFoundNull')
+      throw busy(`message ${queueOffset} of queue ${queueId} of ${topic} cannot be read`)
+    return { body: Buffer.concat(slices), count, next }
+  }
+
+  /**
+   * Source: deletion markers before this queue offset may have been removed. If it rises above the position of a copy, the target may
+   * have keys whose markers it will never get.
+   */
+  markersFrom(queue: Queue): number {
+    return this.#deps.compactedCopies.markersFrom(queue)
+  }
+
+  /** Target: the position of the applied part of the queue. */
+  async position(queue: Queue): Promise<CopyPosition> {
+    const { min, max } = this.#boundsOf(queue)
+    return { min, end: max, last: await this.#fingerprint(queue, max - 1) }
+  }
+
+  /**
+   * Source: whether a copy at `position` can be continued. It cannot if retention has left a gap, or if an asynchronous mode lost
+   * messages that were already copied.
+   */
+  async continues(queue: Queue, { min, end, last }: CopyPosition): Promise<boolean> {
+    const own = await this.#fingerprint(queue, end - 1)
+    const bounds = this.#boundsOf(queue)
+    if (end < bounds.min || end > bounds.max || (min < end && end < this.markersFrom(queue))) return false
+    return own === undefined || (min < end && last === own)
+  }
+
+  /**
+   * Target: stores a page, and resolves with false if it does not start at the end of the queue. Call it in `exclusively`, with no
+   * `await` after the check that the queue may take it. Rejects like `Proposals.records`.
+   *
+   * With `span`, the page of a compacted queue holds the messages that exist in that range, which may be none, and the queue then ends
+   * at `span.next`. Nothing else may write to the queue meanwhile.
+   */
+  append({ topic, queueId }: Queue, messages: readonly StoredMessage[], span?: QueueSpan): Promise<boolean> {
+    const { counters, identity, compactedCopies } = this.#deps
+    const end = counters.peek(topic, queueId)
+    if ((span?.from ?? messages[0]?.queueOffset) !== end) return Promise.resolve(false)
+    const next = span?.next ?? end + messages.length
+    const isInOrder = (message: StoredMessage, at: number): boolean =>
+      message.queueOffset > (messages[at - 1]?.queueOffset ?? end - 1) && message.queueOffset < next
+    if (
+      next < end ||
+      !messages.every((one, at) => one.topic === topic && one.queueId === queueId && isInOrder(one, at))
+    )
+      throw brokerError(
+        'BROKER_INVALID_PARAMETER',
+        `the page is not a consecutive part of queue ${queueId} of ${topic}`,
+      )
+    if (next === end) return Promise.resolve(true)
+    compactedCopies.admitCopy(
+      topic,
+      messages.reduce((bytes, { size }) => bytes + size, 0),
+    )
+    if (messages.length < next - end) {
+      const survivors = messages.map((message) => ({ ...message, storeHost: identity.storeHost }))
+      return compactedCopies.appendSurvivors({ topic, queueId }, { from: end, next }, survivors).then(() => true)
+    }
+    return this.#store(messages)
+  }
+
+  /** Target: like `append`, for messages of several queues, none of them compacted. They are stored in the given order. */
+  appendMerged(messages: readonly StoredMessage[]): Promise<boolean> {
+    const ends = new Map<string, number>()
+    for (const { topic, queueId, queueOffset } of messages) {
+      const key = `${topic}@${queueId}`
+      if (queueOffset !== (ends.get(key) ?? this.#deps.counters.peek(topic, queueId))) return Promise.resolve(false)
+      ends.set(key, queueOffset + 1)
+    }
+    return this.#store(messages)
+  }
+
+  #store(messages: readonly StoredMessage[]): Promise<boolean> {
+    const { proposals, identity } = this.#deps
+    const drafts = messages.map((message) => {
+      // The store host is part of the offset message id, which must lead to this group's log.
+      const draft = draftFrom(message, { storeHost: identity.storeHost, ...withStockListings(message, false) })
+      return { originalStoreTimestampMs: message.storeTimestampMs, ...draft }
+    })
+    return new Promise((resolve, reject) =>
+      proposals.records(drafts, (error) => (error ? reject(error) : resolve(true)), 'applied', undefined, COPY_OWNER),
+    )
+  }
+
+  /**
+   * Target: runs one step of a copy, such as `append` or a restart of the queue. A page gets its queue offsets only when it is
+   * proposed, so no other step may be waiting for the log. Rejects with `BROKER_BUSY` while one is.
+   */
+  async exclusively<Result>({ topic, queueId }: Queue, step: () => Promise<Result>): Promise<Result> {
+    const key = `${topic}@${queueId}`
+    if (this.#busy.has(key)) throw busy(`an earlier step of the copy of queue ${queueId} of ${topic} is in progress`)
+    this.#busy.add(key)
+    try {
+      return await step()
+    } finally {
+      this.#busy.delete(key)
+    }
+  }
+
+  #boundsOf({ topic, queueId }: Queue): { readonly min: number; readonly max: number } {
+    return this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+  }
+
+  async #fingerprint({ topic, queueId }: Queue, queueOffset: number): Promise<string | undefined> {
+    if (queueOffset < 0) return undefined
+    const [record] = (await this.#deps.store.pull({ topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 })).slices
+    if (record === undefined || recordQueueOffset(record, 0) !== queueOffset) return undefined
+    return `${recordStoreTimestampMs(record, 0)} ${recordBodyCrc(record, 0)}`
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * Assigns queueOffsets on the leader. When a leader becomes ready, all entries before its no-op entry are applied, so
+ * the store knows the end of every queue. From there the leader counts its own proposals. The counters are reset when
+ * leadership changes or a topic is deleted.
+ */
+import { draftMessages, type MessagesDraft } from '../../../message/batch-draft.ts'
+import { isListed, withListingOffsets } from '../../../message/logical-queues.ts'
+import type { QueueStart } from './queue-restarts.ts'
+
+export interface AppliedQueues {
+  /** The queueOffset after the queue's last applied record, or 0 if it has none. */
+  nextQueueOffset(topic: string, queueId: number): number
+}
+
+export class QueueCounters {
+  readonly #applied: AppliedQueues
+  readonly #next = new Map<string, number[]>()
+  /** The logical queues whose last proposed message is not applied yet. */
+  readonly #logical = new Map<string, number>()
+
+  constructor(applied: AppliedQueues) {
+    this.#applied = applied
+  }
+
+  /** Assigns the next queueOffset of its queue to each record of the drafts, other than survivors. */
+  take(drafts: readonly MessagesDraft[]): number[] {
+    const queueOffsets: number[] = []
+    for (const draft of drafts) {
+      if ('survivorQueueOffset' in draft && draft.survivorQueueOffset !== undefined) {
+        queueOffsets.push(draft.survivorQueueOffset)
+        continue
+      }
+      const { topic, queueId } = draft
+      let queues = this.#next.get(topic)
+      if (queues === undefined) this.#next.set(topic, (queues = []))
+      let next = queues[queueId] ?? this.#applied.nextQueueOffset(topic, queueId)
+      for (const end = next + draftMessages(draft); next < end; next++) queueOffsets.push(next)
+      queues[queueId] = next
+    }
+    return queueOffsets
+  }
+
+  /** Returns the drafts with the next queueOffsets of the logical queues that they are listed in. */
+  list(drafts: readonly MessagesDraft[]): readonly MessagesDraft[] {
+    return drafts.some(isListed) ? drafts.map((draft) => withListingOffsets(draft, this.#takeLogical)) : drafts
+  }
+
+  readonly #takeLogical = (name: string, atLeast: number): number => {
+    const queueOffset = Math.max(atLeast, this.#logical.get(name) ?? this.#applied.nextQueueOffset(name, 0))
+    this.#logical.set(name, queueOffset + 1)
+    return queueOffset
+  }
+
+  /** Called when the messages of a logical queue before `next` are applied. */
+  listed(name: string, next: number): void {
+    if ((this.#logical.get(name) ?? Infinity) <= next) this.#logical.delete(name)
+  }
+
+  /** The next queueOffset of a queue, including proposed records, without assigning it. */
+  peek(topic: string, queueId: number): number {
+    return this.#next.get(topic)?.[queueId] ?? this.#applied.nextQueueOffset(topic, queueId)
+  }
+
+  /** Called when a command that restarts the queue is proposed. */
+  restart({ topic, queueId, queueOffset }: QueueStart): void {
+    const queues = this.#next.get(topic) ?? []
+    queues[queueId] = queueOffset
+    this.#next.set(topic, queues)
+  }
+
+  forgetTopic(topic: string): void {
+    this.#next.delete(topic)
+  }
+
+  clear(): void {
+    this.#next.clear()
+    this.#logical.clear()
+  }
+}

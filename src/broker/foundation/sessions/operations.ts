@@ -1,0 +1,58 @@
+/** The operations of connected clients. */
+import * as field from '../api/fields.ts'
+import { maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../api/operation.ts'
+import { forAnyUser, onGroup, onNamed, onSomeTopic, onTopic } from '../api/permissions.ts'
+import { Heartbeat, MessageFilter, noFields, none, ofGroup, strings } from '../api/shapes.ts'
+
+export const sessionOperations = defineOperations({
+  /** Registers the session's client in its groups. Only the leader returns a result. */
+  heartbeat: operation({
+    request: Heartbeat,
+    result: maybe(
+      shape({
+        /** A digest of the members of each consumer's group. */
+        memberDigests: strings,
+        /** Topics to which other members of a group subscribe differently. */
+        mismatchedTopics: strings,
+      }),
+    ),
+    placement: 'session',
+    // Producer groups are not resources, and the Java client lists one for every consumer too.
+    permissions: ({ consumers, producerGroups }) =>
+      consumers.length === 0 && producerGroups.length > 0
+        ? onSomeTopic('Pub', 'Sub')
+        : consumers.flatMap(({ groupName, subscriptionDataSet }) => [
+            ...onGroup(groupName, 'Sub'),
+            ...subscriptionDataSet.flatMap(({ topic }) => onTopic(topic, 'Sub')),
+          ]),
+    anyUser: 'a heartbeat without groups registers nothing',
+  }),
+  unregisterClient: operation({
+    request: shape({ clientId: field.clientId, producerGroup: maybe(field.name), consumerGroup: maybe(field.name) }),
+    result: none,
+    placement: 'session',
+    // C++ producers send an empty consumer group.
+    permissions: ({ consumerGroup = '' }) => (consumerGroup === '' ? [] : onGroup(consumerGroup, 'Sub')),
+    anyUser: 'it removes only what the same user has registered',
+  }),
+  /** Does nothing. A proxy calls it to have a client's credentials verified. */
+  ping: operation({ request: noFields, result: none, placement: 'node', ...forAnyUser('it does nothing') }),
+  /** Fails if the broker cannot evaluate the filter. */
+  checkFilter: operation({
+    request: MessageFilter,
+    result: none,
+    placement: 'node',
+    permissions: () => onSomeTopic('Sub'),
+  }),
+  /** The sorted client ids of a group. The same array is returned until the members change. */
+  listConsumerIds: operation({
+    request: ofGroup,
+    result: strings,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: onNamed('Sub', 'Get'),
+  }),
+})
+
+export type SessionHandlers = Handlers<typeof sessionOperations>

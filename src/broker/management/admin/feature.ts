@@ -1,0 +1,35 @@
+/** What `mqadmin`, the CLI and the console ask about clients, topics, groups, offsets, messages, budgets and this node. */
+import { defineFeature } from '../../foundation/api/feature.ts'
+import { type ClientAdminDeps, clientAdminHandlers } from './clients.ts'
+import { type GroupAdminDeps, groupAdminHandlers } from './groups.ts'
+import { type MessageAdminDeps, messageAdminHandlers } from './messages.ts'
+import { type NodeAdminDeps, nodeAdminHandlers } from './node.ts'
+import { type OffsetAdminDeps, offsetAdminHandlers } from './offsets.ts'
+import { adminOperations } from './operations.ts'
+import { pendingMessageHandlers, type PendingMessagesDeps } from './pending-messages.ts'
+import { type TopicAdminDeps, topicAdminHandlers } from './topics.ts'
+import { type UsageAdminDeps, usageAdminHandlers } from './usage.ts'
+
+type AdminDeps = ClientAdminDeps &
+  TopicAdminDeps &
+  GroupAdminDeps &
+  OffsetAdminDeps &
+  MessageAdminDeps &
+  PendingMessagesDeps &
+  UsageAdminDeps &
+  NodeAdminDeps
+
+export const adminFeature = defineFeature({
+  featureLevel: 1,
+  operations: adminOperations,
+  handlers: (deps: AdminDeps) => ({
+    ...clientAdminHandlers(deps),
+    ...topicAdminHandlers(deps),
+    ...groupAdminHandlers(deps),
+    ...offsetAdminHandlers(deps),
+    ...messageAdminHandlers(deps),
+    ...pendingMessageHandlers(deps),
+    ...usageAdminHandlers(deps),
+    ...nodeAdminHandlers(deps),
+  }),
+})

@@ -1,0 +1,248 @@
+/** Subscription group administration and consumer progress (RocketMQ AdminBrokerProcessor). */
+import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { admitListing, collectPaced, workMeter } from '../../../lib/pacing.ts'
+import { isLightQueue } from '../../../message/logical-queues.ts'
+import { groupNameError, topicNameError } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { onGroup, onSubscription } from '../../foundation/api/permissions.ts'
+import type { GroupProgress } from '../../foundation/api/shapes.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
+import { type DeletionDeps, topicDeletionCommand } from '../../messaging/consume/deleted-topics.ts'
+import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
+import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
+import type { PullResets } from '../../messaging/consume/pull-resets.ts'
+import { retriesOfGroup } from '../../messaging/consume/retry-topics.ts'
+import { checkAttributeChanges, groupAttributes } from '../../foundation/metadata/attributes.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { type GroupForbidden, forbiddenCommands } from '../../foundation/metadata/group-forbidden.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { checkQueueCount, consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { type LagDeps, lagOf } from '../metrics/consumer-lag.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { type DependentsDeps, dropExcessDependents } from '../../foundation/limits/dependents.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
+
+export interface GroupAdminDeps extends DeletionDeps, DependentsDeps, Pick<LagDeps, 'checkpoints' | 'liteProgress'> {
+  readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+  readonly pullOffsets: Pick<PullOffsets, 'get' | 'forget'>
+  readonly resets: Pick<PullResets, 'forgetResets'>
+  readonly commits: Pick<OffsetCommits, 'forget' | 'pending'>
+  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
+  readonly autoCreate: AutoCreate
+  readonly isQueueClosed: IsQueueClosed
+  readonly forbidden: GroupForbidden
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
+  readonly stats: Pick<BrokerStats, 'tps'>
+  readonly identity: BrokerIdentity
+  readonly clock: Pick<Clock, 'endOfTurn' | 'nowMs'>
+}
+
+/** The budgets whose rows remain when a group is deleted without its offsets. */
+const PROGRESS = ['offsets', 'popCheckpoints', 'orderedPops'] as const
+
+/** Groups examined per turn of the event loop. There may be thousands. */
+const GROUPS_PER_TURN = 50
+/** The number of queues in one progress report. A larger report would not fit in a frame. */
+const REPORTED_QUEUES_MAX = 150_000
+
+export function groupAdminHandlers(deps: GroupAdminDeps) {
+  const { topics, groups, offsets, clients, proposals, leadership, store, identity } = deps
+
+  return {
+    async updateGroups({ groups: updates }, context) {
+      for (const { groupName, retryQueueNums, attributes } of updates) {
+        const problem = groupNameError(groupName)
+        if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+        // RocketMQ treats a negative number as 0, which disables retries.
+        checkQueueCount('retryQueueNums', Math.max(0, retryQueueNums))
+        checkAttributeChanges(groupAttributes, groups.get(groupName)?.attributes, attributes)
+      }
+      if (updates.length === 0) return
+      const rows = updates.map((update) => ({ ...update, attributes: {} }))
+      await proposals.command(
+        chargedTo(
+          ownerOf(context),
+          groups.commands.update(
+            rows,
+            updates.map(({ attributes }) => attributes),
+          ),
+        ),
+      )
+    },
+
+    async deleteGroup({ group: name, withOffsets = false }, context) {
+      await dropExcessDependents(deps, ['group', name], ownerOf(context), withOffsets ? [] : PROGRESS)
+      const isOfGroup = (_topic: string, group: string): boolean => group === name
+      if (withOffsets) deps.commits.forget(isOfGroup)
+      // Retry topics are deleted with the offsets, because a new group of this name would consume them from the start.
+      const retries = withOffsets ? retriesOfGroup(deps, name) : []
+      await proposals.command(chargedTo(ownerOf(context), groups.commands.delete(name, withOffsets)))
+      // Drops the commits that arrived while the deletion was replicated.
+      if (withOffsets) deps.commits.forget(isOfGroup)
+      deps.pullOffsets.forget({ group: name })
+      deps.resets.forgetResets({ group: name })
+      await Promise.all(retries.map((topic) => proposals.command(topicDeletionCommand(deps, topic))))
+    },
+
+    async getGroup({ group }, context) {
+      await leadership.readBarrier()
+      const mayCreate = deps.authorizer.allows(adminOperations.getGroup, context, onGroup(group, 'Sub', 'Create'))
+      return existingOrCreated(group, ownerOf(context), mayCreate ? deps.autoCreate : deps.autoCreate.preview)
+    },
+
+    getConsumerSettings: ({ group }, context) => existingOrCreated(group, ownerOf(context)),
+
+    async listGroups(request) {
+      const version = dataVersion(groups.version, leadership.term)
+      const { rows, total } = await pageOf(groups, request, deps.clock)
+      const forbiddenOf = ({ groupName }: { readonly groupName: string }) => {
+        const byTopic = deps.forbidden.ofGroup(groupName)
+        return byTopic.length === 0 ? undefined : ([groupName, byTopic] as const)
+      }
+      const forbidden = await collectPaced(deps.clock, rows, forbiddenOf, 0.25)
+      return { groups: rows, total, forbidden, version }
+    },
+
+    async setGroupReadable({ group, topic, readable }, context) {
+      await leadership.readBarrier()
+      if (!groups.has(group)) throw noSuchGroup(group)
+      const problem = topicNameError(topic)
+      if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+      if (readable !== undefined)
+        await proposals.command(chargedTo(ownerOf(context), forbiddenCommands.set(group, topic, !readable)))
+      return !deps.forbidden.isReadForbidden(group, topic)
+    },
+
+    async getGroupProgress({ group, topic, topics: listed }, context) {
+      await leadership.readBarrier()
+      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group, topic)
+      const required = names.flatMap((name) => onSubscription({ topic: name, group }, 'Get'))
+      deps.authorizer.require(adminOperations.getGroupProgress, context, required)
+      const queues = queueCountOf(names)
+      checkQueueCountOfReport(queues)
+      return admitListing(deps.clock, queues * QUEUE_UNITS, () => progressOf(group, names, workMeter(deps.clock)))
+    },
+
+    async getConsumerLags({ group, topics: listed }, context) {
+      await leadership.readBarrier()
+      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group)
+      const required = names.flatMap((topic) => onSubscription({ topic, group }, 'Get'))
+      deps.authorizer.require(adminOperations.getConsumerLags, context, required)
+      const queues = queueCountOf(names)
+      checkQueueCountOfReport(queues)
+      return admitListing(deps.clock, queues * QUEUE_UNITS, async () => {
+        const spend = workMeter(deps.clock)
+        const lags = []
+        for (const topic of names.filter((name) => consumableTopic(topics, name) !== undefined)) {
+          const lag = await lagOf(deps, topic, group, offsets.ofTopic(topic, group))
+          const { stored, messages, sinceMs } = lag
+          // The offsets of a lite group in the parent's queues do not locate its oldest message.
+          const ageMs = lag.isLite || sinceMs === undefined ? undefined : Math.max(0, deps.clock.nowMs() - sinceMs)
+          lags.push({ topic, stored, messages, ageMs: messages === 0 ? 0 : ageMs })
+          await spend(lag.queueCount * QUEUE_UNITS)
+        }
+        return lags
+      })
+    },
+
+    async listGroupProgress({ orderedOnly }) {
+      await leadership.readBarrier()
+      const byGroup: (readonly [string, GroupProgress[]])[] = []
+      let lag = 0
+      let inFlight = 0
+      let queues = 0
+      const spend = workMeter(deps.clock)
+      for (const { groupName } of Array.from(groups.all())) {
+        if (byGroup.length % GROUPS_PER_TURN === GROUPS_PER_TURN - 1) await nextTurn(deps.clock)
+        const names = consumedTopics(groupName).filter(
+          (name) => orderedOnly !== true || topics.get(name)?.order === true,
+        )
+        checkQueueCountOfReport((queues += queueCountOf(names)))
+        const byTopic: GroupProgress[] = []
+        for (const name of names) byTopic.push(await progressOf(groupName, [name], spend))
+        for (const [, queue] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {
+          lag += queue.brokerOffset - queue.consumerOffset
+          inFlight += queue.pullOffset - queue.consumerOffset
+        }
+        byGroup.push([groupName, byTopic])
+      }
+      return { groups: byGroup, lag, inFlight }
+    },
+
+    listTopicsOfGroup: ({ group }) => offsets.topicsOfGroup(group),
+
+    getSubscription: ({ group, topic }) => (topic === undefined ? undefined : clients.subscription(group, topic)?.data),
+  } satisfies Partial<AdminHandlers>
+
+  async function existingOrCreated(group: string, owner: string, autoCreate = deps.autoCreate) {
+    const config = await autoCreate.group(group, owner)
+    if (config === undefined) throw noSuchGroup(group)
+    return config
+  }
+
+  /** `only`, or the topics with committed offsets; restricted to current subscriptions if the group is online. */
+  function consumedTopics(group: string, only = ''): string[] {
+    const names = only.trim() === '' ? offsets.topicsOfGroup(group) : [only]
+    const subscriptions = clients.consumerGroup(group)?.subscriptions
+    return subscriptions === undefined || subscriptions.size === 0
+      ? names
+      : names.filter((name) => subscriptions.has(name))
+  }
+
+  function queueCountOf(names: readonly string[]): number {
+    return names.reduce((sum, name) => sum + (consumableTopic(topics, name)?.readQueueNums ?? 0), 0)
+  }
+
+  async function progressOf(
+    group: string,
+    names: readonly string[],
+    spend: ReturnType<typeof workMeter>,
+  ): Promise<GroupProgress> {
+    const offsetTable: GroupProgress['offsetTable'][number][] = []
+    let consumeTps = 0
+    for (const topic of names) {
+      const config = consumableTopic(topics, topic)
+      if (config === undefined) continue
+      for (let queueId = 0; queueId < config.readQueueNums; queueId++) {
+        if (deps.isQueueClosed(topic, queueId)) continue
+        const consumerOffset = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId) ?? 0
+        const lastMs =
+          consumerOffset > 0 ? await store.timeOfQueueOffset(topic, queueId, consumerOffset - 1, true) : undefined
+        // A light message queue is forgotten with its last message.
+        const brokerOffset = store.queueBounds(topic, queueId)?.max ?? (isLightQueue(topic) ? consumerOffset : 0)
+        const pullOffset = Math.max(consumerOffset, deps.pullOffsets.get(topic, group, queueId) ?? 0)
+        offsetTable.push([
+          { brokerName: identity.brokerName, queueId, topic },
+          { brokerOffset, consumerOffset, lastTimestamp: lastMs ?? 0, pullOffset },
+        ])
+        await spend(QUEUE_UNITS)
+      }
+      consumeTps += deps.stats.tps('GROUP_GET_NUMS', `${topic}@${group}`)
+    }
+    return { consumeTps, offsetTable }
+  }
+}
+
+function checkQueueCountOfReport(count: number): void {
+  if (count > REPORTED_QUEUES_MAX)
+    throw brokerError(
+      'BROKER_REJECTED',
+      `the report would have more than ${REPORTED_QUEUES_MAX} queues; ask for one topic`,
+    )
+}
+
+const noSuchGroup = (group: string): Error =>
+  brokerError('BROKER_GROUP_NOT_EXIST', `No group in this broker. group: ${group}`)

@@ -1,0 +1,34 @@
+/** Paging and versions for listings of topics and groups. */
+import type { Clock } from '../../../lib/clock.ts'
+import type { Guarded } from '../../../lib/guards.ts'
+import { admitListing, collectPaced } from '../../../lib/pacing.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import type { MetadataVersion } from '../../foundation/api/shapes.ts'
+import type { TableVersion } from '../../foundation/metadata/config-table.ts'
+import type { adminOperations } from './operations.ts'
+
+/** The cost of reporting on one queue, in the units of `pace`. */
+export const QUEUE_UNITS = 5
+
+/**
+ * A page of the table sorted by name, or only the row `name`. A page includes the last row if that would be alone on the next
+ * page: tools of RocketMQ 5.4 and later stop one row early (MQClientAPIImpl.getAllTopicConfig).
+ */
+export async function pageOf<Row>(
+  table: { readonly names: Pick<readonly string[], 'length' | 'slice'>; get(name: string): Row | undefined },
+  { name = '', from = 0, count }: RequestOf<typeof adminOperations.listTopics>,
+  clock: Pick<Clock, 'endOfTurn'>,
+): Promise<{ readonly rows: readonly Row[]; readonly total: number }> {
+  const names = name === '' ? table.names : [name].filter((only) => table.get(only) !== undefined)
+  const total = names.length
+  const end = Math.min(total, from + (count ?? total))
+  const rows = await admitListing(clock, end - from, () =>
+    collectPaced(clock, names.slice(from, end === total - 1 ? total : end), (each) => table.get(each), 0.25),
+  )
+  return { rows, total }
+}
+
+/** `term` is the leader's, and takes precedence over any counter of an earlier leader. */
+export function dataVersion(version: TableVersion, term: number): Guarded<typeof MetadataVersion> {
+  return { stateVersion: term, timestamp: version.timestampMs, counter: version.counter }
+}

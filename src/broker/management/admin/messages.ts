@@ -1,0 +1,82 @@
+/** Looks up stored messages and queue entries (RocketMQ QueryMessageProcessor, AdminBrokerProcessor.queryConsumeQueue). */
+import { withStoreHost } from '../../../message/record-writer.ts'
+import type { Host } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { onTopic } from '../../foundation/api/permissions.ts'
+import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+
+export interface MessageAdminDeps {
+  readonly authorizer: Authorizer
+  readonly clients: Pick<Clients, 'subscription'>
+  readonly store: Pick<MessageStore, 'byKey' | 'anyRecordAt' | 'isVisible' | 'queueBounds' | 'units'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  /** The address that routes list as the master of this group, if it is known. */
+  readonly masterHost: () => Promise<Host | undefined>
+  readonly options: { readonly defaultQueryMaxNum: number }
+}
+
+const QUEUE_ENTRIES_MAX = 10_000
+
+/** mqadmin and the RocketMQ Dashboard report a message as consumed only if its store host is the master in the routes. */
+const asServed = (record: Buffer, master: Host | undefined): Buffer => (master ? withStoreHost(record, master) : record)
+
+export function messageAdminHandlers({
+  authorizer,
+  clients,
+  store,
+  leadership,
+  masterHost,
+  options,
+}: MessageAdminDeps) {
+  return {
+    async queryMessages({ topic, by, key, maxCount, beginMs, endMs }, context) {
+      if (maxCount < 0) throw brokerError('BROKER_REJECTED', `maxNum must be non-negative, got ${maxCount}`)
+      // Keys and unique keys share one index.
+      const found = await store.byKey({
+        topic,
+        key,
+        owner: ownerOf(context),
+        isTag: by === 'tag',
+        isUnique: by === 'uniqueKey',
+        maxCount: by === 'uniqueKey' ? options.defaultQueryMaxNum : maxCount,
+        beginMs,
+        endMs,
+      })
+      if (found.records.length === 0)
+        throw brokerError('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
+      const host = await masterHost()
+      return {
+        records: found.records.map((record) => asServed(record, host)),
+        lastIndexedMs: found.lastUpdateTimestampMs,
+        lastIndexedOffset: found.lastUpdateOffset,
+      }
+    },
+
+    async viewMessage({ offset }, context) {
+      const record = await store.anyRecordAt(offset, ownerOf(context))
+      if (record === undefined || !store.isVisible(record))
+        throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
+      authorizer.checkMessage(adminOperations.viewMessage, context, record, (message) =>
+        onTopic(originalTopic(message), 'Get'),
+      )
+      return asServed(record, await masterHost())
+    },
+
+    async readConsumeQueue({ topic, queueId, queueOffset, count, group }) {
+      await leadership.readBarrier()
+      const bounds = store.queueBounds(topic, queueId)
+      if (bounds === undefined) throw brokerError('BROKER_REJECTED', `${queueId}@${topic} is not exist!`)
+      const subscription = group === undefined ? undefined : clients.subscription(group, topic)?.data
+      const entries = await store.units(topic, queueId, {
+        from: queueOffset,
+        count: Math.max(0, Math.min(count, QUEUE_ENTRIES_MAX)),
+      })
+      return { minQueueOffset: bounds.min, maxQueueOffset: bounds.max, subscription, entries }
+    },
+  } satisfies Partial<AdminHandlers>
+}

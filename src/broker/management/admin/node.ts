@@ -1,0 +1,49 @@
+/** Configuration and status of this node. */
+import type { ResultOf } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { LiveConfiguration } from '../../foundation/config/live-configuration.ts'
+import { flushOf } from '../../foundation/config/mode.ts'
+import type { GroupServices } from '../../foundation/group/group-services.ts'
+import { type RuntimeTableDeps, type NodeRuntime, runtimeTable } from '../metrics/runtime-table.ts'
+import type { AdminHandlers, adminOperations } from './operations.ts'
+
+export interface NodeAdminDeps extends RuntimeTableDeps {
+  readonly configuration: Pick<LiveConfiguration, 'text' | 'version' | 'update'>
+  readonly nodeRuntime: () => Promise<NodeRuntime>
+  readonly group: Pick<GroupServices, 'changeMode'>
+  readonly metadataDigest: () => Promise<ResultOf<typeof adminOperations.getMetadataDigest>>
+}
+
+export function nodeAdminHandlers(deps: NodeAdminDeps) {
+  const { configuration } = deps
+  /** Shared by concurrent requests, so that a flood of them costs no more than one. */
+  let runtimeInfo: Promise<ResultOf<typeof adminOperations.getRuntimeInfo>> | undefined
+
+  return {
+    getConfig: () => ({ text: configuration.text, version: configuration.version }),
+
+    async updateConfig({ text }) {
+      const { flushDiskType, raftReplication: replication, unsaved } = configuration.update(text)
+      const flush = flushDiskType === undefined ? undefined : flushOf(flushDiskType)
+      if (flush !== undefined || replication !== undefined)
+        await deps.group.changeMode({ ...(flush && { flush }), ...(replication && { replication }) })
+      return { saveError: unsaved }
+    },
+
+    getRuntimeInfo() {
+      runtimeInfo ??= deps
+        .nodeRuntime()
+        .then((runtime) => [...runtimeTable(deps, runtime)])
+        .finally(() => (runtimeInfo = undefined))
+      return runtimeInfo
+    },
+
+    getStatistic({ name, key }) {
+      const report = deps.stats.report(name, key)
+      if (report === undefined) throw brokerError('BROKER_REJECTED', `The stats <${name}> <${key}> not exist`)
+      return report
+    },
+
+    getMetadataDigest: () => deps.metadataDigest(),
+  } satisfies Partial<AdminHandlers>
+}

@@ -1,0 +1,246 @@
+/** Resets, copies and inspects consumer offsets (RocketMQ AdminBrokerProcessor, Broker2Client.resetOffset). */
+import { admitListing, collectPaced, workMeter } from '../../../lib/pacing.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { isLightQueue } from '../../../message/logical-queues.ts'
+import { isRetryTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import { onTopic } from '../../foundation/api/permissions.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Command, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
+import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
+import {
+  type OffsetResetNotifierDeps,
+  notifyOffsetReset,
+  offsetTableOf,
+  type QueueOffsets,
+} from '../../messaging/consume/offset-reset-notifier.ts'
+import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
+import type { PullResets } from '../../messaging/consume/pull-resets.ts'
+import { pullsFromLeader } from '../../messaging/consume/pulling-groups.ts'
+import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import type { RequestModes } from '../../foundation/metadata/request-modes.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { consumableTopic, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import { QUEUE_UNITS } from './listing.ts'
+import { type AdminHandlers, adminOperations } from './operations.ts'
+
+export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
+  readonly authorizer: Pick<Authorizer, 'require'>
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
+  readonly offsets: ConsumerOffsets
+  readonly isQueueClosed: IsQueueClosed
+  readonly delayOffsets: DelayOffsets
+  readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
+  readonly pullOffsets: Pick<PullOffsets, 'forget'>
+  readonly resets: Pick<PullResets, 'set' | 'forget'>
+  readonly requestModes: Pick<RequestModes, 'get'>
+  readonly polls: Pick<LongPolls, 'wakeAll'>
+  readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime' | 'timeOfQueueOffset'>
+  readonly clock: Clock
+  readonly options: { readonly useServerSideResetOffset: boolean; readonly slaveReadEnable: boolean }
+}
+
+type Reset = RequestOf<typeof adminOperations.resetOffsets>
+
+/** Represents Java's Long.MAX_VALUE. */
+const NOTHING_TO_CORRECT = Number.MAX_SAFE_INTEGER
+
+/** Applying an entry takes time in proportion to its offsets, so a large clone is divided between entries. */
+const OFFSETS_PER_ENTRY = 8_192
+
+function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number): Set<string>[] {
+  const parts: Set<string>[] = []
+  let count = Infinity
+  for (const topic of topics) {
+    if ((count += offsetsOf(topic)) > OFFSETS_PER_ENTRY) {
+      parts.push(new Set())
+      count = offsetsOf(topic)
+    }
+    parts.at(-1)?.add(topic)
+  }
+  return parts
+}
+
+export function offsetAdminHandlers(deps: OffsetAdminDeps) {
+  const { topics, groups, offsets, clients, store, leadership, identity, options } = deps
+
+  return {
+    async resetOffsets(request, context) {
+      await leadership.readBarrier()
+      const { topic, group } = request
+      const config = consumableTopic(topics, topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} does not exist`)
+      if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      const targets = await targetOffsets(request, config)
+      if (options.useServerSideResetOffset && pullsFromLeader(deps, topic, group)) {
+        await resetOnNextPull(topic, group, targets, ownerOf(context))
+      } else if (options.useServerSideResetOffset) {
+        deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
+        await commit(topic, group, targets, ownerOf(context))
+        notifyOffsetReset(deps, request, targets)
+      } else if (clients.consumers(group).length > 0) {
+        notifyOffsetReset(deps, request, targets)
+      } else {
+        throw brokerError(
+          'BROKER_CONSUMER_OFFLINE',
+          `Consumer not online, so can not reset offset, Group: ${group} Topic: ${topic} Timestamp: ${request.timestampMs}`,
+        )
+      }
+      return offsetTableOf(identity, topic, targets)
+    },
+
+    async cloneOffsets({ fromGroup, group, topic: only = '', offline }, context) {
+      await leadership.readBarrier()
+      const subscribed = clients.consumerGroup(fromGroup)?.subscriptions
+      const names = (only.trim() === '' ? offsets.topicsOfGroup(fromGroup) : [only]).filter((topic) => {
+        if (!(topics.has(topic) || isLightQueue(topic)) || offsets.ofTopic(topic, fromGroup).size === 0) return false
+        const isUnsubscribed = subscribed !== undefined && subscribed.size > 0 && !subscribed.has(topic)
+        return offline === true || !isUnsubscribed
+      })
+      if (names.length === 0) return
+      const required = names.filter((topic) => !isRetryTopic(topic)).flatMap((topic) => onTopic(topic, 'Update'))
+      deps.authorizer.require(adminOperations.cloneOffsets, context, required)
+      const [owner, row] = [ownerOf(context), deps.autoCreate.groupOrDefault(group)]
+      if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      const copyOf = (part: Iterable<string>): Command =>
+        offsetCommands.reset(
+          Array.from(part, (topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) })).filter(
+            (copy) => copy.offsets.size > 0,
+          ),
+        )
+      await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [copyOf(names)])
+      for (const part of partsOf(names, (topic) => offsets.ofTopic(topic, fromGroup).size)) {
+        deps.commits.forget((topic, ofGroup) => ofGroup === group && part.has(topic))
+        for (const topic of part) {
+          deps.pullOffsets.forget({ topic, group })
+          deps.resets.forget({ topic, group })
+        }
+        await deps.proposals.command(chargedTo(owner, copyOf(part)))
+      }
+    },
+
+    listConsumerOffsets: () =>
+      admitListing(deps.clock, offsets.size, () =>
+        collectPaced(deps.clock, offsets.all(), ([key, byQueue]) => [key, [...byQueue]] as const, 2),
+      ),
+
+    listDelayOffsets: () => [...deps.delayOffsets.all()],
+
+    async getConsumeTimeSpans({ topic, group }) {
+      await leadership.readBarrier()
+      const config = consumableTopic(topics, topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      const spans = []
+      const spend = workMeter(deps.clock)
+      for (let queueId = 0; queueId < config.writeQueueNums; queueId++) {
+        if (deps.isQueueClosed(topic, queueId)) continue
+        spans.push(await timeSpan(topic, group, queueId))
+        await spend(QUEUE_UNITS)
+      }
+      return spans
+    },
+
+    async getCorrectionOffsets({ topic, group: compared, excludedGroups }) {
+      const excluded = new Set(excludedGroups)
+      const spend = workMeter(deps.clock)
+      const lowest = new Map<number, number>()
+      for (const group of offsets.groupsOfTopic(topic)) {
+        await spend(1 + offsets.ofTopic(topic, group).size / 4)
+        if (excluded.has(group)) continue
+        for (const [queueId, queueOffset] of offsets.ofTopic(topic, group)) {
+          if (queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)) continue
+          lowest.set(queueId, Math.min(queueOffset, lowest.get(queueId) ?? queueOffset))
+        }
+      }
+      for (const [queueId, queueOffset] of offsets.ofTopic(topic, compared)) {
+        if ((lowest.get(queueId) ?? queueOffset) > queueOffset) lowest.set(queueId, NOTHING_TO_CORRECT)
+      }
+      return [...lowest]
+    },
+  } satisfies Partial<AdminHandlers>
+
+  async function targetOffsets(request: Reset, config: TopicConfig): Promise<QueueOffsets> {
+    const { topic, queueId = -1, queueOffset = -1 } = request
+    if (queueId < 0) {
+      const targets = new Map<number, number>()
+      const count = options.useServerSideResetOffset ? config.readQueueNums : config.writeQueueNums
+      for (let id = 0; id < count; id++)
+        if (!deps.isQueueClosed(topic, id)) targets.set(id, await offsetAtTime(request, id))
+      return targets
+    }
+    if (queueId >= config.readQueueNums)
+      throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
+    if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    if (queueOffset < min || queueOffset > max + 1) {
+      throw brokerError('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
+    }
+    return new Map([[queueId, queueOffset]])
+  }
+
+  async function offsetAtTime({ topic, group, timestampMs, force }: Reset, queueId: number): Promise<number> {
+    const target =
+      timestampMs < 0
+        ? (store.queueBounds(topic, queueId)?.max ?? 0)
+        : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
+    if (options.useServerSideResetOffset) return target
+    const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+    if (consumed === undefined) throw brokerError('BROKER_REJECTED', `THe consumer group <${group}> not exist`)
+    return force === true ? target : Math.min(target, consumed)
+  }
+
+  /** Drops pending commits first, so that none of them follows the reset in the log. */
+  async function commit(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
+    deps.commits.forget(matcher(topic, group, targets))
+    deps.pullOffsets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
+    await deps.proposals.command(chargedTo(owner, offsetCommands.reset([{ topic, group, offsets: targets }])))
+  }
+
+  /** The reset is registered before it is proposed, so that commits of the old position are ignored from then on. */
+  async function resetOnNextPull(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
+    deps.resets.set(topic, group, targets, owner)
+    try {
+      await commit(topic, group, targets, owner)
+    } catch (error) {
+      // A reset with an unknown outcome may still commit, and consumers must not undo it.
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN')
+        deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
+      throw error
+    }
+    deps.polls.wakeAll(topic)
+  }
+
+  async function timeSpan(topic: string, group: string, queueId: number) {
+    const timeOf = async (queueOffset: number): Promise<number> =>
+      (await store.timeOfQueueOffset(topic, queueId, queueOffset, true)) ?? -1
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const consumed = offsets.get(topic, group, queueId) ?? -1
+    const minTimeStamp = await timeOf(min)
+    return {
+      messageQueue: { brokerName: identity.brokerName, queueId, topic },
+      minTimeStamp,
+      maxTimeStamp: await timeOf(max - 1),
+      consumeTimeStamp: consumed > 0 ? await timeOf(consumed - 1) : minTimeStamp,
+      delayTime: consumed < max ? deps.clock.nowMs() - (await timeOf(consumed)) : 0,
+    }
+  }
+}
+
+function matcher(topic: string, group: string, targets: QueueOffsets) {
+  return (ofTopic: string, ofGroup: string, queueId: number): boolean =>
+    ofTopic === topic && ofGroup === group && targets.has(queueId)
+}

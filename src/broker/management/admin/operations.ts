@@ -1,0 +1,472 @@
+/** The operations of administration: clients, topics, groups, offsets, messages, budgets and this node. */
+import * as field from '../../foundation/api/fields.ts'
+import {
+  arrayOf,
+  between,
+  isBoolean,
+  isCount,
+  isInteger,
+  isNumber,
+  isString,
+  literal,
+  maybe,
+  shape,
+} from '../../../lib/guards.ts'
+import { ClientReply } from '../../foundation/api/context.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import {
+  forAnyUser,
+  onCluster,
+  onGroup,
+  onMessage,
+  onNamed,
+  onSubscription,
+  onTopic,
+  type Permission,
+  toSend,
+} from '../../foundation/api/permissions.ts'
+import {
+  bytes,
+  ClientInfo,
+  GatewayConnection,
+  GroupProgress,
+  int32,
+  MetadataVersion,
+  names,
+  noFields,
+  none,
+  OffsetTable,
+  ofGroup,
+  ofTopic,
+  pairs,
+  queueFields,
+  QueueRef,
+  strings,
+  SubscriptionInfo,
+} from '../../foundation/api/shapes.ts'
+import { shownSettings } from '../../foundation/config/live-configuration.ts'
+import { isSubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
+
+const AUDITED_NAMES_MAX = 50
+const budgetAmounts = { bytes: isCount, rows: isCount, maxBytes: isCount }
+/** Permissions to read a whole metadata table or one row. A user who may write a row may also read it. */
+const tableOrRow =
+  (onRow: typeof onTopic) =>
+  ({ name = '' }: { readonly name?: string | undefined }, clusterName: string): Permission[] =>
+    name === '' ? onCluster('Get')(undefined, clusterName) : onRow(name, 'Get', 'Create')
+const page = shape({ name: maybe(field.name), from: maybe(int32), count: maybe(int32) })
+const statistic = shape({ sum: isNumber, tps: isNumber, avgpt: isNumber })
+
+export const adminOperations = defineOperations({
+  describeConsumers: operation({
+    request: ofGroup,
+    result: shape({
+      members: arrayOf(ClientInfo),
+      consumeType: isString,
+      messageModel: isString,
+      consumeFromWhere: maybe(isString),
+      subscriptions: arrayOf(SubscriptionInfo),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Get'),
+  }),
+  describeProducers: operation({
+    request: shape({ producerGroup: field.name }),
+    result: arrayOf(ClientInfo),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  listProducers: operation({
+    request: noFields,
+    result: pairs(isString, arrayOf(ClientInfo)),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  /** The connections to this node's optional protocol listeners whose client id contains `search`; at most 1,000. */
+  listConnections: operation({
+    request: shape({ search: maybe(field.shortText) }),
+    result: shape({ connections: arrayOf(GatewayConnection), total: isInteger }),
+    placement: 'node',
+    permissions: onCluster('Get'),
+  }),
+  /** Asks a consumer for diagnostics. `fields` and `body` are relayed to it. */
+  getConsumerRunningInfo: operation({
+    request: shape({ group: field.name, clientId: field.clientId, fields: field.headerFields, body: field.payload }),
+    result: ClientReply,
+    placement: 'leader',
+    permissions: ({ group }) => onGroup(group, 'Get'),
+  }),
+  /** Makes a consumer process one stored message. `fields` are relayed to it. */
+  consumeMessageDirectly: operation({
+    request: shape({
+      group: field.name,
+      clientId: maybe(field.clientId),
+      topic: maybe(field.name),
+      messageId: field.shortText,
+      fields: field.headerFields,
+    }),
+    result: ClientReply,
+    placement: 'leader',
+    permissions: onNamed('Sub'),
+  }),
+  /** Asks consumers for their in-memory offsets; the result is by client id. */
+  getClientOffsets: operation({
+    request: shape({ topic: field.name, group: field.name, clientId: maybe(field.clientId) }),
+    result: pairs(isString, OffsetTable),
+    placement: 'leader',
+    permissions: onNamed('Get'),
+  }),
+  /** Creates or updates topics. Their `attributes` are changes: `+name` sets an attribute and `-name` removes it. */
+  updateTopics: operation({
+    request: shape({ topics: arrayOf(isTopicConfig, field.ROWS_MAX) }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ topics }, cluster) =>
+      topics.flatMap(({ topicName, attributes }) => [
+        ...onTopic(topicName, 'Create'),
+        ...toSetLimits(attributes, cluster),
+      ]),
+    audit({ topics }) {
+      const [first] = topics
+      const named = topics.slice(0, AUDITED_NAMES_MAX).map(({ topicName }) => topicName)
+      if (first === undefined || topics.length > 1)
+        return ['topics created or updated', { topics: topics.length, named }]
+      const { topicName: topic, readQueueNums, writeQueueNums, perm, attributes } = first
+      return ['topic created or updated', { topic, readQueueNums, writeQueueNums, perm, attributes }]
+    },
+  }),
+  deleteTopic: operation({
+    request: ofTopic,
+    result: none,
+    placement: 'leader',
+    permissions: onNamed('Delete'),
+    audit: ({ topic }) => ['topic deleted', { topic }],
+  }),
+  /** The `message.type` of a topic, for any client that may use the topic or, with `toSend`, send to it. */
+  getTopicType: operation({
+    request: shape({ topic: field.name, toSend: isBoolean }),
+    result: isString,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: ({ topic, ...request }) => (request.toSend ? toSend(topic) : onTopic(topic, 'Pub', 'Sub', 'Get')),
+  }),
+  /** A page of the topics, sorted by name, or only the topic `name`. */
+  listTopics: operation({
+    request: page,
+    result: shape({ topics: arrayOf(isTopicConfig), total: isInteger, version: MetadataVersion }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: tableOrRow(onTopic),
+  }),
+  listSystemTopics: operation({
+    request: noFields,
+    result: strings,
+    placement: 'leader',
+    ...forAnyUser('name servers give these names to anyone'),
+  }),
+  getTopicStats: operation({
+    request: ofTopic,
+    result: shape({
+      topicPutTps: isNumber,
+      offsetTable: pairs(
+        QueueRef,
+        shape({ minOffset: isInteger, maxOffset: isInteger, lastUpdateTimestamp: isInteger }),
+      ),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Get'),
+  }),
+  listGroupsOfTopic: operation({
+    request: ofTopic,
+    result: strings,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Get'),
+  }),
+  /** Creates or updates groups. Their `attributes` are changes, as for topics. */
+  updateGroups: operation({
+    request: shape({ groups: arrayOf(isSubscriptionGroup, field.ROWS_MAX) }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ groups }) => groups.flatMap(({ groupName }) => onGroup(groupName, 'Create')),
+    audit: ({ groups }) =>
+      groups.length === 1
+        ? ['group created or updated', { group: groups[0]?.groupName, settings: groups[0] }]
+        : [
+            'groups created or updated',
+            { groups: groups.length, named: groups.slice(0, AUDITED_NAMES_MAX).map(({ groupName }) => groupName) },
+          ],
+  }),
+  deleteGroup: operation({
+    request: shape({ group: field.name, withOffsets: maybe(isBoolean) }),
+    result: none,
+    placement: 'leader',
+    permissions: onNamed('Delete'),
+    audit: ({ group, withOffsets }) => ['group deleted', { group, withOffsets }],
+  }),
+  /**
+   * Auto-creates the group, as RocketMQ does: its proxy asks for a group before the first consumer connects. A user who
+   * may only read gets the default settings instead.
+   */
+  getGroup: operation({
+    request: ofGroup,
+    result: isSubscriptionGroup,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Get'),
+  }),
+  /** Like `getGroup`, for a consumer of the group and, if given, of `topic`. */
+  getConsumerSettings: operation({
+    request: shape({ group: field.name, topic: maybe(field.name) }),
+    result: isSubscriptionGroup,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: onNamed('Sub'),
+  }),
+  /** A page of the groups, sorted by name, or only the group `name`. `forbidden` is by group, then topic. */
+  listGroups: operation({
+    request: page,
+    result: shape({
+      groups: arrayOf(isSubscriptionGroup),
+      total: isInteger,
+      version: MetadataVersion,
+      forbidden: pairs(isString, pairs(isString, isInteger)),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: tableOrRow(onGroup),
+  }),
+  /** Sets whether a group may read a topic, if `readable` is given, and returns the current value. */
+  setGroupReadable: operation({
+    request: shape({ group: field.name, topic: field.name, readable: maybe(isBoolean) }),
+    result: isBoolean,
+    placement: 'leader',
+    permissions: ({ group }) => onGroup(group, 'Update'),
+    audit: ({ group, topic, readable }) =>
+      readable === undefined ? undefined : ['group read permission changed', { group, topic, readable }],
+  }),
+  /** Progress in `topics`, else in `topic`, else in every topic for which the group has offsets. */
+  getGroupProgress: operation({
+    request: shape({ group: field.name, topic: maybe(field.name), topics: names }),
+    result: GroupProgress,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: (request) => [...onNamed('Get')(request), ...request.topics.flatMap((topic) => onTopic(topic, 'Get'))],
+  }),
+  /**
+   * The lag of a group as the metrics count it, in `topics` or, if that is empty, in those that it consumes here. `stored` counts all
+   * messages that a topic has ever had. `ageMs` is that of the oldest unconsumed one: 0 if there is none, and absent if it is unknown.
+   */
+  getConsumerLags: operation({
+    request: shape({ group: field.name, topics: arrayOf(field.name, 100) }),
+    result: arrayOf(shape({ topic: isString, stored: isCount, messages: isCount, ageMs: maybe(isNumber) })),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    isPublic: true,
+    permissions: ({ group, topics }) => [
+      ...onGroup(group, 'Get'),
+      ...topics.flatMap((topic) => onSubscription({ topic, group }, 'Get')),
+    ],
+  }),
+  /** Progress by group, one entry per topic. `lag` and `inFlight` are totals, in messages. */
+  listGroupProgress: operation({
+    request: shape({ orderedOnly: maybe(isBoolean) }),
+    result: shape({ groups: pairs(isString, arrayOf(GroupProgress)), lag: isInteger, inFlight: isInteger }),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  listTopicsOfGroup: operation({ request: ofGroup, result: strings, placement: 'leader', permissions: onNamed('Get') }),
+  getSubscription: operation({
+    request: shape({ group: field.name, topic: maybe(field.name) }),
+    result: maybe(SubscriptionInfo),
+    placement: 'leader',
+    permissions: onNamed('Get'),
+  }),
+  /** Moves a group to `timestampMs` (negative: the end), or one queue to `queueOffset`. Returns the new offsets. */
+  resetOffsets: operation({
+    request: shape({
+      group: field.name,
+      topic: field.name,
+      timestampMs: isInteger,
+      queueId: maybe(int32),
+      queueOffset: maybe(isInteger),
+      force: maybe(isBoolean),
+    }),
+    result: OffsetTable,
+    placement: 'leader',
+    permissions: onNamed('Update'),
+    audit: (request) => ['consumer offsets reset', request],
+  }),
+  /** Copies the offsets of `fromGroup` to `group`. Unless `offline`, topics it no longer subscribes to are skipped. */
+  cloneOffsets: operation({
+    request: shape({ fromGroup: field.name, group: field.name, topic: maybe(field.name), offline: maybe(isBoolean) }),
+    result: none,
+    placement: 'leader',
+    permissions: (request) => [...onNamed('Update')(request), ...onGroup(request.fromGroup, 'Get', 'Update')],
+    audit: ({ fromGroup, group, topic }) => ['consumer offsets cloned', { fromGroup, group, topic }],
+  }),
+  /** Committed offsets by `topic@group`, then queue id. */
+  listConsumerOffsets: operation({
+    request: noFields,
+    result: pairs(isString, pairs(isInteger, isInteger)),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onCluster('Get'),
+  }),
+  /** The queue offset of the next message to deliver, by delay level. */
+  listDelayOffsets: operation({
+    request: noFields,
+    result: pairs(isInteger, isInteger),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+  /** Store times of the first, last and last consumed message of each queue (RocketMQ QueueTimeSpan). */
+  getConsumeTimeSpans: operation({
+    request: shape({ topic: field.name, group: field.name }),
+    result: arrayOf(
+      shape({
+        messageQueue: QueueRef,
+        minTimeStamp: isInteger,
+        maxTimeStamp: isInteger,
+        consumeTimeStamp: isInteger,
+        delayTime: isNumber,
+      }),
+    ),
+    placement: 'leader',
+    permissions: onNamed('Get'),
+  }),
+  /** By queue id, the lowest offset among groups other than `excludedGroups`, unless `group` has not reached it. */
+  getCorrectionOffsets: operation({
+    request: shape({ topic: field.name, group: field.name, excludedGroups: names }),
+    result: pairs(isInteger, isInteger),
+    placement: 'leader',
+    permissions: (request) => [
+      ...request.excludedGroups.flatMap((group) => onGroup(group, 'Get')),
+      ...onNamed('Get')(request),
+    ],
+  }),
+  /** Reads ConsumeQueue entries, and the subscription of `group` if it is online. */
+  readConsumeQueue: operation({
+    request: shape({ ...queueFields, queueOffset: isInteger, count: int32, group: maybe(field.name) }),
+    result: shape({
+      minQueueOffset: isInteger,
+      maxQueueOffset: isInteger,
+      subscription: maybe(SubscriptionInfo),
+      entries: arrayOf(shape({ offset: isInteger, size: isInteger, tagsCode: isInteger })),
+    }),
+    placement: 'leader',
+    permissions: onNamed('Get'),
+  }),
+  /** Finds stored records by message key, unique key or tag. */
+  queryMessages: operation({
+    request: shape({
+      topic: field.name,
+      by: literal('key', 'uniqueKey', 'tag'),
+      key: field.propertyValue,
+      maxCount: int32,
+      beginMs: isInteger,
+      endMs: isInteger,
+    }),
+    result: shape({ records: arrayOf(bytes), lastIndexedMs: isInteger, lastIndexedOffset: isInteger }),
+    placement: 'node',
+    permissions: onNamed('Sub', 'Get'),
+  }),
+  /** The stored record at a CommitLog offset. */
+  viewMessage: operation({
+    request: shape({ topic: maybe(field.name), offset: isInteger }),
+    result: bytes,
+    placement: 'node',
+    permissions: ({ topic }) => onMessage(topic, 'Get'),
+  }),
+  /**
+   * Scheduled messages by due time, or open transactions by start time: `atMs`. Messages that the requester may not view
+   * are left out. `isTruncated`: more may exist.
+   */
+  listPendingMessages: operation({
+    request: shape({ kind: literal('scheduled', 'transaction'), topic: maybe(field.name), maxCount: int32 }),
+    result: shape({
+      messages: arrayOf(shape({ record: bytes, atMs: isNumber, checks: isInteger })),
+      isTruncated: isBoolean,
+    }),
+    placement: 'leader',
+    permissions: ({ topic }, clusterName) =>
+      topic === undefined ? onCluster('Get')(undefined, clusterName) : onTopic(topic, 'Get'),
+  }),
+  /** The leader's budgets with their largest owners (`limits/ledger.ts`). */
+  getUsage: operation({
+    request: shape({ maxOwners: between(0, 100) }),
+    result: arrayOf(
+      shape({
+        name: isString,
+        ...budgetAmounts,
+        isCache: isBoolean,
+        ownerCount: isCount,
+        refusals: isCount,
+        owners: arrayOf(shape({ owner: isString, ...budgetAmounts })),
+      }),
+    ),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onCluster('Get'),
+  }),
+  /**
+   * A page of the rows that are charged to a budget, in key order. Needs `Update`, because the keys include the secret ids of JMS
+   * leases.
+   */
+  listRows: operation({
+    request: shape({ budget: field.keyword, owner: maybe(field.name), after: maybe(field.rowKey) }),
+    result: shape({ rows: arrayOf(shape({ key: isString, owner: isString, bytes: isCount })), hasMore: isBoolean }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onCluster('Update'),
+    audit: ({ budget, owner }) => ['rows listed', { budget, owner }],
+  }),
+  /** Keys that do not exist are ignored. */
+  deleteRows: operation({
+    request: shape({ budget: field.keyword, keys: arrayOf(field.rowKey, 1_000) }),
+    result: shape({ deleted: isCount, failures: arrayOf(shape({ key: isString, reason: isString })) }),
+    placement: 'leader',
+    permissions: onCluster('Update'),
+    audit: ({ budget, keys }) => ['rows deleted', { budget, count: keys.length, first: keys[0]?.slice(0, 255) }],
+  }),
+  /** The effective configuration of this node, in properties format. */
+  getConfig: operation({
+    request: noFields,
+    result: shape({ text: isString, version: MetadataVersion }),
+    placement: 'node',
+    permissions: onCluster('Get'),
+  }),
+  /** Applies settings in properties format. `saveError`: they are in effect but could not be written to the file. */
+  updateConfig: operation({
+    request: shape({ text: field.longText }),
+    result: shape({ saveError: maybe(isString) }),
+    placement: 'node',
+    permissions: onCluster('Update'),
+    audit: ({ text }) => ['configuration changed', { settings: shownSettings(text) }],
+  }),
+  getRuntimeInfo: operation({
+    request: noFields,
+    result: pairs(isString, isString),
+    placement: 'node',
+    permissions: onCluster('Get'),
+  }),
+  getStatistic: operation({
+    request: shape({ name: field.name, key: field.shortText }),
+    result: shape({ minute: statistic, hour: statistic, day: statistic }),
+    placement: 'node',
+    permissions: onCluster('Get'),
+  }),
+  /** Replicas with the same `appliedIndex` have the same `digest`. */
+  getMetadataDigest: operation({
+    request: noFields,
+    result: shape({ appliedIndex: isInteger, digest: isString }),
+    placement: 'node',
+    permissions: onCluster('Get'),
+  }),
+})
+
+export type AdminHandlers = Handlers<typeof adminOperations>

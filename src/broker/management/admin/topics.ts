@@ -1,0 +1,189 @@
+/** Topic administration (RocketMQ AdminBrokerProcessor). */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { reservedNameError } from '../../../message/logical-queues.ts'
+import {
+  MQTT_TOPIC,
+  SYSTEM_TOPIC_PREFIX,
+  SYSTEM_TOPICS,
+  SystemTopic,
+  topicNameError,
+  isSystemTopic,
+  replyTopic,
+} from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import { type DeletionDeps, topicDeletionCommand } from '../../messaging/consume/deleted-topics.ts'
+import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
+import { retriesOfTopic } from '../../messaging/consume/retry-topics.ts'
+import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { checkQueueCount, consumableTopic, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { type DependentsDeps, dropExcessDependents } from '../../foundation/limits/dependents.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
+import type { AdminHandlers } from './operations.ts'
+import type { Placements } from '../../extensions/protocol-state/placements.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+
+export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+  readonly commits: Pick<OffsetCommits, 'forget' | 'flushed'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
+  readonly stats: Pick<BrokerStats, 'tps'>
+  readonly identity: BrokerIdentity
+  readonly mqttTable: { readonly isInUse: boolean }
+  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
+  readonly clock: Clock
+  readonly placements: Pick<Placements, 'holdingOf' | 'ownShard'>
+  readonly options: DeletionDeps['options'] & { readonly enableMixedMessageType: boolean }
+}
+
+export type TopicDeletionDeps = DeletionDeps &
+  DependentsDeps &
+  Pick<TopicAdminDeps, 'topics' | 'groups' | 'commits' | 'proposals' | 'clock'>
+
+/** Deletes a topic and its POP retry topics in this group. `check` may throw at the last moment. */
+export async function deleteLocalTopic(
+  deps: TopicDeletionDeps,
+  topic: string,
+  owner: string,
+  check?: () => void,
+): Promise<void> {
+  const { proposals } = deps
+  await dropExcessDependents(deps, ['topic', topic], owner)
+  check?.()
+  // Pending offset commits must not follow the deletion.
+  deps.commits.forget((name) => name === topic)
+  await proposals.command(chargedTo(owner, topicDeletionCommand(deps, topic)))
+  // Retry topics are deleted afterwards, when no message can be revived into them.
+  const retries = await retriesOfTopic(deps, topic, deps.clock)
+  await Promise.all(retries.map((name) => proposals.command(topicDeletionCommand(deps, name))))
+}
+
+export function topicAdminHandlers(deps: TopicAdminDeps) {
+  const { topics, offsets, clients, proposals, leadership, store, stats, identity, options } = deps
+  const protectMqttTopic = (topic: string, rule: string): void => {
+    if (topic !== MQTT_TOPIC) return
+    if (deps.placements.ownShard !== undefined) {
+      const message = `topic ${topic} ${rule} while it is a shard; first run raftmq cluster place mqtt --no-spread`
+      throw brokerError('BROKER_ILLEGAL_OPERATION', message)
+    }
+    if (!deps.mqttTable.isInUse || deps.placements.holdingOf('mqtt').state === 'vacant') return
+    throw brokerError(
+      'BROKER_ILLEGAL_OPERATION',
+      `topic ${topic} ${rule} while MQTT sessions or retained messages exist`,
+    )
+  }
+
+  return {
+    async updateTopics({ topics: updates }, context) {
+      // Only groups that already have offsets start at the beginning of added queues, so pending commits must be applied first.
+      if (updates.some(addsQueues)) await deps.commits.flushed()
+      for (const update of updates) validate(update)
+      for (const { topicName, readQueueNums, writeQueueNums } of updates)
+        if (readQueueNums !== 1 || writeQueueNums !== 1) protectMqttTopic(topicName, 'must keep its single queue')
+      if (updates.length === 0) return
+      const rows = updates.map((update) => ({ ...update, attributes: {} }))
+      await proposals.command(
+        chargedTo(
+          ownerOf(context),
+          topics.commands.update(
+            rows,
+            updates.map(({ attributes }) => attributes),
+          ),
+        ),
+      )
+    },
+
+    async deleteTopic({ topic }, context) {
+      if (topic.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
+      rejectSystemTopic(topic)
+      await deleteLocalTopic(deps, topic, ownerOf(context), () => protectMqttTopic(topic, 'cannot be deleted'))
+    },
+
+    getTopicType({ topic }) {
+      const config = topics.get(topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
+      return config.attributes[MESSAGE_TYPE] ?? 'NORMAL'
+    },
+
+    async listTopics(request) {
+      const version = dataVersion(topics.version, leadership.term)
+      const { rows, total } = await pageOf(topics, request, deps.clock)
+      return { topics: rows, total, version }
+    },
+
+    listSystemTopics() {
+      const { clusterName, brokerName } = identity
+      const named = [...SYSTEM_TOPICS, clusterName, brokerName, replyTopic(clusterName)].filter((name) =>
+        topics.has(name),
+      )
+      return [
+        ...new Set([...Object.values(SystemTopic), ...named, ...topics.namesWithPrefix(SYSTEM_TOPIC_PREFIX)]),
+      ].sort()
+    },
+
+    async getTopicStats({ topic }) {
+      await leadership.readBarrier()
+      const config = consumableTopic(topics, topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      const spend = workMeter(deps.clock)
+      const offsetTable = []
+      for (let queueId = 0; queueId < Math.max(config.writeQueueNums, config.readQueueNums); queueId++) {
+        const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+        const lastMs = max === 0 ? 0 : await store.timeOfQueueOffset(topic, queueId, max - 1, true)
+        offsetTable.push([
+          { brokerName: identity.brokerName, queueId, topic },
+          { lastUpdateTimestamp: lastMs ?? 0, maxOffset: max, minOffset: min },
+        ] as const)
+        await spend(QUEUE_UNITS)
+      }
+      return { offsetTable, topicPutTps: stats.tps('TOPIC_PUT_NUMS', topic) }
+    },
+
+    listGroupsOfTopic: ({ topic }) =>
+      [...new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])].sort(),
+  } satisfies Partial<AdminHandlers>
+
+  function addsQueues({ topicName, readQueueNums }: TopicConfig): boolean {
+    return readQueueNums > (topics.get(topicName)?.readQueueNums ?? Infinity)
+  }
+
+  function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
+    const problem = topicNameError(topicName) ?? reservedNameError(topicName)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+    rejectSystemTopic(topicName)
+    checkQueueCount('readQueueNums', readQueueNums)
+    checkQueueCount('writeQueueNums', writeQueueNums)
+    if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
+      throw brokerError('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
+    }
+    const previous = topics.get(topicName)
+    checkAttributeChanges(topicAttributes, previous?.attributes, changes)
+    deps.retentionPolicy.check(
+      { topicName, attributes: alterAttributes(previous?.attributes ?? {}, changes) },
+      previous,
+    )
+  }
+
+  function rejectSystemTopic(topic: string): void {
+    if (isSystem(topic))
+      throw brokerError('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
+  }
+
+  function isSystem(topic: string): boolean {
+    const { clusterName, brokerName } = identity
+    return isSystemTopic(topic) || [clusterName, brokerName, replyTopic(clusterName)].includes(topic)
+  }
+}

@@ -1,0 +1,70 @@
+/**
+ * The replicated table of the revisions of each definition that this group has dealt with. It is not cluster-wide.
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `set` | pairs of key and row | sets each row, or removes it if it is null |
+ */
+import { assert } from '../../../lib/assert.ts'
+import {
+  arrayOf,
+  either,
+  type Guarded,
+  isCount,
+  isString,
+  literal,
+  maybe,
+  shape,
+  tupleOf,
+} from '../../../lib/guards.ts'
+import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+
+const Applied = shape({
+  /** The last variant and the last deletion that have taken effect. */
+  variant: maybe(isCount),
+  deletion: maybe(isCount),
+  /** The last few revisions that were refused. They are not tried again: a deletion must not happen at some later time. */
+  refused: maybe(arrayOf(isCount)),
+})
+export type Applied = Guarded<typeof Applied>
+export type AppliedChange = readonly [key: string, row: Applied | null]
+
+const TABLE = 'appliedDefinitions'
+const exemption = { exempt: 'it has a row for each definition, whose size includes it' }
+const isChanges = arrayOf(tupleOf<[string, Applied | null]>(isString, either(Applied, literal(null))))
+
+export class AppliedDefinitions extends RowTable<Applied> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = exemption
+
+  constructor() {
+    super(exemption, { decode })
+  }
+
+  get(key: string): Applied | undefined {
+    return this.stored.get(key)
+  }
+
+  keys(): Iterable<string> {
+    return this.stored.keys()
+  }
+
+  apply(op: string, [changes]: readonly unknown[]): undefined {
+    if (op !== 'set') return unknownOperation(TABLE, op)
+    assert(isChanges(changes), 'set must have keys and rows')
+    for (const [key, row] of changes) this.put(key, row ?? undefined)
+    return undefined
+  }
+}
+
+export const appliedCommand = (changes: readonly AppliedChange[]): Command => ({
+  table: TABLE,
+  op: 'set',
+  args: [changes],
+})
+
+function decode(value: unknown): Applied {
+  assert(Applied(value), 'invalid applied definition')
+  return value
+}

@@ -1,0 +1,234 @@
+/**
+ * Applies each revision of a definition once to this group's own tables. Runs on the leader. A later per-broker change therefore
+ * stays in effect until the definition changes again.
+ */
+import { Alarm } from '../../../lib/alarm.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import type { Log } from '../../../lib/log.ts'
+import { forEachPaced } from '../../../lib/pacing.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { ClusterState } from '../../foundation/cluster/cluster-state.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type Applied, type AppliedChange, appliedCommand, type AppliedDefinitions } from './applied-table.ts'
+import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } from './definitions-table.ts'
+import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
+import { definitionOperations, type Outcome } from './operations.ts'
+
+export interface ApplierDeps extends LocalChangesDeps {
+  readonly definitions: Definitions
+  readonly appliedDefinitions: AppliedDefinitions
+  readonly cluster: Cluster
+  readonly clusterState: Pick<ClusterState, 'position' | 'generation'>
+  readonly brokerGroups: BrokerGroups
+  readonly staticTopics: { live(topic: string): unknown }
+  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly identity: { readonly brokerName: string }
+  readonly clock: Clock
+  readonly log: Log
+  readonly fatal: (error: Error) => void
+}
+
+const BATCH_KEYS = 64
+const RETRY_MS = 1_000
+const REFUSALS_KEPT = 4
+const REASONS_MAX = 1_024
+
+export class DefinitionApplier implements Lifecycle {
+  readonly #deps: ApplierDeps
+  readonly #local: ReturnType<typeof localChanges>
+  readonly #turns = new Semaphore(1)
+  readonly #alarm: Alarm
+  readonly #dirty = new Set<string>()
+  /** Why revisions were refused. */
+  readonly #reasons = new Map<number, Error>()
+  /** The pass that waits for its turn. */
+  #next: Promise<void> | undefined
+  /** The last term in which all keys were examined. */
+  #scannedTerm = 0
+  #isRunning = false
+
+  constructor(deps: ApplierDeps) {
+    this.#deps = deps
+    this.#local = localChanges(deps)
+    this.#alarm = new Alarm(deps.clock, () => this.#settleInBackground())
+    deps.cluster.watch(deps.definitions.name, (keys) => this.#changed(keys ?? []))
+    deps.cluster.beforeServing(() => this.settle())
+  }
+
+  /** Resolves once the definitions that this group has now are dealt with. */
+  settle(): Promise<void> {
+    if (this.#turns.isIdle) return this.#turns.run(() => this.#pass())
+    return (this.#next ??= this.#turns.run(() => {
+      this.#next = undefined
+      return this.#pass()
+    }))
+  }
+
+  /** What has become of the latest change to `key` that concerns this group. */
+  outcomeOf(key: string): Outcome {
+    const { deletion, variant, applied } = this.#stateOf(key)
+    if (this.#nextStep(key) !== undefined) return { state: 'pending' }
+    const latest = variant ?? deletion
+    if (latest === undefined || applied.refused?.includes(latest.revision) !== true) return { state: 'applied' }
+    const reason = this.#reasons.get(latest.revision)
+    return {
+      state: 'refused',
+      code: errorCode(reason),
+      message: reason?.message ?? 'see the log of its previous leader',
+    }
+  }
+
+  start(): void {
+    this.#isRunning = true
+    this.roleChanged()
+  }
+
+  roleChanged(): void {
+    this.#changed([])
+  }
+
+  /** What is deleted in this group alone leaves its definition. */
+  applied({ table, op, args: [name] }: Command): void {
+    if (op !== 'delete' || typeof name !== 'string' || !this.#deps.leadership.isReady) return
+    const { topics, groups, scriptFilters, definitions } = this.#deps
+    const kind = ({ [topics.name]: 'topic', [groups.name]: 'group', [scriptFilters.name]: 'scriptFilter' } as const)[
+      table
+    ]
+    if (kind !== undefined) this.#changed([keyOf(kind, name), ...definitions.dependentsOf(keyOf(kind, name))])
+  }
+
+  close(): void {
+    this.#isRunning = false
+    this.#alarm.cancel()
+  }
+
+  #changed(keys: readonly string[]): void {
+    const { leadership, clock } = this.#deps
+    if (!leadership.isReady) return this.#dirty.clear()
+    for (const key of keys) this.#dirty.add(key)
+    if (this.#isRunning) this.#alarm.fireBy(clock.monotonicMs())
+  }
+
+  #settleInBackground(): void {
+    this.settle().catch((error: unknown) => {
+      if (errorCode(error) === 'RMQ_ASSERTION') this.#deps.fatal(toError(error))
+    })
+  }
+
+  async #pass(): Promise<void> {
+    const { definitions, appliedDefinitions, clusterState, leadership, clock } = this.#deps
+    const { term } = leadership
+    try {
+      this.#checkTerm(term)
+      // During a full copy, a request mode could arrive before the earlier deletion of its topic.
+      if (clusterState.position?.stamp === '') throw brokerError('BROKER_BUSY', 'the metadata is being copied')
+      if (this.#scannedTerm !== term) {
+        const examine = (key: string): unknown =>
+          (this.#nextStep(key) !== undefined || this.#isAbandoned(key)) && this.#dirty.add(key)
+        for (const table of [definitions, appliedDefinitions]) await forEachPaced(clock, table.keys(), examine)
+        this.#scannedTerm = term
+      }
+      const keys = [...this.#dirty]
+      this.#dirty.clear()
+      for (const kind of KINDS) {
+        const ofKind = keys.filter((key) => kindOf(key) === kind)
+        for (let at = 0; at < ofKind.length; at += BATCH_KEYS)
+          await this.#applyAll(ofKind.slice(at, at + BATCH_KEYS), this.#local[kind], term)
+      }
+    } catch (error) {
+      this.#scannedTerm = 0
+      if (this.#isRunning && leadership.isReady) this.#alarm.fireBy(clock.monotonicMs() + RETRY_MS)
+      throw error
+    }
+  }
+
+  async #applyAll(keys: readonly string[], local: LocalChanges, term: number): Promise<void> {
+    // A deletion is recorded before the name is created again, so that it is never repeated afterwards.
+    for (let steps = 0; steps < 2; steps++) {
+      this.#checkTerm(term)
+      const outcomes = await Promise.allSettled(keys.map((key) => this.#step(key, local)))
+      const changes = outcomes.flatMap((one) =>
+        one.status === 'fulfilled' && one.value !== undefined ? [one.value] : [],
+      )
+      this.#checkTerm(term)
+      if (changes.length > 0) await this.#deps.proposals.command(appliedCommand(changes))
+      for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
+    }
+    for (const key of keys) if (this.#isAbandoned(key)) this.#withdraw(key)
+  }
+
+  async #step(key: string, local: LocalChanges): Promise<AppliedChange | undefined> {
+    const { owners, log } = this.#deps
+    const step = this.#nextStep(key)
+    if (step === undefined) return undefined
+    const { deletion, variant, applied } = this.#stateOf(key)
+    const change = step === 'deletion' ? deletion : variant
+    if (step === 'forget' || change === undefined) return [key, null]
+    const [name, owner] = [nameOf(key), owners.ownerOf('definitions', key)]
+    // A static topic has taken the name since. Changing or deleting it here would do so in the whole cluster.
+    if (kindOf(key) === 'topic' && this.#deps.staticTopics.live(name) !== undefined)
+      return [key, { ...applied, [step]: change.revision }]
+    try {
+      await ('config' in change ? local.define(name, change, owner) : local.delete(name, owner))
+      return [key, { ...applied, [step]: change.revision }]
+    } catch (error) {
+      if (isTransientFailure(error)) throw error
+      log.info({ definition: key, reason: errorMessage(error) }, 'this group has refused a cluster-wide definition')
+      evictOldest(this.#reasons.set(change.revision, toError(error)), REASONS_MAX)
+      return [key, { ...applied, refused: [...(applied.refused ?? []), change.revision].slice(-REFUSALS_KEPT) }]
+    }
+  }
+
+  #nextStep(key: string): 'deletion' | 'variant' | 'forget' | undefined {
+    const { definitions, appliedDefinitions } = this.#deps
+    // A definition may vanish because the metadata group has lost it, so that never deletes anything.
+    if (definitions.get(key) === undefined) return appliedDefinitions.get(key) && 'forget'
+    const { applied, ...changes } = this.#stateOf(key)
+    return (['deletion', 'variant'] as const).find((step) => {
+      const revision = changes[step]?.revision
+      return revision !== undefined && revision !== applied[step] && applied.refused?.includes(revision) !== true
+    })
+  }
+
+  /** Whether the definition was applied here, and what it defined has been deleted since. */
+  #isAbandoned(key: string): boolean {
+    const { variant, applied } = this.#stateOf(key)
+    const kind = kindOf(key)
+    if (kind === undefined || variant === undefined || variant.revision !== applied.variant) return false
+    const isNeededElsewhere = variant.members === undefined && this.#deps.cluster.membership.others.length > 0
+    return !isNeededElsewhere && !this.#local[kind].exists(nameOf(key))
+  }
+
+  #withdraw(key: string): void {
+    const request = { key, revision: this.#stateOf(key).variant?.revision ?? 0, member: this.#member }
+    // The next leader tries again.
+    this.#deps.cluster.call(definitionOperations.withdrawFromDefinition, request).catch(() => undefined)
+  }
+
+  get #member(): string {
+    return memberOf({ name: this.#deps.identity.brokerName, generation: this.#deps.clusterState.generation ?? 0 })
+  }
+
+  #stateOf(key: string) {
+    const row = this.#deps.definitions.get(key)
+    const member = this.#member
+    const applied: Applied = this.#deps.appliedDefinitions.get(key) ?? {}
+    const deletion = row?.deletion?.members.includes(member) === true ? row.deletion : undefined
+    return { deletion, variant: variantOf(row, member), applied }
+  }
+
+  #checkTerm(term: number): void {
+    const { leadership } = this.#deps
+    if (!leadership.isReady || leadership.term !== term)
+      throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+  }
+}

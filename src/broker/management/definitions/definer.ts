@@ -1,0 +1,168 @@
+/** Changes definitions in the metadata group, collects what each group has made of them, and removes completed deletions. */
+import type { Timer } from '../../../lib/clock.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import type { Random } from '../../../lib/prng.ts'
+import type { RequestContext } from '../../foundation/api/context.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Command } from '../../foundation/common/ports.ts'
+import { errorOf } from '../../foundation/forwarding/call-codec.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
+import type { ApplierDeps, DefinitionApplier } from './applier.ts'
+import { Definition, definitionCommands, memberOf } from './definitions-table.ts'
+import { definitionOperations, type DefinitionResult, type Outcome } from './operations.ts'
+
+export interface DefinerDeps extends ApplierDeps {
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly random: Random
+}
+
+export interface Defined {
+  readonly config: object
+  readonly changes?: AttributeChanges
+  /** Default: every group, including those that join later. */
+  readonly groups?: readonly BrokerGroupRow[]
+}
+
+const PENDING: Outcome = { state: 'pending' }
+/** How long other groups may take to apply a change before it is reported as pending. */
+const OUTCOME_TIMEOUT_MS = 1_500
+const SWEEP_MS = 5_000
+const KEYS_MAX = 1_000
+
+export class Definer implements Lifecycle {
+  readonly #deps: DefinerDeps
+  readonly #applier: DefinitionApplier
+  #timer: Timer | undefined
+  #isSweeping = false
+
+  constructor(deps: DefinerDeps, applier: DefinitionApplier) {
+    this.#deps = deps
+    this.#applier = applier
+  }
+
+  /** The groups that are not removed. */
+  get members(): BrokerGroupRow[] {
+    return this.#deps.brokerGroups.all().filter(({ state }) => state !== 'removed')
+  }
+
+  define(key: string, { config, changes = {}, groups }: Defined, context: RequestContext): Promise<DefinitionResult> {
+    const revision = this.#newRevision()
+    const variant = {
+      revision,
+      config: JSON.stringify(config),
+      ...(groups && { members: groups.map(memberOf) }),
+      ...(Object.keys(changes).length > 0 && { changes }),
+    }
+    return this.#change(key, revision, definitionCommands.define(key, variant), groups ?? this.members, context)
+  }
+
+  async delete(key: string, context: RequestContext): Promise<DefinitionResult> {
+    const [revision, { members }] = [this.#newRevision(), this]
+    const command = definitionCommands.delete(key, { revision, members: members.map(memberOf) })
+    const result = await this.withDependents(key, () => this.#change(key, revision, command, members, context))
+    // Otherwise, or if this fails, the sweep removes it.
+    if (result.pending.length === 0)
+      await this.#deps.proposals.command(definitionCommands.revert(key, revision, undefined)).catch(() => undefined)
+    return result
+  }
+
+  /** If `deletion` succeeds, removes the request modes and the script filter that were defined for `key` before it. */
+  async withDependents<Result>(key: string, deletion: () => Promise<Result>): Promise<Result> {
+    const { definitions, proposals } = this.#deps
+    const dependents = [...definitions.dependentsOf(key)].map((one) => [one, definitions.get(one)] as const)
+    const result = await deletion()
+    while (dependents.length > 0) {
+      const unchanged = dependents
+        .splice(0, KEYS_MAX)
+        .flatMap(([one, row]) => (definitions.get(one) === row ? one : []))
+      await proposals.command(definitionCommands.forget(unchanged)).catch(incomplete)
+    }
+    return result
+  }
+
+  start(): void {
+    this.#timer = this.#deps.clock.every(SWEEP_MS, () => void this.#sweep())
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+  }
+
+  /** Random, because a counter would be reused after a lost history. */
+  #newRevision(): number {
+    return this.#deps.random.integer(1, 2 ** 48)
+  }
+
+  async #change(
+    key: string,
+    revision: number,
+    command: Command,
+    groups: readonly BrokerGroupRow[],
+    context: RequestContext,
+  ): Promise<DefinitionResult> {
+    const { proposals, cluster } = this.#deps
+    const previous = await proposals.command(chargedTo(ownerOf(context), command))
+    const outcomes = await this.#outcomes([key], groups, await cluster.propagate(context.deadlineMs))
+    const having = (state: Outcome['state']) =>
+      outcomes.flatMap(([name, [one = PENDING]]) => (one.state === state ? [[name, one] as const] : []))
+    const [applied, refused] = [having('applied').map(([name]) => name), having('refused')]
+    const [first] = refused
+    if (first !== undefined && applied.length === 0) {
+      await proposals.command(definitionCommands.revert(key, revision, Definition(previous) ? previous : undefined))
+      throw errorOf({ code: first[1].code ?? 'BROKER_REJECTED', message: first[1].message ?? '' })
+    }
+    return {
+      members: this.members.map(({ name }) => name),
+      applied,
+      pending: having('pending').map(([name]) => name),
+      refused: refused.map(([name, { message = '' }]) => [name, message]),
+    }
+  }
+
+  /** By group, then key. `stale` are the groups that lack the current definitions. */
+  #outcomes(keys: readonly string[], groups: readonly BrokerGroupRow[], stale: readonly string[]) {
+    const { otherGroups, identity } = this.#deps
+    const ask = async ({ name, state }: BrokerGroupRow): Promise<readonly Outcome[]> => {
+      if (state === 'joining' || stale.includes(name)) return []
+      if (name !== identity.brokerName)
+        return otherGroups
+          .call(name, definitionOperations.getDefinitionOutcomes, { keys }, OUTCOME_TIMEOUT_MS)
+          .catch(() => [])
+      await this.#applier.settle().catch(incomplete)
+      return keys.map((key) => this.#applier.outcomeOf(key))
+    }
+    return Promise.all(groups.map(async (group) => [group.name, await ask(group)] as const))
+  }
+
+  async #sweep(): Promise<void> {
+    const { definitions, cluster, leadership, proposals, fatal } = this.#deps
+    if (this.#isSweeping || !leadership.isReady || !cluster.isMetadataGroup) return
+    const rows = new Map<string, Definition | undefined>()
+    for (const key of definitions.deletedKeys()) if (rows.set(key, definitions.get(key)).size >= KEYS_MAX) break
+    if (rows.size === 0) return
+    this.#isSweeping = true
+    try {
+      const keys = [...rows.keys()].sort()
+      const outcomes = await this.#outcomes(keys, this.members, await cluster.propagate())
+      const isComplete = (at: number): boolean => outcomes.every(([, all]) => (all[at] ?? PENDING).state !== 'pending')
+      const commands = keys.flatMap((key, at) =>
+        isComplete(at) ? definitionCommands.revert(key, rows.get(key)?.deletion?.revision ?? 0, undefined) : [],
+      )
+      await Promise.all(commands.map((command) => proposals.command(command)))
+    } catch (error) {
+      // The next sweep retries.
+      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+    }
+    this.#isSweeping = false
+  }
+}
+
+/** Once a change is stored, no error may say that nothing has happened. */
+function incomplete(error: unknown): never {
+  if (errorCode(error) === 'RMQ_ASSERTION') throw error
+  throw brokerError('BROKER_OUTCOME_UNKNOWN', `the change is stored but not complete yet: ${toError(error).message}`)
+}

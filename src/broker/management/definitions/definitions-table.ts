@@ -1,0 +1,178 @@
+/**
+ * The cluster-wide table of definitions: how topics and consumer groups should be configured, and in which broker groups. Each
+ * change has a revision, which every group that it concerns applies once to its own tables (`applier.ts`).
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `define` | key, `Variant` | sets the configuration for the variant's groups; returns the previous row |
+ * | `delete` | key, `Deletion` | replaces all variants with a deletion; returns the previous row |
+ * | `revert` | key, revision, row or null | restores or removes the row, if it still has that revision |
+ * | `withdraw` | key, revision, member | takes a group out of the variant with that revision |
+ * | `forget` | keys | removes the rows, and leaves what they define |
+ */
+import { assert } from '../../../lib/assert.ts'
+import { arrayOf, type Guarded, isCount, isString, maybe, recordOf, shape } from '../../../lib/guards.ts'
+import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
+import { dataBytes, NO_GROWTH, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
+import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
+import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+
+/** In the order in which they are applied. The name of a request mode is `topic@group`. */
+export const KINDS = ['topic', 'group', 'requestMode', 'scriptFilter'] as const
+export type Kind = (typeof KINDS)[number]
+
+export const keyOf = (kind: Kind, name: string): string => `${kind}:${name}`
+export const kindOf = (key: string): Kind | undefined => KINDS.find((kind) => key.startsWith(`${kind}:`))
+export const nameOf = (key: string): string => key.slice(key.indexOf(':') + 1)
+
+/** Names a broker group in a definition. A new group with the name of a removed one must not inherit its topics. */
+export const memberOf = ({ name, generation }: Pick<BrokerGroupRow, 'name' | 'generation'>): string =>
+  generation === 0 ? name : `${name}@${generation}`
+
+const Variant = shape({
+  revision: isCount,
+  /** Absent: every group, including those that join later. */
+  members: maybe(arrayOf(isString)),
+  /** The fields of the request that applies it, in JSON. */
+  config: isString,
+  /** Attributes are changed rather than replaced, so a group that has missed a revision also needs the `earlier` changes. */
+  changes: maybe(recordOf(isString)),
+  earlier: maybe(recordOf(isString)),
+})
+export type Variant = Guarded<typeof Variant>
+
+/** It is kept when the name is defined again, because a group that was down must still delete the old messages and offsets. */
+const Deletion = shape({ revision: isCount, members: arrayOf(isString) })
+export type Deletion = Guarded<typeof Deletion>
+
+export const Definition = shape({ variants: arrayOf(Variant), deletion: maybe(Deletion) })
+export type Definition = Guarded<typeof Definition>
+
+export const variantOf = (row: Definition | undefined, member: string): Variant | undefined =>
+  row?.variants.find(({ members }) => members?.includes(member) ?? true)
+
+/** `later` prevails over any change to the same attribute in `first`. */
+export function mergeChanges(first: AttributeChanges = {}, later: AttributeChanges = {}): AttributeChanges {
+  const names = new Set(Object.keys(later).map((key) => key.slice(1)))
+  return { ...Object.fromEntries(Object.entries(first).filter(([key]) => !names.has(key.slice(1)))), ...later }
+}
+
+const TABLE = 'definitions'
+/** A row of `AppliedDefinitions`, and the entries in the indexes, without the key. */
+const EXTRA_BYTES = 160
+
+export class Definitions extends RowTable<Definition> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly clusterWide = this.share()
+  readonly budget: TableBudget = {
+    parts: [this.stored],
+    growth: (op, [key, change]) => {
+      if (!isString(key)) return NO_GROWTH
+      if (op === 'define' && Variant(change))
+        return { definitions: this.stored.growth(key, defined(this.get(key), change)) }
+      if (op !== 'delete' || !Deletion(change)) return NO_GROWTH
+      return { definitions: this.stored.growth(key, { variants: [], deletion: change }) }
+    },
+  }
+  readonly #deleted = this.stored.indexBy(({ variants }) => (variants.length === 0 ? '' : undefined))
+  readonly #byTopic = this.stored.indexBy((_row, key) => parentsOf(key).topic)
+  readonly #byGroup = this.stored.indexBy((_row, key) => parentsOf(key).group)
+
+  constructor() {
+    super({ name: 'definitions', bytes: (row, key) => EXTRA_BYTES + textBytes(key) + dataBytes(row) }, { decode })
+  }
+
+  get(key: string): Definition | undefined {
+    return this.stored.get(key)
+  }
+
+  keys(): Iterable<string> {
+    return this.stored.keys()
+  }
+
+  /** The keys of the rows that hold only a deletion. */
+  deletedKeys(): Iterable<string> {
+    return this.#deleted.values('')
+  }
+
+  /** The keys of the request modes and the script filter of a topic or group. */
+  dependentsOf(key: string): Iterable<string> {
+    const index = kindOf(key) === 'topic' ? this.#byTopic : kindOf(key) === 'group' ? this.#byGroup : undefined
+    return index?.values(nameOf(key)) ?? []
+  }
+
+  apply(op: string, [key, second, third]: readonly unknown[]): Definition | undefined {
+    if (op === 'forget') {
+      assert(arrayOf(isString)(key), 'forget must have keys')
+      for (const one of key) this.stored.delete(one)
+      return undefined
+    }
+    assert(isString(key), 'a definition command must have a key')
+    const row = this.get(key)
+    if (op === 'define') {
+      assert(Variant(second), 'define must have a variant')
+      this.stored.set(key, defined(row, second))
+    } else if (op === 'delete') {
+      assert(Deletion(second), 'delete must have a deletion')
+      this.stored.set(key, { variants: [], deletion: second })
+    } else if (op === 'revert') {
+      if (latestOf(row)?.revision === second) this.put(key, third === null ? undefined : decode(third))
+    } else if (op === 'withdraw') {
+      if (row?.variants.some(({ revision }) => revision === second) === true)
+        this.put(key, withdrawn(row, second, third))
+    } else unknownOperation(TABLE, op)
+    return row
+  }
+}
+
+const latestOf = (row: Definition | undefined): Variant | Deletion | undefined => row?.variants.at(-1) ?? row?.deletion
+
+function parentsOf(key: string): { readonly topic?: string | undefined; readonly group?: string | undefined } {
+  if (kindOf(key) === 'scriptFilter') return { group: nameOf(key) }
+  const [topic, group] = kindOf(key) === 'requestMode' ? nameOf(key).split('@') : []
+  return { topic, group }
+}
+
+/** The groups that `change` does not name keep their variants. */
+function defined(row: Definition | undefined, change: Variant): Definition {
+  const isUnchanged = (member: string): boolean => change.members?.includes(member) === false
+  const kept = (row?.variants ?? []).flatMap((variant) => {
+    const members = variant.members?.filter(isUnchanged) ?? []
+    return members.length === 0 ? [] : { ...variant, members }
+  })
+  /** By their earlier attribute changes. A group that is new to the row takes those of the others. */
+  const changed = new Map<string, Variant>()
+  for (const member of change.members ?? ['']) {
+    const previous = variantOf(row, member) ?? row?.variants.at(-1)
+    const earlier = mergeChanges(previous?.earlier, previous?.changes)
+    const id = JSON.stringify(earlier)
+    const members = change.members && [...(changed.get(id)?.members ?? []), member]
+    changed.set(id, { ...change, ...(members && { members }), ...(id !== '{}' && { earlier }) })
+  }
+  return { ...row, variants: [...kept, ...changed.values()] }
+}
+
+function withdrawn(row: Definition, revision: unknown, member: unknown): Definition | undefined {
+  const variants = row.variants.flatMap((variant) => {
+    if (variant.revision !== revision) return variant
+    const members = variant.members?.filter((other) => other !== member) ?? []
+    return members.length === 0 ? [] : { ...variant, members }
+  })
+  return variants.length === 0 && row.deletion === undefined ? undefined : { ...row, variants }
+}
+
+const command = (op: string, ...args: readonly unknown[]): Command => ({ table: TABLE, op, args })
+
+export const definitionCommands = {
+  define: (key: string, variant: Variant) => command('define', key, variant),
+  delete: (key: string, deletion: Deletion) => command('delete', key, deletion),
+  revert: (key: string, revision: number, row: Definition | undefined) => command('revert', key, revision, row ?? null),
+  withdraw: (key: string, revision: number, member: string) => command('withdraw', key, revision, member),
+  forget: (keys: readonly string[]) => command('forget', keys),
+}
+
+function decode(value: unknown): Definition {
+  assert(Definition(value), 'invalid definition')
+  return value
+}

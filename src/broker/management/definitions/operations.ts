@@ -1,0 +1,113 @@
+/** The operations of cluster-wide definitions. Each needs the permissions of the per-broker operation that applies it. */
+import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { adminOperations } from '../admin/operations.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, operation } from '../../foundation/api/operation.ts'
+import { noPermissions, onGroup, onTopic } from '../../foundation/api/permissions.ts'
+import { none, ofGroup, ofTopic, pairs } from '../../foundation/api/shapes.ts'
+import { Propagation } from '../../foundation/cluster/shapes.ts'
+import { consumeOperations } from '../../messaging/consume/operations.ts'
+import { isSubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import { scriptFilterOperations } from '../../messaging/script-filters/operations.ts'
+
+export const Outcome = shape({
+  state: literal('applied', 'pending', 'refused'),
+  code: maybe(isString),
+  message: maybe(isString),
+})
+export type Outcome = Guarded<typeof Outcome>
+
+/** An operation fails instead if a group has refused the change and none has applied it. The definition is then restored. */
+export const DefinitionResult = shape({ ...Propagation.fields, refused: pairs(isString, isString) })
+export type DefinitionResult = Guarded<typeof DefinitionResult>
+
+const change = { result: DefinitionResult, placement: 'cluster', isPublic: true } as const
+const internal = { isInternal: true, permissions: noPermissions } as const
+const { updateTopics, deleteTopic, updateGroups, deleteGroup } = adminOperations
+const { setRequestMode } = consumeOperations
+const { setScriptFilter, deleteScriptFilter } = scriptFilterOperations
+const definitionKey = field.shortText
+
+export const definitionOperations = defineOperations({
+  /** Creates or updates a topic in `brokers`: by default the active groups, and the draining ones that are in its definition. */
+  defineTopic: operation({
+    request: shape({ topic: isTopicConfig, brokers: maybe(arrayOf(field.name, 1_024)) }),
+    ...change,
+    permissions: ({ topic }, cluster) => updateTopics.permissions({ topics: [topic] }, cluster),
+    audit: ({ topic }) => updateTopics.audit?.({ topics: [topic] }),
+  }),
+
+  /** Deletes a topic and its messages in every group, however it was created. */
+  deleteTopicEverywhere: operation({
+    request: ofTopic,
+    ...change,
+    permissions: deleteTopic.permissions,
+    audit: (request) => deleteTopic.audit?.(request),
+  }),
+
+  /** Creates or updates a consumer group in every broker group, including those that join later. */
+  defineGroup: operation({
+    request: shape({ group: isSubscriptionGroup }),
+    ...change,
+    permissions: ({ group }) => onGroup(group.groupName, 'Create'),
+    audit: ({ group }) => updateGroups.audit?.({ groups: [group] }),
+  }),
+
+  /** Deletes a consumer group and its offsets in every broker group. */
+  deleteGroupEverywhere: operation({
+    request: ofGroup,
+    ...change,
+    permissions: deleteGroup.permissions,
+    audit: ({ group }) => deleteGroup.audit?.({ group, withOffsets: true }),
+  }),
+
+  defineRequestMode: operation({
+    request: setRequestMode.request,
+    ...change,
+    permissions: setRequestMode.permissions,
+    audit: (request) => setRequestMode.audit?.(request),
+  }),
+
+  /** Without `source`, deletes the filter. */
+  defineScriptFilter: operation({
+    request: shape({ group: field.name, source: maybe(field.longText) }),
+    ...change,
+    needsAdminAccount: true,
+    permissions: deleteScriptFilter.permissions,
+    audit: ({ group, source }) =>
+      source === undefined ? deleteScriptFilter.audit?.({ group }) : setScriptFilter.audit?.({ group, source }),
+  }),
+
+  /** The configuration that is defined for the topic, by broker group. `attributes` are changes. */
+  getTopicDefinition: operation({
+    request: ofTopic,
+    result: pairs(isString, isTopicConfig),
+    placement: 'node',
+    isPublic: true,
+    permissions: ({ topic }) => onTopic(topic, 'Get', 'Create'),
+  }),
+
+  /** Responds once this group has dealt with the definitions that it has. */
+  getDefinitionOutcomes: operation({
+    request: shape({ keys: arrayOf(definitionKey, 1_024) }),
+    result: arrayOf(Outcome),
+    placement: 'leader',
+    ...internal,
+  }),
+
+  withdrawFromDefinition: operation({
+    request: shape({ key: definitionKey, revision: isCount, member: field.shortText }),
+    result: none,
+    placement: 'cluster',
+    ...internal,
+  }),
+
+  /** Removes a definition, and leaves what it defines. */
+  forgetDefinition: operation({
+    request: shape({ key: definitionKey }),
+    result: none,
+    placement: 'cluster',
+    ...internal,
+  }),
+})

@@ -1,0 +1,59 @@
+/**
+ * The cluster-wide table of the topics that each broker group has, however they were created. Name servers forget the routes of a
+ * group that is down, so only this table can tell which topics its outage affects.
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `set` | broker name, `TopicList` | replaces the row of the group |
+ */
+import { assert } from '../../../lib/assert.ts'
+import { arrayOf, type Guarded, isCount, isString, shape } from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+
+const TABLE = 'groupTopics'
+export const LISTED_TOPICS_MAX = 1_000
+const exemption = { exempt: `only nodes add rows: one for each broker group, with at most ${LISTED_TOPICS_MAX} names` }
+
+/** The first `LISTED_TOPICS_MAX` of `count` names, sorted. */
+export const TopicList = shape({ names: arrayOf(field.name, LISTED_TOPICS_MAX), count: isCount })
+export type TopicList = Guarded<typeof TopicList>
+
+export class GroupTopics extends RowTable<TopicList> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = exemption
+  readonly clusterWide = this.share()
+
+  constructor() {
+    super(exemption, { decode })
+  }
+
+  get(brokerName: string): TopicList {
+    return this.stored.get(brokerName) ?? { names: [], count: 0 }
+  }
+
+  /** True also if the name would come after those that the row has room for. */
+  mayHave(brokerName: string, topic: string): boolean {
+    const { names, count } = this.get(brokerName)
+    return names.includes(topic) || (count > names.length && topic > (names.at(-1) ?? ''))
+  }
+
+  apply(op: string, [brokerName, topics]: readonly unknown[]): undefined {
+    if (op !== 'set') return unknownOperation(TABLE, op)
+    assert(isString(brokerName), 'set must have a broker name')
+    this.stored.set(brokerName, decode(topics))
+    return undefined
+  }
+}
+
+export const setGroupTopics = (brokerName: string, { names, count }: TopicList): Command => ({
+  table: TABLE,
+  op: 'set',
+  args: [brokerName, { names, count }],
+})
+
+function decode(value: unknown): TopicList {
+  assert(TopicList(value), 'invalid list of topics')
+  return value
+}

@@ -1,0 +1,48 @@
+/** The operations behind the reports of missing broker groups and name servers (docs/operations/scaling.md). */
+import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, operation } from '../../foundation/api/operation.ts'
+import { forAnyUser, noPermissions, onCluster } from '../../foundation/api/permissions.ts'
+import { none } from '../../foundation/api/shapes.ts'
+import { BROKER_GROUPS_MAX } from '../../foundation/cluster/broker-groups.ts'
+import { TopicList } from './group-topics.ts'
+
+export const healthOperations = defineOperations({
+  /**
+   * What this node knows beyond `describeCluster`: whether it reaches its name servers, and the topics of every broker group. Their
+   * names are included only for the groups in `namesOf`.
+   */
+  describeHealth: operation({
+    request: shape({ namesOf: maybe(arrayOf(field.name, BROKER_GROUPS_MAX)) }),
+    result: shape({
+      nameServers: arrayOf(shape({ address: isString, isReachable: isBoolean })),
+      topics: arrayOf(shape({ brokerName: isString, ...TopicList.fields })),
+    }),
+    placement: 'node',
+    isPublic: true,
+    permissions: onCluster('Get'),
+  }),
+  /** The active and draining groups; with `topic`, those that may have it. The commands of every user must notice a missing one. */
+  listExpectedGroups: operation({
+    request: shape({ topic: maybe(field.name) }),
+    result: shape({ clusterId: isString, epoch: isCount, version: isCount, names: arrayOf(isString) }),
+    placement: 'node',
+    isPublic: true,
+    ...forAnyUser('name servers tell anyone the same about the groups that are up'),
+  }),
+  reportGroupTopics: operation({
+    request: shape({ brokerName: field.name, topics: TopicList }),
+    result: none,
+    placement: 'cluster',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** A page of the `topic@group` keys of the consumer offsets. A key can be missed if others are deleted between two pages. */
+  listConsumedTopics: operation({
+    request: shape({ from: isCount }),
+    result: shape({ keys: arrayOf(isString), isLast: isBoolean }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+})

@@ -1,0 +1,82 @@
+/**
+ * Finds the consumer groups that have offsets for a topic of this broker group only in other broker groups. They have yet to read
+ * all of its messages here, which the lag metrics must show. Nothing is asked unless the metrics are scraped.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { deferred } from '../../../lib/deferred.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { forEachPaced } from '../../../lib/pacing.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { healthOperations } from './operations.ts'
+
+export interface OtherConsumersDeps {
+  readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly topics: Pick<Topics, 'has'>
+  readonly offsets: Pick<ConsumerOffsets, 'ofTopic'>
+  readonly identity: { readonly brokerName: string }
+  readonly clock: Clock
+}
+
+const REFRESH_MS = 30_000
+const RETRY_MS = 5_000
+/** A scrape does not wait longer than this for groups that are slow or down. */
+const WAIT_MS = 500
+/** As many as the metrics report. */
+const KEYS_MAX = 10_000
+
+export class OtherConsumers {
+  readonly #deps: OtherConsumersDeps
+  /** By `topic@group`, the broker group that has the offsets. */
+  #found = new Map<string, string>()
+  #dueMs = -Infinity
+
+  constructor(deps: OtherConsumersDeps) {
+    this.#deps = deps
+  }
+
+  /** Returns `topic@group` keys, which can be 30 s old, and older for a broker group that is down. */
+  async keys(): Promise<string[]> {
+    const { clock } = this.#deps
+    if (clock.monotonicMs() >= this.#dueMs) {
+      const timeout = deferred<void>()
+      const timer = clock.after(WAIT_MS, () => timeout.resolve())
+      await Promise.race([this.#refresh(), timeout.promise]).finally(() => timer.cancel())
+    }
+    return [...this.#found.keys()].filter((key) => this.#isMissing(key))
+  }
+
+  #isMissing(key: string): boolean {
+    const [topic, group] = keyParts(key)
+    return this.#deps.topics.has(topic) && this.#deps.offsets.ofTopic(topic, group).size === 0
+  }
+
+  async #refresh(): Promise<void> {
+    const { brokerGroups, otherGroups, identity, clock } = this.#deps
+    this.#dueMs = Infinity
+    const found = new Map<string, string>()
+    let delayMs = REFRESH_MS
+    for (const name of brokerGroups.namesIn('active', 'draining')) {
+      if (name === identity.brokerName) continue
+      const add = (key: string): unknown => found.size < KEYS_MAX && this.#isMissing(key) && found.set(key, name)
+      try {
+        for (let from = 0, isLast = false; !isLast; ) {
+          const page = await otherGroups.call(name, healthOperations.listConsumedTopics, { from })
+          await forEachPaced(clock, page.keys, add)
+          from += page.keys.length
+          isLast = page.isLast
+        }
+      } catch (error) {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        delayMs = RETRY_MS
+        for (const [key, source] of this.#found) if (source === name) add(key)
+      }
+    }
+    this.#found = found
+    this.#dueMs = clock.monotonicMs() + delayMs
+  }
+}

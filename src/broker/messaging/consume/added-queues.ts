@@ -1,0 +1,135 @@
+/**
+ * A consumer group that has consumed a topic reads the queues that are added later from their start. The broker records
+ * this as a committed offset of 0, so it holds for every protocol, and lag counts those queues.
+ *
+ * Groups with offsets in this broker group get theirs from the entry that adds the queues. The others are known only to
+ * the other broker groups of the topic, so this replicated table lists the topics for which those have yet to be asked
+ * (`offset-inheritance.ts`).
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `inherit` | topic, consumers | starts the consumers of other broker groups at 0 in the added queues |
+ * | `complete` | topic | removes the topic from the table |
+ */
+import { assert } from '../../../lib/assert.ts'
+import { arrayOf, isCount } from '../../../lib/guards.ts'
+import { isRetryTopic, isSystemTopic } from '../../../message/topic-name.ts'
+import { TopicConsumer } from './topic-consumer.ts'
+import type { Command, ReplicatedTable, TopicQueueCount } from '../../foundation/common/ports.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import {
+  dataBytes,
+  type Growth,
+  NO_GROWTH,
+  sumOf,
+  type TableBudget,
+  totalGrowth,
+} from '../../foundation/common/budgets.ts'
+
+export interface AddedQueuesDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'apply' | 'budget'>
+  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning' | 'growth'>
+  readonly jmsTable: { adopt(subscription: unknown): boolean }
+}
+
+const TABLE = 'addedQueues'
+
+export const addedQueueCommands = {
+  inherit: (topic: string, consumers: readonly TopicConsumer[], owner?: string): Command => ({
+    owner,
+    table: TABLE,
+    op: 'inherit',
+    args: [topic, consumers],
+  }),
+  complete: (topic: string): Command => ({ table: TABLE, op: 'complete', args: [topic] }),
+}
+
+export class AddedQueues extends RowTable<number> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget: TableBudget = {
+    parts: [this.stored],
+    growth: (op, [topic, consumers]) => {
+      if (op !== 'inherit' || typeof topic !== 'string' || !arrayOf(TopicConsumer)(consumers)) return NO_GROWTH
+      const { topics, groups, offsets } = this.#deps
+      const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.stored.get(topic) ?? 0))
+      return totalGrowth(
+        consumers.flatMap(({ group, settings, subscription }) => [
+          { offsets: offsets.growth(topic, group, added), jmsSubscriptions: dataBytes(subscription) },
+          settings === undefined ? NO_GROWTH : groups.budget.growth('create', [settings]),
+        ]),
+      )
+    },
+  }
+  readonly #deps: AddedQueuesDeps
+
+  constructor(deps: AddedQueuesDeps) {
+    // By topic, the first added queueId.
+    super(
+      { name: 'addedQueues', bytes: () => 0 },
+      {
+        decode: (first, topic) => {
+          assert(isCount(first), 'invalid first added queue of %', topic)
+          return first
+        },
+      },
+    )
+    this.#deps = deps
+  }
+
+  has(topic: string): boolean {
+    return this.stored.has(topic)
+  }
+
+  topics(): string[] {
+    return [...this.stored.keys()]
+  }
+
+  /** What `topicChanged` would add. */
+  growthOfTopic({ topicName: topic, readQueueNums }: TopicQueueCount, previous: TopicQueueCount | undefined): Growth {
+    const { offsets } = this.#deps
+    const added = readQueueNums - (previous?.readQueueNums ?? 0)
+    if (added <= 0) return NO_GROWTH
+    const groups = previous === undefined ? [] : offsets.groupsOfTopic(topic)
+    return {
+      addedQueues: this.stored.growth(topic, 0),
+      offsets: sumOf(groups, (group) => offsets.growth(topic, group, added)),
+    }
+  }
+
+  /** Called while applying the entry that creates or updates a topic. */
+  topicChanged({ topicName: topic, readQueueNums }: TopicQueueCount, previous: TopicQueueCount | undefined): void {
+    const { offsets } = this.#deps
+    const first = previous?.readQueueNums ?? 0
+    if (readQueueNums <= first) return
+    if (previous !== undefined)
+      for (const group of offsets.groupsOfTopic(topic)) offsets.startAtBeginning(topic, group, first, readQueueNums)
+    // Retry and system topics inherit no offsets. Clients read retry topics from their start anyway.
+    if (isRetryTopic(topic) || isSystemTopic(topic)) return
+    this.stored.set(topic, Math.min(first, this.stored.get(topic) ?? first))
+  }
+
+  /** Called while applying the entry that deletes the topic. */
+  forgetTopic(topic: string): void {
+    this.stored.delete(topic)
+  }
+
+  apply(op: string, [topic, consumers]: readonly unknown[], at: { readonly timestampMs: number }): undefined {
+    assert(typeof topic === 'string', '% must have a topic', op)
+    if (op === 'complete') return void this.stored.delete(topic)
+    if (op !== 'inherit') return unknownOperation(TABLE, op)
+    assert(arrayOf(TopicConsumer)(consumers), 'inherit must have a list of consumers')
+    const { topics, groups, offsets, jmsTable } = this.#deps
+    const first = this.stored.get(topic)
+    if (first === undefined) return undefined
+    for (const { group, settings, subscription } of consumers) {
+      if (subscription !== undefined && !jmsTable.adopt(subscription)) continue
+      if (settings !== undefined) groups.apply('create', [settings], at)
+      offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
+    }
+    return undefined
+  }
+}

@@ -1,0 +1,132 @@
+/** Broker-side queue assignment, and the choice between PULL and POP (RocketMQ QueryAssignmentProcessor). */
+import { isLightQueue } from '../../../message/logical-queues.ts'
+import { isRetryTopic, STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import type { QueueRef } from '../../foundation/api/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import { type RequestModes, type RequestMode, requestModeCommands } from '../../foundation/metadata/request-modes.ts'
+import { isReadable, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { ConsumeHandlers, consumeOperations } from './operations.ts'
+import type { PullResets } from './pull-resets.ts'
+import type { TopicQueues } from './topic-queues.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+
+export interface AssignmentDeps {
+  readonly topics: Topics
+  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
+  readonly requestModes: RequestModes
+  readonly resets: Pick<PullResets, 'forget'>
+  readonly topicQueues: Pick<TopicQueues, 'of'>
+  readonly staticTopics: { live(topic: string): { readonly config: TopicConfig } | undefined }
+  readonly brokerGroups: { namesIn(...states: readonly ('active' | 'draining')[]): string[] }
+  readonly clients: Pick<Clients, 'clientIds'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: {
+    readonly serverLoadBalancerEnable: boolean
+    readonly defaultMessageRequestMode: RequestMode['mode']
+    readonly defaultPopShareQueueNum: number
+  }
+}
+
+type Strategy = (queues: readonly QueueRef[], clients: readonly string[], index: number) => QueueRef[]
+
+/** One client's share of the sorted queues (RocketMQ AllocateMessageQueueAveragely and …ByCircle). */
+const STRATEGIES: Readonly<Record<string, Strategy>> = {
+  AVG(queues, clients, index) {
+    const remainder = queues.length % clients.length
+    const floor = Math.floor(queues.length / clients.length)
+    const start = index < remainder ? index * (floor + 1) : index * floor + remainder
+    return queues.slice(start, start + (index < remainder ? floor + 1 : floor))
+  },
+  AVG_BY_CIRCLE: (queues, clients, index) => queues.filter((_queue, at) => at % clients.length === index),
+}
+
+const PULL_MODE: RequestMode = { mode: 'PULL', popShareQueueNum: 0 }
+
+export function assignmentHandlers(deps: AssignmentDeps) {
+  const { topics, requestModes, clients, options } = deps
+  const defaultMode: RequestMode = {
+    mode: options.defaultMessageRequestMode,
+    popShareQueueNum: options.defaultPopShareQueueNum,
+  }
+
+  return {
+    async getAssignment(request) {
+      await deps.leadership.readBarrier()
+      const mode =
+        requestModes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode)
+      const { topic } = request
+      const config = deps.staticTopics.live(topic)?.config
+      if (config === undefined)
+        return { mode: mode.mode, queues: assign(request, mode, await deps.topicQueues.of(topic)) }
+      if (!isReadable(config)) return { mode: mode.mode }
+      // Clients send a pop to the group that it names, so they pop in all groups, and find a static queue wherever it moves.
+      const queues =
+        mode.mode === 'POP'
+          ? deps.brokerGroups.namesIn('active', 'draining').map((brokerName) => ({ topic, brokerName, queueId: -1 }))
+          : Array.from({ length: config.readQueueNums }, (_, queueId) => ({
+              topic,
+              brokerName: STATIC_BROKER_NAME,
+              queueId,
+            }))
+      return { mode: mode.mode, queues: assign(request, { mode: mode.mode, popShareQueueNum: 0 }, queues) }
+    },
+
+    async setRequestMode({ topic, group, mode, popShareQueueNum }, context) {
+      if (isRetryTopic(topic)) throw brokerError('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
+      if (!topics.has(topic) && !isLightQueue(topic))
+        throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      if (mode !== 'PULL' && mode !== 'POP')
+        throw brokerError('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
+      const [owner, row] = [ownerOf(context), deps.autoCreate.groupOrDefault(group)]
+      if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
+      const command = requestModeCommands.set(topic, group, { mode, popShareQueueNum })
+      await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [command])
+      await deps.proposals.command(chargedTo(owner, command))
+      // A POP consumer never sees a pending reset, and would apply it much later if it returned to pulling.
+      deps.resets.forget({ topic, group })
+    },
+
+    listRequestModes: () => requestModes.all().map(({ topic, group, mode }) => ({ topic, group, ...mode })),
+  } satisfies Partial<ConsumeHandlers>
+
+  function assign(
+    {
+      topic,
+      group,
+      clientId,
+      messageModel,
+      strategy: strategyName = 'AVG',
+    }: RequestOf<typeof consumeOperations.getAssignment>,
+    { mode, popShareQueueNum }: RequestMode,
+    queues: readonly QueueRef[],
+  ): readonly QueueRef[] | undefined {
+    if (queues.length === 0) return undefined
+    if (messageModel === 'BROADCASTING' || !options.serverLoadBalancerEnable) return queues
+    const ids = clients.clientIds(group)
+    const strategy = Object.hasOwn(STRATEGIES, strategyName) ? STRATEGIES[strategyName] : undefined
+    if (ids.length === 0 || strategy === undefined) return undefined
+    const index = ids.indexOf(clientId)
+    const share = (at: number): QueueRef[] => (at < 0 ? [] : strategy(queues, ids, at % ids.length))
+    if (mode === 'PULL') return share(index)
+    if (popShareQueueNum <= 0 || popShareQueueNum >= ids.length - 1) {
+      // Every client reads all queues, with one pop per broker.
+      return [...new Set(queues.map(({ brokerName }) => brokerName))].map((brokerName) => ({
+        topic,
+        brokerName,
+        queueId: -1,
+      }))
+    }
+    if (ids.length > queues.length) {
+      const only = queues[index % queues.length]
+      return index < 0 || only === undefined ? [] : [only]
+    }
+    const sharers = index < 0 ? [] : Array.from({ length: popShareQueueNum + 1 }, (_, at) => index + at)
+    return [...new Set(sharers.flatMap(share))]
+  }
+}

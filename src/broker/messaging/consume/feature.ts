@@ -1,0 +1,112 @@
+/** Pull consumers: pulls, offsets and their resets, queue locks and assignments. */
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
+import type { RegistryBudgets } from '../../foundation/limits/registries.ts'
+import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
+import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
+import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
+import { FollowerResets, type FollowerResetsDeps } from './follower-resets.ts'
+import { type QueueLockDeps, queueLockHandlers } from './locks.ts'
+import { MissingTopics } from './missing-topics.ts'
+import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
+import { OffsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
+import { offsetHandlers, type OffsetHandlersDeps } from './offsets.ts'
+import { consumeOperations } from './operations.ts'
+import { PullOffsets, type PullOffsetsDeps } from './pull-offsets.ts'
+import { PullResets } from './pull-resets.ts'
+import { type PullDeps, pullHandlers, SUBSCRIPTIONS } from './pull.ts'
+import { needsResetNotification } from './pulling-groups.ts'
+import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
+import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
+import { TruncatedQueues } from './truncated-queues.ts'
+
+type ConsumeDeps = Pick<BasicDeps, 'listen'> &
+  RecreatedTopicNotifierDeps &
+  OffsetInheritanceDeps &
+  Omit<OffsetCommitsDeps, 'options'> &
+  Omit<FollowerResetsDeps, 'resets'> &
+  Omit<TopicQueuesDeps, 'brokerName'> & {
+    readonly offsets: ConsumerOffsets
+    readonly locks: Pick<QueueLocks, 'elected'>
+    readonly polls: Pick<LongPolls, 'wake'>
+    readonly clients: Pick<Clients, 'onGroupChanged'>
+    readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
+    readonly budgets: Pick<RegistryBudgets, 'offsetResets' | 'pullOffsets'>
+    readonly leadership: Pick<Leadership, 'term'>
+    readonly replica: { status(): { readonly electedUncleanly: boolean } }
+    readonly options: { readonly stableAddress?: unknown }
+  }
+
+const OFFSET_COMMIT_OPTIONS = { periodMs: 200, maxPending: 200_000 }
+
+function consumeServices(deps: ConsumeDeps) {
+  const { listen, leadership, offsets, budgets, relay, options } = deps
+  const resets = new PullResets((group) => needsResetNotification(deps, group), budgets.offsetResets)
+  const commits = listen(new OffsetCommits({ ...deps, options: OFFSET_COMMIT_OPTIONS }))
+  const inheritance = listen(new OffsetInheritance(deps))
+  const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
+  const pullOffsets = listen(new PullOffsets({ ...deps, budget: budgets.pullOffsets, report }))
+  relay.onPullOffsets((positions) => pullOffsets.merge(positions))
+  deps.clients.onGroupChanged((group) => deps.polls.wake(SUBSCRIPTIONS, group))
+  listen(new RecreatedTopicNotifier(deps))
+  listen({
+    applied({ table }) {
+      if (table === 'topics') inheritance.wake()
+    },
+    deletingTopic(topic) {
+      pullOffsets.forget({ topic: topic.topicName })
+      if (leadership.isReady) resetConsumersOfDeletedTopic({ ...deps, resets, commits }, topic)
+    },
+    roleChanged() {
+      if (leadership.view.role === 'leader') deps.locks.elected(leadership.term)
+      resets.restart(leadership.isReady ? offsets.moved() : [])
+      if (!leadership.isReady) pullOffsets.clear()
+      inheritance.wake()
+    },
+  })
+  return {
+    resets,
+    commits,
+    inheritance,
+    pullOffsets,
+    missingTopics: new MissingTopics(resets, budgets.offsetResets),
+    followerResets: options.stableAddress === undefined ? undefined : listen(new FollowerResets({ ...deps, resets })),
+    truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),
+    topicQueues: new TopicQueues({ ...deps, brokerName: options.brokerName }),
+  }
+}
+
+export const consumeFeature = defineFeature({
+  featureLevel: 1,
+  operations: consumeOperations,
+  tables: (deps: AddedQueuesDeps) => ({ addedQueues: new AddedQueues(deps) }),
+  services: consumeServices,
+  handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps) => ({
+    ...pullHandlers(deps),
+    ...offsetHandlers(deps),
+    ...queueLockHandlers(deps),
+    ...assignmentHandlers(deps),
+  }),
+  budgets: {
+    offsets: {
+      size: 2 / 3,
+      remedy: 'delete unused consumer groups with their offsets',
+      deleteRow(key, { proposals, commits }) {
+        const [topic, group] = keyParts(key)
+        commits.forget((name, ofGroup) => name === topic && ofGroup === group)
+        return proposals.command(offsetCommands.remove(topic, group))
+      },
+    },
+    addedQueues: {
+      size: 1 / 8,
+      remedy: 'wait until the other broker groups of the new topics respond',
+      deleteRow: (topic, { proposals }) => proposals.command(addedQueueCommands.complete(topic)),
+    },
+  },
+})

@@ -1,0 +1,58 @@
+/** A map by topic, group and queue for state that may be lost. Indexes let a deletion or a reset find its rows without a scan. */
+import { SetMap } from '../../../lib/set-map.ts'
+import { BudgetedMap } from '../../foundation/limits/budgeted-map.ts'
+import type { Budget } from '../../foundation/limits/ledger.ts'
+import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+
+/** The queues of a topic, of a group, or of a group in a topic. */
+export type QueueScope =
+  | { readonly topic: string; readonly group?: string }
+  | { readonly topic?: string; readonly group: string }
+
+/** The memory of one row, including its index entries. */
+const ROW_BYTES = 288
+
+const keyOf = (topic: string, group: string, queueId: number): string => `${topic}@${group}@${queueId}`
+const scopesOf = ({ topic, group }: GroupQueue): string[] => [`${topic}@`, `@${group}`, `${topic}@${group}`]
+
+export class GroupQueueMap<Row extends GroupQueue> {
+  readonly #rows: BudgetedMap<Row>
+  readonly #keysByScope = new SetMap()
+
+  constructor(budget: Budget) {
+    this.#rows = new BudgetedMap(budget, (key, row, isAdded) => {
+      for (const scope of scopesOf(row)) this.#keysByScope[isAdded ? 'add' : 'delete'](scope, key)
+    })
+  }
+
+  get size(): number {
+    return this.#rows.size
+  }
+
+  get(topic: string, group: string, queueId: number): Row | undefined {
+    return this.#rows.get(keyOf(topic, group, queueId))
+  }
+
+  /** See `BudgetedMap.set`. */
+  set(row: Row, owner: string): void {
+    const key = keyOf(row.topic, row.group, row.queueId)
+    this.#rows.set(key, row, owner, ROW_BYTES + 2 * key.length)
+  }
+
+  delete(topic: string, group: string, queueId: number): void {
+    this.#rows.delete(keyOf(topic, group, queueId))
+  }
+
+  deleteIn({ topic = '', group = '' }: QueueScope, matches: (row: Row) => boolean = () => true): void {
+    for (const key of this.#keysByScope.get(`${topic}@${group}`)) {
+      const row = this.#rows.get(key)
+      if (row !== undefined && matches(row)) this.#rows.delete(key)
+    }
+  }
+
+  /** Empties the map and returns its rows. */
+  takeAll(): Row[] {
+    this.#keysByScope.clear()
+    return this.#rows.takeAll()
+  }
+}

@@ -1,0 +1,323 @@
+/**
+ * Batches consumer offset commits. Consumers send a one-way request per queue every few seconds, and all commits of one
+ * period become one command. (RocketMQ keeps them in memory and writes a file every five seconds.) An offset is
+ * proposed at most one period after it arrives, and before a leadership transfer.
+ */
+import { type Clock, sleep, type Timer } from '../../../lib/clock.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+import { type ConsumerOffsets, offsetCommands, type GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+
+/** The position at which a group continues in a queue. */
+export interface GroupOffset extends GroupQueue {
+  readonly queueOffset: number
+}
+
+/** `owner` is charged if the group has no offset in the queue yet. */
+export interface OwnedOffset extends GroupOffset {
+  readonly owner?: string | undefined
+}
+
+/** Called when the offset is committed, or with an error if the commit failed or its outcome is unknown. */
+type Done = (error: Error | undefined) => void
+
+interface Pending {
+  readonly topic: string
+  readonly group: string
+  readonly offsets: Map<number, number>
+  readonly owner: string | undefined
+}
+
+interface Waiter {
+  readonly done: Done
+  /** Undefined if it waits for all offsets. */
+  readonly queue: GroupQueue | undefined
+}
+
+/**
+ * The offsets of one command. Offsets that add to the table are batched by owner, so that an owner whose budget is exhausted does
+ * not fail the commits of others.
+ */
+interface Batch {
+  readonly owner: string | undefined
+  readonly rows: Pending[]
+  size: number
+}
+
+/** Keeps a command below `COMMAND_BYTES_MAX`, even if each offset is a new row with names of the maximum length. */
+const OFFSETS_PER_COMMAND = 10_000
+
+export interface OffsetCommitsDeps {
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'onChange'>
+  readonly clock: Clock
+  readonly options: {
+    /** Minimum interval between commands. */
+    readonly periodMs: number
+    /** Maximum number of pending offsets; further commits are rejected with `BROKER_BUSY`. */
+    readonly maxPending: number
+  }
+}
+
+export class OffsetCommits {
+  readonly #deps: OffsetCommitsDeps
+  #pending = new Map<string, Pending>()
+  #pendingCount = 0
+  #inFlight = new Map<string, Pending>()
+  #waiting: Waiter[] = []
+  #timer: Timer | undefined
+  #nextFlushMs = 0
+  #flushing: Promise<void> | undefined
+  #isTransferring = false
+  #isClosed = false
+  /** The term in which this node is the ready leader, if any. */
+  #term: number | undefined
+
+  constructor(deps: OffsetCommitsDeps) {
+    this.#deps = deps
+    this.#term = this.#leaderTerm()
+    deps.leadership.onChange(() => this.#roleChanged())
+  }
+
+  /** False during a leadership transfer and after `close`, when commits must go to the next leader. */
+  get isOpen(): boolean {
+    return !this.#isTransferring && !this.#isClosed
+  }
+
+  /**
+   * Commits an offset with the next command, replacing any pending offset of the same queue. `done` receives the
+   * outcome. Throws `BROKER_BUSY` if too many are pending, and `BROKER_NOT_LEADER` unless `isOpen`.
+   */
+  commit({ topic, group, queueId, queueOffset, owner }: OwnedOffset, done?: Done): void {
+    this.#checkOpen()
+    const key = `${topic}@${group}`
+    let row = this.#pending.get(key)
+    const isNew = row?.offsets.has(queueId) !== true
+    if (isNew && this.#pendingCount >= this.#deps.options.maxPending) {
+      throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
+    }
+    if (done !== undefined) this.#wait(done, { topic, group, queueId })
+    if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map(), owner }))
+    if (isNew) this.#pendingCount++
+    row.offsets.set(queueId, queueOffset)
+    this.#schedule()
+  }
+
+  /** Like `commit`, for one-way requests. Drops the offset if it is already committed or too many are pending. */
+  offer(offset: OwnedOffset): void {
+    const { topic, group, queueId, queueOffset } = offset
+    const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
+    if (isKnown && this.pending(topic, group, queueId) === undefined) return
+    if (this.#isClosed || this.#pendingCount >= this.#deps.options.maxPending) return
+    this.commit(offset)
+  }
+
+  /**
+   * Resolves when the offsets received so far are in the table, for callers that must know every group that has consumed
+   * a topic. Rejects if they could not be committed.
+   */
+  async flushed(): Promise<void> {
+    if (this.#pending.size === 0 && this.#inFlight.size === 0) return
+    await new Promise<void>((resolve, reject) => {
+      this.#checkOpen()
+      this.#wait((error) => (error === undefined ? resolve() : reject(error)))
+      this.#schedule()
+    })
+  }
+
+  /** An offset that was received but is not applied yet. The queue's next consumer should start there. */
+  pending(topic: string, group: string, queueId: number): number | undefined {
+    const key = `${topic}@${group}`
+    return this.#pending.get(key)?.offsets.get(queueId) ?? this.#inFlight.get(key)?.offsets.get(queueId)
+  }
+
+  /**
+   * Drops pending and in-flight offsets of queues that are deleted or reset, so that neither a later command nor a
+   * retry overwrites that change.
+   */
+  forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
+    removeMatching(this.#inFlight, matches)
+    this.#pendingCount -= removeMatching(this.#pending, matches)
+  }
+
+  /**
+   * Prepares a leadership transfer: rejects new commits and flushes the pending ones. Resolves when they are committed
+   * or after `timeoutMs`; consumers commit again, so the transfer need not wait longer.
+   */
+  async prepareTransfer(timeoutMs: number): Promise<void> {
+    this.#isTransferring = true
+    this.#timer?.cancel()
+    this.#timer = undefined
+    const settled = async (): Promise<void> => {
+      await this.#flushing
+      if (this.#pending.size > 0 && this.#isTransferring) await this.#startFlush()
+    }
+    await Promise.race([settled(), sleep(this.#deps.clock, timeoutMs)])
+  }
+
+  /** Accepts commits again after a leadership transfer has succeeded or failed. */
+  resume(): void {
+    this.#isTransferring = false
+    if (this.#pending.size > 0 || this.#waiting.length > 0) this.#schedule()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#timer?.cancel()
+    const waiting = this.#waiting
+    this.#waiting = []
+    for (const { done } of waiting) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
+    if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
+  }
+
+  #wait(done: Done, queue?: GroupQueue): void {
+    if (this.#waiting.length >= this.#deps.options.maxPending) {
+      throw brokerError(
+        'BROKER_BUSY',
+        `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
+      )
+    }
+    this.#waiting.push({ done, queue })
+  }
+
+  #leaderTerm(): number | undefined {
+    const { leadership } = this.#deps
+    return leadership.isReady ? leadership.term : undefined
+  }
+
+  /**
+   * Discards the offsets of an earlier term. Consumers may have committed newer ones to another leader since, so
+   * proposing them could rewind the group. Consumers commit again.
+   */
+  #roleChanged(): void {
+    const term = this.#leaderTerm()
+    if (term === this.#term) return
+    this.#term = term
+    this.#pending = new Map()
+    this.#pendingCount = 0
+    this.#inFlight = new Map()
+    const waiting = this.#waiting
+    this.#waiting = []
+    for (const { done } of waiting)
+      done(brokerError('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
+  }
+
+  #schedule(): void {
+    if (this.#timer !== undefined || this.#flushing !== undefined || this.#isClosed || this.#isTransferring) return
+    const waitMs = this.#nextFlushMs - this.#deps.clock.monotonicMs()
+    this.#timer = this.#deps.clock.after(Math.max(0, waitMs), () => {
+      this.#timer = undefined
+      void this.#startFlush()
+    })
+  }
+
+  #startFlush(): Promise<void> {
+    this.#flushing = this.#flush().finally(() => {
+      this.#flushing = undefined
+      if (this.#pending.size > 0 || this.#waiting.length > 0) this.#schedule()
+    })
+    return this.#flushing
+  }
+
+  async #flush(): Promise<void> {
+    const rows = this.#pending
+    const waiting = this.#waiting
+    if (rows.size === 0) {
+      for (const { done } of waiting) done(undefined)
+      this.#waiting = []
+      return
+    }
+    this.#pending = new Map()
+    this.#pendingCount = 0
+    this.#waiting = []
+    this.#inFlight = rows
+    this.#nextFlushMs = this.#deps.clock.monotonicMs() + this.#deps.options.periodMs
+    const term = this.#term
+    let failure: Error | undefined
+    /** By `topic@group`. */
+    const refusals = new Map<string, Error>()
+    const propose = async ({ owner, rows: commits }: Batch): Promise<void> => {
+      try {
+        await this.#deps.proposals.command({ owner, ...offsetCommands.commit(commits) })
+      } catch (error) {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') failure ??= toError(error)
+        else {
+          for (const { topic, group, offsets } of commits) {
+            const key = `${topic}@${group}`
+            refusals.set(key, toError(error))
+            for (const queueId of offsets.keys()) rows.get(key)?.offsets.delete(queueId)
+          }
+        }
+      }
+    }
+    await Promise.all(this.#batchesOf(rows).map(propose))
+    if (failure !== undefined) {
+      // A new leader gets the offsets with the consumers' next commits. If this node is still the leader, it retries.
+      if (errorCode(failure) !== 'BROKER_NOT_LEADER' && term === this.#term) this.#restore(rows)
+    }
+    if (term === this.#term) this.#inFlight = new Map()
+    for (const { done, queue } of waiting) {
+      const key = queue === undefined || refusals.size === 0 ? '' : `${queue.topic}@${queue.group}`
+      const isDropped = queue !== undefined && rows.get(key)?.offsets.has(queue.queueId) !== true
+      done((isDropped ? refusals.get(key) : undefined) ?? failure)
+    }
+  }
+
+  #batchesOf(rows: ReadonlyMap<string, Pending>): Batch[] {
+    const batches: Batch[] = []
+    const open = new Map<string | undefined, Batch>()
+    const add = (owner: string | undefined, row: Pending): void => {
+      if (row.offsets.size === 0) return
+      let batch = open.get(owner)
+      if (batch === undefined || batch.size >= OFFSETS_PER_COMMAND) {
+        open.set(owner, (batch = { owner, rows: [], size: 0 }))
+        batches.push(batch)
+      }
+      batch.rows.push(row)
+      batch.size += row.offsets.size
+    }
+    for (const row of rows.values()) {
+      const { topic, group, offsets, owner } = row
+      const [known, added] = [new Map<number, number>(), new Map<number, number>()]
+      for (const [queueId, queueOffset] of offsets)
+        (this.#deps.offsets.get(topic, group, queueId) === undefined ? added : known).set(queueId, queueOffset)
+      add(undefined, { topic, group, offsets: known, owner })
+      add(owner, { topic, group, offsets: added, owner })
+    }
+    return batches
+  }
+
+  /** Requeues offsets whose command failed, unless newer ones have arrived. Committing an offset is idempotent. */
+  #restore(rows: ReadonlyMap<string, Pending>): void {
+    for (const [key, row] of rows) {
+      let pending = this.#pending.get(key)
+      if (pending === undefined) this.#pending.set(key, (pending = { ...row, offsets: new Map() }))
+      for (const [queueId, queueOffset] of row.offsets) {
+        if (pending.offsets.has(queueId) || this.#pendingCount >= this.#deps.options.maxPending) continue
+        pending.offsets.set(queueId, queueOffset)
+        this.#pendingCount++
+      }
+    }
+  }
+}
+
+/** Returns the number of offsets removed. */
+function removeMatching(
+  rows: Map<string, Pending>,
+  matches: (topic: string, group: string, queueId: number) => boolean,
+): number {
+  let count = 0
+  for (const [key, { topic, group, offsets }] of rows) {
+    for (const queueId of offsets.keys()) if (matches(topic, group, queueId) && offsets.delete(queueId)) count++
+    if (offsets.size === 0) rows.delete(key)
+  }
+  return count
+}

@@ -1,0 +1,176 @@
+/**
+ * Finds the consumer groups that have consumed a topic in other broker groups when this one adds queues to it
+ * (`added-queues.ts`). Until they are recorded, a group without an offset may not start at the end of a queue.
+ */
+import { Alarm } from '../../../lib/alarm.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import { consumeOperations } from './operations.ts'
+import type { TopicConsumer } from './topic-consumer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+
+export interface OffsetInheritanceDeps {
+  readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'>
+  readonly topics: Pick<Topics, 'get'>
+  /** The names of the broker groups that have the topic; undefined if no name server responds. */
+  readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
+  readonly otherGroups: Pick<OtherGroups, 'call' | 'refusalOf'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly autoCreate: Pick<AutoCreate, 'retryTopic'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly options: { readonly brokerName: string; readonly autoCreateSubscriptionGroup: boolean }
+}
+
+const RETRY_MS = 1_000
+const TOPICS_AT_A_TIME = 64
+const CONSUMERS_PER_ENTRY = 100
+const OFFSETS_PER_ENTRY = 100_000
+
+export class OffsetInheritance {
+  readonly #deps: OffsetInheritanceDeps
+  readonly #alarm: Alarm
+  readonly #warnings: RateLimitedLogger
+  readonly #attempts = new Map<string, Promise<void>>()
+  #isRunning = false
+  #isClosed = false
+
+  constructor(deps: OffsetInheritanceDeps) {
+    this.#deps = deps
+    this.#alarm = new Alarm(deps.clock, () => void this.#run())
+    this.#warnings = new RateLimitedLogger(deps)
+  }
+
+  /** Called when topics or the role have changed. */
+  wake(): void {
+    if (this.#isActive && !this.#isRunning) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
+  }
+
+  /**
+   * Resolves when every group that has consumed the topic has offsets in its added queues.
+   * @throws `BROKER_BUSY` if that cannot be determined now; the errors of `Proposals.command`.
+   */
+  async complete(topic: string): Promise<void> {
+    if (!this.#deps.addedQueues.has(topic)) return
+    let attempt = this.#attempts.get(topic)
+    if (attempt === undefined)
+      this.#attempts.set(topic, (attempt = this.#inherit(topic).finally(() => this.#attempts.delete(topic))))
+    await attempt
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+  }
+
+  get #isActive(): boolean {
+    return this.#deps.leadership.isReady && !this.#isClosed
+  }
+
+  async #run(): Promise<void> {
+    const { addedQueues, clock } = this.#deps
+    this.#isRunning = true
+    const topics = addedQueues.topics()
+    let hasFailed = false
+    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
+      const attempts = topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) =>
+        this.complete(topic).catch((error: unknown) => {
+          if (errorCode(error) === 'RMQ_ASSERTION') throw error
+          hasFailed = true
+          if (this.#isActive && errorCode(error) === 'BROKER_BUSY')
+            this.#warnings.warn({ topic, error: errorMessage(error) }, 'cannot find the consumers of added queues yet')
+        }),
+      )
+      await Promise.all(attempts)
+    }
+    this.#isRunning = false
+    if (this.#isActive && addedQueues.topics().length > 0)
+      this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
+  }
+
+  async #inherit(topic: string): Promise<void> {
+    const { brokersOf, proposals, options } = this.#deps
+    const brokers = await brokersOf(topic)
+    if (brokers === undefined) throw unknownConsumers(topic, 'no name server responded')
+    const others = brokers.filter((brokerName) => brokerName !== options.brokerName)
+    const consumers = (await Promise.all(others.map((brokerName) => this.#ask(brokerName, topic)))).flat()
+    const byOwner = new Map<string, TopicConsumer[]>()
+    for (const one of consumers) {
+      const owned = byOwner.get(one.owner ?? BROKER_OWNER) ?? []
+      byOwner.set(one.owner ?? BROKER_OWNER, owned)
+      // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
+      owned.push(
+        options.autoCreateSubscriptionGroup || one.subscription !== undefined ? one : { ...one, settings: undefined },
+      )
+    }
+    // The cost of an entry grows with the number of queues.
+    const queues = Math.max(1, this.#deps.topics.get(topic)?.readQueueNums ?? 0)
+    const count = Math.min(CONSUMERS_PER_ENTRY, Math.ceil(OFFSETS_PER_ENTRY / queues))
+    for (const [owner, owned] of byOwner) {
+      try {
+        for (let at = 0; at < owned.length; at += count) await this.#adopt(topic, owned.slice(at, at + count), owner)
+      } catch (error) {
+        if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
+        // This owner is skipped, because waiting for room in its budget would keep all other new groups from consuming the topic.
+        this.#warnings.warn(
+          { topic, owner, reason: errorMessage(error) },
+          'consumer groups of another broker group count as new here; make room and reset their offsets',
+        )
+      }
+    }
+    await proposals.command(addedQueueCommands.complete(topic))
+  }
+
+  async #adopt(topic: string, consumers: readonly TopicConsumer[], owner: string): Promise<void> {
+    const { proposals, autoCreate } = this.#deps
+    await proposals.command(addedQueueCommands.inherit(topic, consumers, owner))
+    // Stock tools look for a group's offsets only in the broker groups that have its retry topic.
+    await Promise.all(
+      consumers.map(
+        async ({ settings, retryTopic }) =>
+          settings &&
+          retryTopic &&
+          Promise.resolve(autoCreate.retryTopic(settings, retryTopic, owner)).catch((error: unknown) => {
+            if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
+          }),
+      ),
+    )
+  }
+
+  async #ask(brokerName: string, topic: string): Promise<readonly TopicConsumer[]> {
+    const { otherGroups } = this.#deps
+    const consumers: TopicConsumer[] = []
+    try {
+      let after: string | undefined
+      do {
+        const page = await otherGroups.call(brokerName, consumeOperations.listTopicConsumers, { topic, after })
+        consumers.push(...page.consumers)
+        after = page.next
+      } while (after !== undefined)
+      return consumers
+    } catch (error) {
+      // A stock broker refuses every node, and would otherwise block the topic forever.
+      if (otherGroups.refusalOf(brokerName) === undefined) throw unknownConsumers(topic, errorMessage(error))
+    }
+    this.#warnings.warn(
+      { topic, brokerName },
+      'another broker group of the topic refuses this node, so its consumer groups count as new here; ' +
+        'reset their offsets here, and give all groups the same cluster secret',
+    )
+    return []
+  }
+}
+
+function unknownConsumers(topic: string, reason: string): Error {
+  return brokerError('BROKER_BUSY', `the groups that have consumed ${topic} are not known yet (${reason}); retry later`)
+}

@@ -1,0 +1,131 @@
+/**
+ * Consumer offsets and queue positions (RocketMQ ConsumerManageProcessor, AdminBrokerProcessor). Reads are linearizable and
+ * cover committed messages only, so a consumer can safely start at any offset that they return.
+ */
+import { isLightQueue } from '../../../message/logical-queues.ts'
+import { retryTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { fail } from '../../foundation/api/broker-api.ts'
+import { DEFERRED } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { type Topics, TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { OffsetCommits } from './offset-commits.ts'
+import type { OffsetInheritance } from './offset-inheritance.ts'
+import type { ConsumeHandlers } from './operations.ts'
+import type { PullResets } from './pull-resets.ts'
+import type { TruncatedQueues } from './truncated-queues.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+
+/** Keeps a response well below the frame limit and the timeout of a relayed call. */
+const CONSUMERS_PER_PAGE = 2_000
+
+export interface OffsetHandlersDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+  readonly commits: OffsetCommits
+  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly inheritance: Pick<OffsetInheritance, 'complete'>
+  readonly jmsTable: { readonly subscriptions: { get(group: string): { readonly kind: string } | undefined } }
+  readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
+  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
+}
+
+export function offsetHandlers(deps: OffsetHandlersDeps) {
+  const { topics, groups, offsets, commits, leadership, store } = deps
+  const boundsOf = (topic: string, queueId: number) => store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+
+  return {
+    async getConsumerOffset({ group, topic, queueId, committedOnly }) {
+      await leadership.readBarrier()
+      const read = () => commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+      if (read() === undefined) await deps.inheritance.complete(topic)
+      const committed = read()
+      if (committed !== undefined) return committed
+      if (committedOnly === true)
+        throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
+      deps.resets.onFreshStart(topic, group, queueId)
+      // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
+      const { min, max } = boundsOf(topic, queueId)
+      if (min === max) return max
+      // A recently created queue is consumed from its start.
+      if (await store.isRecentQueue(topic, queueId)) return 0
+      throw brokerError('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
+    },
+
+    async listTopicConsumers({ topic, after = '' }) {
+      await leadership.readBarrier()
+      if (after === '') await commits.flushed()
+      const remaining = offsets.groupsOfTopic(topic).filter((group) => group > after)
+      const page = remaining.sort().slice(0, CONSUMERS_PER_PAGE)
+      const consumers = page.flatMap((group) => {
+        const subscription = deps.jmsTable.subscriptions.get(group)
+        // A copy of a volatile subscription would outlive its consumers, so their gateways create it in the other broker group.
+        if (subscription?.kind === 'volatile') return []
+        const retries = topics.get(retryTopic(group))
+        const retryFlags = retries && { sysFlag: retries.topicSysFlag, order: retries.order }
+        return [
+          {
+            group,
+            owner: deps.owners.ownerOf('offsets', `${topic}@${group}`),
+            settings: groups.get(group),
+            retryTopic: retryFlags,
+            subscription,
+          },
+        ]
+      })
+      return { consumers, next: remaining.length > page.length ? page.at(-1) : undefined }
+    },
+
+    commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, context, done) {
+      if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
+      if (!topics.has(topic) && !isLightQueue(topic))
+        throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
+      // Bounds the table: every queue id becomes a row on every node.
+      if (queueId < 0 || queueId >= TOPIC_QUEUES_MAX || queueOffset < 0) {
+        throw brokerError(
+          'BROKER_INVALID_PARAMETER',
+          `cannot commit offset ${queueOffset} of queue ${queueId}: out of range`,
+        )
+      }
+      const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
+      if (deps.resets.isStaleCommit(offset)) return { wasReset: true }
+      deps.truncatedQueues.observe({
+        topic,
+        queueId,
+        consumedQueueOffset: queueOffset,
+        end: boundsOf(topic, queueId).max,
+      })
+      if (isBestEffort === true) {
+        commits.offer(offset)
+        return { wasReset: false }
+      }
+      commits.commit(offset, (error) =>
+        error === undefined ? done(undefined, { wasReset: false }) : fail(done, error),
+      )
+      return DEFERRED
+    },
+
+    async searchOffset({ topic, queueId, timestampMs, boundary }) {
+      await leadership.readBarrier()
+      return store.queueOffsetByTime(topic, queueId, timestampMs, boundary)
+    },
+
+    async getQueueBounds({ topic, queueId }) {
+      await leadership.readBarrier()
+      const { min, max } = boundsOf(topic, queueId)
+      return { min, max }
+    },
+
+    async getEarliestStoreTime({ topic, queueId }) {
+      await leadership.readBarrier()
+      return (await store.earliestTime(topic, queueId)) ?? -1
+    },
+  } satisfies Partial<ConsumeHandlers>
+}

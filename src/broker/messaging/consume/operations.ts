@@ -1,0 +1,123 @@
+/** The operations of pull consumers: pulls, offsets, queue locks and assignments. */
+import * as field from '../../foundation/api/fields.ts'
+import { arrayOf, type Guarded, isBoolean, isInteger, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import {
+  noPermissions,
+  onCluster,
+  onGroup,
+  onNamed,
+  onTopic,
+  type Permission,
+  toConsume,
+} from '../../foundation/api/permissions.ts'
+import {
+  groupQueueFields,
+  noFields,
+  none,
+  PullRequest,
+  PullResult,
+  queueFields,
+  QueueRef,
+} from '../../foundation/api/shapes.ts'
+import { TopicConsumer } from './topic-consumer.ts'
+
+const lockRequest = shape({
+  group: field.name,
+  clientId: field.clientId,
+  queues: arrayOf(QueueRef, field.ROWS_MAX),
+})
+const toLock = ({ group, queues }: Guarded<typeof lockRequest>): Permission[] => [
+  ...onGroup(group, 'Sub'),
+  ...queues.flatMap(({ topic }) => onTopic(topic, 'Sub')),
+]
+const requestMode = shape({ topic: field.name, group: field.name, mode: field.keyword, popShareQueueNum: isInteger })
+
+export const consumeOperations = defineOperations({
+  /** Reads committed messages from a queue. Never completes if the session closes while it waits. */
+  pull: operation({ request: PullRequest, result: PullResult, placement: 'replica', permissions: onNamed('Sub') }),
+  /** Without a committed offset, suggests where to start unless `committedOnly`; otherwise fails with `BROKER_NOT_FOUND`. */
+  getConsumerOffset: operation({
+    request: shape({ ...groupQueueFields, committedOnly: maybe(isBoolean) }),
+    result: isInteger,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: onNamed('Sub', 'Get'),
+  }),
+  /**
+   * A page of the groups that have offsets in a topic, for a broker group that adds queues to it. Pass `next` as `after` to
+   * continue; it is absent on the last page.
+   */
+  listTopicConsumers: operation({
+    request: shape({ topic: field.name, after: maybe(field.name) }),
+    result: shape({ consumers: arrayOf(TopicConsumer), next: maybe(isString) }),
+    placement: 'leader',
+    isInternal: true,
+    staleReads: 'readOnlyLeader',
+    permissions: noPermissions,
+  }),
+  /** With `isBestEffort` it completes before the offset is replicated. `wasReset`: ignored because of an offset reset. */
+  commitOffset: operation({
+    request: shape({ ...groupQueueFields, queueOffset: isInteger, isBestEffort: maybe(isBoolean) }),
+    result: shape({ wasReset: isBoolean }),
+    placement: 'leader',
+    permissions: onNamed('Sub', 'Update'),
+  }),
+  /** The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`. */
+  searchOffset: operation({
+    request: shape({ ...queueFields, timestampMs: isInteger, boundary: literal('lower', 'upper') }),
+    result: isInteger,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: onNamed('Get'),
+  }),
+  /** `max` is the queue offset that the next message gets. */
+  getQueueBounds: operation({
+    request: shape(queueFields),
+    result: shape({ min: isInteger, max: isInteger }),
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: onNamed('Get'),
+  }),
+  /** The store time of the oldest message in milliseconds, or -1. */
+  getEarliestStoreTime: operation({
+    request: shape(queueFields),
+    result: isInteger,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: onNamed('Get'),
+  }),
+  /** Acquires or renews queue locks and returns those the client holds. No stale reads: they could grant a lock twice. */
+  lockQueues: operation({ request: lockRequest, result: arrayOf(QueueRef), placement: 'leader', permissions: toLock }),
+  unlockQueues: operation({ request: lockRequest, result: none, placement: 'leader', permissions: toLock }),
+  /** The queues that a consumer should read. Absent `queues`: it should keep its current ones. */
+  getAssignment: operation({
+    request: shape({
+      topic: field.name,
+      group: field.name,
+      clientId: field.clientId,
+      messageModel: field.keyword,
+      strategy: maybe(field.shortText),
+    }),
+    result: shape({ mode: literal('PULL', 'POP'), queues: maybe(arrayOf(QueueRef)) }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: toConsume,
+  }),
+  /** Sets whether a group consumes a topic by `PULL` or `POP`. */
+  setRequestMode: operation({
+    request: requestMode,
+    result: none,
+    placement: 'leader',
+    permissions: ({ group }) => onGroup(group, 'Update'),
+    audit: (request) => ['request mode changed', request],
+  }),
+  listRequestModes: operation({
+    request: noFields,
+    result: arrayOf(requestMode),
+    placement: 'leader',
+    permissions: onCluster('Get'),
+  }),
+})
+
+export type ConsumeHandlers = Handlers<typeof consumeOperations>

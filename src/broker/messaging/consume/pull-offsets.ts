@@ -1,0 +1,90 @@
+/**
+ * How far each consumer group has fetched in each queue (RocketMQ ConsumerOffsetManager.pullOffsetTable). Consume stats
+ * report the distance to the committed offset as "in flight".
+ *
+ * As in RocketMQ, this is kept in memory only: a new leader learns the positions from the next pulls. A follower that serves
+ * pulls reports its positions to the leader in batches.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Budget } from '../../foundation/limits/ledger.ts'
+import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import { GroupQueueMap, type QueueScope } from './group-queue-map.ts'
+import type { GroupOffset } from './offset-commits.ts'
+
+interface Position extends GroupOffset {
+  readonly owner: string
+}
+
+export interface PullOffsetsDeps {
+  readonly budget: Budget
+  readonly leadership: { readonly isReady: boolean }
+  readonly clock: Pick<Clock, 'after'>
+  /** Sends positions to the leader. Delivery is best effort. */
+  readonly report: (positions: readonly GroupOffset[]) => void
+}
+
+const MAX_ENTRIES_PER_REPORT = 1_000
+const REPORT_DELAY_MS = 500
+
+export class PullOffsets {
+  readonly #deps: PullOffsetsDeps
+  /** On the leader, all known positions. On a follower, those not reported yet. */
+  readonly #positions: GroupQueueMap<Position>
+  #reportTimer: Timer | undefined
+
+  constructor(deps: PullOffsetsDeps) {
+    this.#deps = deps
+    this.#positions = new GroupQueueMap(deps.budget)
+  }
+
+  get(topic: string, group: string, queueId: number): number | undefined {
+    return this.#positions.get(topic, group, queueId)?.queueOffset
+  }
+
+  /** `position.queueOffset` is the first message that the group has not fetched. */
+  record(position: Position): void {
+    this.#positions.set(position, position.owner)
+    if (!this.#deps.leadership.isReady)
+      this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
+  }
+
+  /** Merges a follower's report. Malformed entries are ignored. */
+  merge(report: unknown): void {
+    if (!this.#deps.leadership.isReady || !Array.isArray(report)) return
+    for (const { topic, group, queueId, queueOffset, owner } of report.filter(isPosition)) {
+      this.record({ topic, group, queueId, queueOffset, owner })
+    }
+  }
+
+  /** Drops positions that an offset reset or a deletion has made obsolete. */
+  forget(scope: QueueScope, matches?: (queue: GroupQueue) => boolean): void {
+    this.#positions.deleteIn(scope, matches)
+  }
+
+  clear(): void {
+    this.#positions.takeAll()
+  }
+
+  close(): void {
+    this.#reportTimer?.cancel()
+  }
+
+  #report(): void {
+    this.#reportTimer = undefined
+    if (this.#deps.leadership.isReady) return
+    const positions = this.#positions.takeAll()
+    for (let start = 0; start < positions.length; start += MAX_ENTRIES_PER_REPORT) {
+      this.#deps.report(positions.slice(start, start + MAX_ENTRIES_PER_REPORT))
+    }
+  }
+}
+
+function isPosition(value: Partial<Record<keyof Position, unknown>> | null | undefined): value is Position {
+  return (
+    typeof value?.topic === 'string' &&
+    typeof value.owner === 'string' &&
+    typeof value.group === 'string' &&
+    Number.isSafeInteger(value.queueId) &&
+    Number.isSafeInteger(value.queueOffset)
+  )
+}

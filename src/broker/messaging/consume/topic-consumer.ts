@@ -1,0 +1,15 @@
+import { type Guarded, isBoolean, isInteger, isString, jsonOf, maybe, shape } from '../../../lib/guards.ts'
+import { isSubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+
+/** A group that has offsets in a topic, and what another broker group needs to serve it. */
+export const TopicConsumer = shape({
+  group: isString,
+  /** Who is charged for its offsets. */
+  owner: maybe(isString),
+  settings: maybe(isSubscriptionGroup),
+  /** Present if the group has a retry topic. */
+  retryTopic: maybe(shape({ sysFlag: isInteger, order: isBoolean })),
+  /** Present for the group of a JMS queue or a durable subscription. Only the `jms` table interprets it. */
+  subscription: maybe(jsonOf(Infinity)),
+})
+export type TopicConsumer = Guarded<typeof TopicConsumer>

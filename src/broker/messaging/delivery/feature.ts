@@ -1,0 +1,12 @@
+/** What all ways of consuming share. */
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { CorruptMessages, type CorruptMessagesDeps } from '../../foundation/maintenance/corrupt-messages.ts'
+import { LongPolls, type LongPollsDeps } from './long-polls.ts'
+
+export const deliveryFeature = defineFeature({
+  featureLevel: 1,
+  services: (deps: BasicDeps & LongPollsDeps & CorruptMessagesDeps) => ({
+    polls: deps.listen(new LongPolls(deps)),
+    corruptMessages: new CorruptMessages(deps),
+  }),
+})

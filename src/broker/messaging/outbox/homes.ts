@@ -1,0 +1,74 @@
+/** Decides where a message belongs that the broker itself writes: a due timer or delay level, a committed transaction or a retry. */
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { popRetryTopics } from '../../../message/pop-retries.ts'
+import type { RecordDraft } from '../../../message/record.ts'
+import { isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
+import { type Topics, toReadableQueue } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { enclosed } from './envelope.ts'
+
+export interface MessageHomesDeps {
+  readonly queueHomes: {
+    /** The other group that must store the messages of this static queue. */
+    homeOf(topic: string, queueId: number): string | undefined
+  }
+  readonly placements: { homeOf(topic: string): string | undefined }
+  readonly topics: Pick<Topics, 'get'>
+  readonly leadership: Pick<Leadership, 'term'>
+}
+
+export class MessageHomes {
+  /** Set by the drain feature: the group that takes over an ordinary topic while this one is draining. */
+  successorOf: (topic: string) => string | undefined = () => undefined
+  /** Set by the mirror feature: the timer as which a message waits while its topic is closed. */
+  holdOf: (message: RecordDraft) => RecordDraft | undefined = () => undefined
+  readonly #deps: MessageHomesDeps
+
+  constructor(deps: MessageHomesDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * The record to store for `message`: the message itself, or an envelope for the group that must store it. Undefined if its topic
+   * has been deleted. The result must be proposed with a command and without an `await` in between, because a queue is sealed by
+   * changing its home and then proposing a command.
+   */
+  place(message: RecordDraft): RecordDraft | undefined {
+    if (isSendForbidden(message.topic)) return message
+    const held = this.holdOf(message)
+    if (held !== undefined) return held
+    const home = this.homeOf(message)
+    return home === undefined ? toReadableQueue(this.#deps.topics, message) : this.handTo(home, message)
+  }
+
+  /** The record that hands `message` to the group `target`, exactly once and after those that were proposed before it. */
+  handTo(target: string, message: RecordDraft): RecordDraft {
+    return enclosed(message, target, this.#deps.leadership.term)
+  }
+
+  /** The other group that must store `message`, if any. */
+  homeOf(message: RecordDraft): string | undefined {
+    const { topic, queueId } = message
+    if (!isRetryTopic(topic)) return this.#deps.queueHomes.homeOf(topic, queueId) ?? this.#deps.placements.homeOf(topic)
+    const popped = poppedTopic(message)
+    return popped === undefined ? undefined : this.homeOfRetries(popped)
+  }
+
+  /** The other group that must store the POP retries of `topic`: consumers pop them only where the topic has a queue. */
+  homeOfRetries(topic: string): string | undefined {
+    const { queueHomes, placements, topics } = this.#deps
+    const successor = this.successorOf(topic)
+    if (successor !== undefined) return successor
+    const queues = topics.get(topic)?.readQueueNums ?? 0
+    for (let queueId = 1; queueId < queues; queueId++)
+      if (queueHomes.homeOf(topic, queueId) === undefined) return undefined
+    return queueHomes.homeOf(topic, 0) ?? placements.homeOf(topic)
+  }
+}
+
+/** The topic from which a POP retry was popped. Undefined for any other message. */
+export function poppedTopic({ topic, properties }: Pick<RecordDraft, 'topic' | 'properties'>): string | undefined {
+  const group = findProperty(properties, PropertyName.ORIGIN_GROUP)
+  const prefix = group === undefined ? undefined : popRetryTopics('', group).find((one) => topic.startsWith(one))
+  return prefix === undefined ? undefined : topic.slice(prefix.length)
+}

@@ -1,0 +1,104 @@
+/** Stores the messages that another broker group hands over, in one entry with their position, so that each is stored once. */
+import { realDestination } from '../../../message/real-destination.ts'
+import type { Host, RecordDraft } from '../../../message/record.ts'
+import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { SlaveAcks } from '../../foundation/replication/slave-acks.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
+import { type MessageHomes, poppedTopic } from './homes.ts'
+import { OneProposalEach } from './one-proposal-each.ts'
+import type { outboxOperations } from './operations.ts'
+import { outboxCommands, type OutboxTable } from './table.ts'
+
+export interface InboxDeps {
+  readonly outboxTable: OutboxTable
+  readonly messageHomes: MessageHomes
+  /** A closed group is about to be removed. */
+  readonly drainTable: { readonly isClosed: boolean }
+  readonly topics: Pick<Topics, 'has'>
+  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  /** Present on a SYNC_MASTER. */
+  readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
+  readonly machine: { readonly appliedIndex: number }
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly identity: { readonly storeHost: Host }
+}
+
+export class Inbox {
+  /** The messages that this node has stored or passed on since it started. */
+  receivedCount = 0
+  readonly #deps: InboxDeps
+  readonly #proposals: OneProposalEach
+
+  constructor(deps: InboxDeps) {
+    this.#deps = deps
+    this.#proposals = new OneProposalEach(deps.leadership)
+  }
+
+  async receive(request: RequestOf<typeof outboxOperations.receiveHandOver>): Promise<{ accepted: number }> {
+    const { outboxTable, messageHomes, leadership, proposals, stats, identity } = this.#deps
+    const source = `${request.brokerName} ${request.logId}`
+    const envelopes = envelopesOf(request.body)
+    const isNew = ({ position }: Envelope): boolean => isAfter(position, outboxTable.received(source))
+    await this.#createRetryTopics(envelopes.filter(isNew))
+
+    if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+    if (this.#proposals.isPending(source))
+      throw brokerError('BROKER_BUSY', `earlier messages of ${request.brokerName} are waiting for the log`)
+    const rerouted = new Set(request.rerouted)
+    // While a queue changes hands, each side takes the other for its home. Returning a message would let later ones overtake it.
+    const mustWait = ({ message, position }: Envelope): boolean =>
+      this.#deps.drainTable.isClosed ||
+      (messageHomes.homeOf(message) === request.brokerName && !rerouted.has(position[1]))
+    const waiting = envelopes.findIndex((one) => isNew(one) && mustWait(one))
+    const accepted = waiting < 0 ? envelopes : envelopes.slice(0, waiting)
+    const added = accepted.filter(isNew)
+    const last = added.at(-1)
+    if (last !== undefined) {
+      // Offsets in the log of the source mean nothing here.
+      const own = { storeHost: identity.storeHost, preparedTransactionOffset: 0 }
+      const drafts = added.flatMap(({ message }) => messageHomes.place({ ...message, ...own }) ?? [])
+      const store = (): Promise<unknown> =>
+        proposals.commandWithRecords(outboxCommands.received(source, last.position), drafts)
+      await this.#proposals.run(source, () => !isNew(last), store)
+      stats.delivered(drafts)
+      this.receivedCount += added.length
+    }
+    await this.#awaitSlaves()
+    return { accepted: accepted.length }
+  }
+
+  /** A retry topic exists only in the groups in which a message has failed. */
+  async #createRetryTopics(envelopes: readonly Envelope[]): Promise<void> {
+    const { autoCreate, topics, messageHomes } = this.#deps
+    const queueCounts = new Map<string, number>()
+    for (const { message } of envelopes) {
+      const { topic, queueId } = destinationOf(message)
+      if (!isRetryTopic(topic) || messageHomes.homeOf(message) !== undefined) continue
+      const popped = poppedTopic(message)
+      if (popped === undefined || topics.has(popped))
+        queueCounts.set(topic, Math.max(queueId + 1, queueCounts.get(topic) ?? 0))
+    }
+    for (const [topic, count] of queueCounts) await autoCreate.topicWithQueues(topic, count, BROKER_OWNER)
+  }
+
+  /** The source discards its copy after the response, so a SYNC_MASTER must first have a second one. */
+  async #awaitSlaves(): Promise<void> {
+    const { slaveAcks, machine } = this.#deps
+    if (slaveAcks === undefined) return
+    const result = await new Promise((resolve) => slaveAcks.confirm(machine.appliedIndex, resolve))
+    if (result !== 'replicated') throw brokerError('BROKER_BUSY', 'no slave has replicated the messages')
+  }
+}
+
+const destinationOf = (message: RecordDraft): Pick<RecordDraft, 'topic' | 'queueId'> =>
+  (message.topic === SystemTopic.timer ? realDestination(message) : undefined) ?? message

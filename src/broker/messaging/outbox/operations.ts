@@ -1,0 +1,25 @@
+/** How one broker group hands messages to another. */
+import { arrayOf, isCount, shape } from '../../../lib/guards.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, operation } from '../../foundation/api/operation.ts'
+import { noPermissions } from '../../foundation/api/permissions.ts'
+
+export const outboxOperations = defineOperations({
+  /**
+   * Stores consecutive records of the outbox of `brokerName`, except those that are already stored. `accepted` counts the leading
+   * records that the sender may forget. `rerouted` lists the queueOffsets of those that the sender would now send elsewhere.
+   */
+  receiveHandOver: operation({
+    request: shape({
+      brokerName: field.name,
+      /** A restored or recreated group has a new one, and its positions start again. */
+      logId: field.name,
+      rerouted: arrayOf(isCount, field.LIST_LENGTH_MAX),
+      body: field.payload,
+    }),
+    result: shape({ accepted: isCount }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+})

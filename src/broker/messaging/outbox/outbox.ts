@@ -1,0 +1,188 @@
+/**
+ * Ships the outbox of each other broker group. Runs on the leader, which sends only committed messages, one batch at a time, and
+ * forgets them once the target has stored them. A batch is repeated after any failure; the target recognizes it (`inbox.ts`).
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { recordOffset } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type Envelope, envelopesOf, outboxTopic, targetOf } from './envelope.ts'
+import type { MessageHomes } from './homes.ts'
+import { OneProposalEach } from './one-proposal-each.ts'
+import { outboxOperations } from './operations.ts'
+import { outboxCommands, type OutboxTable } from './table.ts'
+
+export interface OutboxDeps {
+  readonly outboxTable: OutboxTable
+  readonly messageHomes: MessageHomes
+  readonly store: Pick<MessageStore, 'queueBounds' | 'topics'>
+  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly brokerGroups: Pick<BrokerGroups, 'get'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  /** `clusterId` identifies this group's log. */
+  readonly replica: { readonly clusterId: string | null }
+  readonly identity: { readonly brokerName: string }
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export interface OutboxBacklog {
+  readonly target: string
+  readonly messages: number
+  /** Why the last attempt failed. */
+  readonly error: string | undefined
+}
+
+interface Lane {
+  isBusy: boolean
+  /** After a failure, only the timer starts the next attempt. */
+  error: string | undefined
+}
+
+const RETRY_MS = 200
+const BATCH_MESSAGES = 1_024
+const BATCH_BYTES = 512 * 1024
+
+export class Outbox {
+  /** The messages that this node has shipped since it started. */
+  shippedCount = 0
+  readonly #deps: OutboxDeps
+  readonly #warnings: RateLimitedLogger
+  /** By target. Complete while this node is a ready leader. */
+  readonly #lanes = new Map<string, Lane>()
+  readonly #takeBacks: OneProposalEach
+  #timer: Timer | undefined
+  #isClosed = false
+
+  constructor(deps: OutboxDeps) {
+    this.#deps = deps
+    this.#takeBacks = new OneProposalEach(deps.leadership)
+    this.#warnings = new RateLimitedLogger(deps)
+  }
+
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady) for (const topic of this.#deps.store.topics()) this.arrived(topic)
+  }
+
+  arrived(topic: string): void {
+    const target = targetOf(topic)
+    if (target === undefined || this.#isClosed) return
+    const lane = this.#lanes.get(target) ?? { isBusy: false, error: undefined }
+    this.#lanes.set(target, lane)
+    this.#timer ??= this.#deps.clock.every(RETRY_MS, () => this.#lanes.forEach((one, name) => this.#wake(name, one)))
+    if (lane.error === undefined) this.#wake(target, lane)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#timer?.cancel()
+  }
+
+  /** The number of committed messages that `target` has yet to confirm. */
+  backlogOf(target: string): number {
+    const { from, end } = this.#range(target)
+    return end - from
+  }
+
+  /** One for each group that has ever had an outbox here. Only a ready leader knows all of them. */
+  backlogs(): OutboxBacklog[] {
+    return [...this.#lanes].map(([target, { error }]) => ({ target, messages: this.backlogOf(target), error }))
+  }
+
+  /** Returns a function that tells whether the messages that are committed now have been shipped. */
+  watchShipping(): () => boolean {
+    const ends = [...this.#lanes.keys()].map((target) => ({ target, end: this.#range(target).end }))
+    return () => ends.every(({ target, end }) => this.#range(target).from >= end)
+  }
+
+  /** The lowest CommitLog offset that retention must keep, or Infinity. Rewriting the messages would change their positions. */
+  async pinnedOffset(): Promise<number> {
+    let lowest = Infinity
+    for (const target of this.#lanes.keys()) {
+      for (let { from, end } = this.#range(target); from < end; ) {
+        const { slices, nextQueueOffset } = await this.#read(target, from, 1)
+        if (slices[0] !== undefined) lowest = Math.min(lowest, recordOffset(slices[0], 0))
+        from = slices.length > 0 || nextQueueOffset <= from ? end : nextQueueOffset
+      }
+    }
+    return lowest
+  }
+
+  #range(target: string): { readonly from: number; readonly end: number } {
+    const { min, max } = this.#deps.store.queueBounds(outboxTopic(target), 0) ?? { min: 0, max: 0 }
+    return { from: Math.min(max, Math.max(min, this.#deps.outboxTable.shipped(target))), end: max }
+  }
+
+  #read(target: string, queueOffset: number, maxCount: number): ReturnType<CorruptMessages['pull']> {
+    const position = { topic: outboxTopic(target), queueId: 0, queueOffset }
+    return this.#deps.corruptMessages.pull({ ...position, maxCount, maxBytes: BATCH_BYTES })
+  }
+
+  #wake(target: string, lane: Lane): void {
+    if (lane.isBusy || !this.#deps.leadership.isReady || this.backlogOf(target) === 0) return
+    lane.isBusy = true
+    void this.#shipAll(target, lane).finally(() => (lane.isBusy = false))
+  }
+
+  async #shipAll(target: string, lane: Lane): Promise<void> {
+    try {
+      while (!this.#isClosed && this.#deps.leadership.isReady && this.backlogOf(target) > 0) {
+        lane.error = await this.#ship(target)
+        if (lane.error !== undefined) return
+      }
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      lane.error = errorMessage(error)
+      if (this.#deps.leadership.isReady && !this.#isClosed)
+        this.#warnings.warn({ target, reason: lane.error }, 'cannot hand messages to another broker group; will retry')
+    }
+  }
+
+  /** Ships one batch. Resolves with the reason if the rest must wait. */
+  async #ship(target: string): Promise<string | undefined> {
+    const { messageHomes, otherGroups, proposals, identity, replica } = this.#deps
+    const { from } = this.#range(target)
+    const { slices, nextQueueOffset } = await this.#read(target, from, BATCH_MESSAGES)
+    const body = Buffer.concat(slices)
+    const envelopes = envelopesOf(body)
+    if (envelopes.length > 0 && this.#deps.brokerGroups.get(target)?.state === 'removed')
+      return this.#takeBack(target, envelopes)
+    const rerouted = envelopes.flatMap(({ message, position }) =>
+      messageHomes.homeOf(message) === target ? [] : [position[1]],
+    )
+    const request = { brokerName: identity.brokerName, logId: replica.clusterId ?? '', rerouted, body }
+    const { accepted } =
+      envelopes.length === 0
+        ? { accepted: 0 }
+        : await otherGroups.call(target, outboxOperations.receiveHandOver, request)
+    const next = envelopes[accepted]?.position[1] ?? nextQueueOffset
+    if (next > from) await proposals.command(outboxCommands.shipped(target, next))
+    this.shippedCount += accepted
+    return next > from && accepted === envelopes.length ? undefined : `${target} does not accept the next message yet`
+  }
+
+  /** Stores the messages for a removed group where they belong now. */
+  async #takeBack(target: string, envelopes: readonly Envelope[]): Promise<string | undefined> {
+    const { messageHomes, proposals, outboxTable, leadership } = this.#deps
+    const pending = envelopes.filter(({ position }) => position[1] >= outboxTable.shipped(target))
+    const homeless = pending.findIndex(({ message }) => messageHomes.homeOf(message) === target)
+    const taken = homeless < 0 ? pending : pending.slice(0, homeless)
+    const last = taken.at(-1)
+    if (last === undefined) return `${target} was removed, and one of its queues has no new home`
+    if (!leadership.isReady || this.#takeBacks.isPending(target)) return 'earlier messages are waiting for the log'
+    const next = last.position[1] + 1
+    const drafts = taken.flatMap(({ message }) => messageHomes.place(message) ?? [])
+    const store = (): Promise<unknown> => proposals.commandWithRecords(outboxCommands.shipped(target, next), drafts)
+    await this.#takeBacks.run(target, () => outboxTable.shipped(target) >= next, store)
+    return undefined
+  }
+}

@@ -1,0 +1,396 @@
+/**
+ * Replicated table of popped, unacknowledged messages; it replaces RocketMQ's revive topic. A row is a checkpoint: the
+ * messages that one pop took from one queue. A group's pop position is its committed offset (`consumer-offsets.ts`),
+ * which advances in the same entry.
+ *
+ * | change | arguments | effect; result |
+ * | --- | --- | --- |
+ * | `pop` | queue, popTime, invisible, from, next, offsets, uncounted | if the offset is `from`, sets it to `next` and adds a checkpoint; success |
+ * | `ack` | checkpoint, offsets | removes the messages |
+ * | `move` | checkpoint, offset, popTime, invisible, uncounted | moves the message to a new checkpoint; whether it was pending |
+ * | `orderPop` | queue, popTime, invisible, from, offsets, attempt, holder | sets the ordered checkpoint; earlier delivery counts |
+ * | `orderAck` | queue, popTime, offset | acknowledges, and commits the first unacknowledged offset |
+ * | `orderMove` | queue, popTime, offset, visible at, uncounted, renewal | changes when the message becomes visible |
+ * | `orderConfirm` | queue, popTime | records that the holder has received the messages |
+ * | `orderRelease` | queue, popTime, holder id, time | unblocks the queue, if that id still stands for the messages |
+ * | `orderDrop` | key | unblocks the queue; its unacknowledged messages are delivered again |
+ *
+ * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of
+ * `[checkpoint, offsets]`; the same entry carries the redelivered records.
+ */
+import { assert, present } from '../../../lib/assert.ts'
+import type { Command, IsQueueClosed, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { listOf, numbersOf } from './lists.ts'
+import { OrderedPops } from './ordered-pops.ts'
+import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type Growth, NO_GROWTH, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
+
+/** Read-only view of a checkpoint. `pending` holds the unacknowledged queue offsets. */
+export interface Checkpoint extends PopQueue {
+  readonly key: string
+  /** The first queue offset at creation; part of the key. */
+  readonly start: number
+  readonly popTimeMs: number
+  readonly invisibleMs: number
+  /** Its redelivery does not increment `reconsumeTimes`. */
+  readonly isUncounted: boolean
+  readonly pending: ReadonlySet<number>
+}
+
+export interface PopCheckpointsDeps {
+  /** Reads and writes the group's committed offset as part of the entry being applied. */
+  readonly offsetOf: (queue: PopQueue) => number | undefined
+  readonly commit: (queue: PopQueue, queueOffset: number) => void
+  /** A pop of a closed queue fails, because the queue's next home would not know about it. */
+  readonly isQueueClosed: IsQueueClosed
+  /** How many bytes `commit` would add to the offsets. */
+  readonly offsetGrowth: (queue: PopQueue) => number
+}
+
+export type PopChange = readonly unknown[]
+
+const TABLE = 'popCheckpoints'
+
+/** `key.length` counts the topic and group names, which a row holds in its fields as well as in its key. */
+const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
+
+interface Row extends Checkpoint {
+  readonly pending: Set<number>
+}
+
+/** The checkpoints of one queue. */
+interface InFlight {
+  readonly rows: Set<Row>
+  /** Number of unacknowledged messages. */
+  pending: number
+}
+
+export class PopCheckpoints implements ReplicatedTable {
+  readonly name = TABLE
+  readonly ordered: OrderedPops
+  readonly budget: TableBudget
+  readonly #deps: PopCheckpointsDeps
+  readonly #rows = new TableRows<Row>({
+    name: 'popCheckpoints',
+    bytes: ({ pending }, key) => checkpointBytes(key, pending.size),
+  })
+  readonly #indexes = {
+    topic: this.#rows.indexBy(({ topic }) => topic, 'topic'),
+    group: this.#rows.indexBy(({ group }) => group, 'group'),
+  }
+  readonly #queues = new Map<string, InFlight>()
+
+  constructor(deps: PopCheckpointsDeps) {
+    this.#deps = deps
+    this.ordered = new OrderedPops(deps)
+    this.#rows.drop = (key) => {
+      const row = this.#rows.get(key)
+      if (row !== undefined) this.#delete(row)
+    }
+    this.budget = {
+      parts: [this.#rows, this.ordered.part],
+      growth: (op, [changes]) =>
+        op === 'apply' ? totalGrowth(listOf(changes).map((change) => this.#growth(listOf(change)))) : NO_GROWTH,
+    }
+  }
+
+  get(key: string): Checkpoint | undefined {
+    return this.#rows.get(key)
+  }
+
+  /**
+   * The checkpoint to which a message was moved after `popTimeMs`, if it is still pending. Scans the queue's
+   * checkpoints.
+   */
+  movedTo(queue: PopQueue, offset: number, popTimeMs: number): Checkpoint | undefined {
+    for (const row of this.#queues.get(queueKey(queue))?.rows ?? []) {
+      if (row.start === offset && row.popTimeMs > popTimeMs && row.pending.has(offset)) return row
+    }
+    return undefined
+  }
+
+  /** When the message was popped, in order or not, if it is unacknowledged. Scans the queue's checkpoints. */
+  popTimeOf(queue: PopQueue, offset: number): number | undefined {
+    for (const row of this.#queues.get(queueKey(queue))?.rows ?? []) if (row.pending.has(offset)) return row.popTimeMs
+    return this.ordered.popTimeOf(queue, offset)
+  }
+
+  all(): Iterable<Checkpoint> {
+    return this.#rows.values()
+  }
+
+  /** Number of popped, unacknowledged messages in the queue. */
+  inFlight(queue: PopQueue): number {
+    return this.#queues.get(queueKey(queue))?.pending ?? 0
+  }
+
+  /** The unacknowledged queue offsets, in no particular order. */
+  *pendingOf(queue: PopQueue): Generator<number> {
+    for (const { pending } of this.#queues.get(queueKey(queue))?.rows ?? []) yield* pending
+  }
+
+  /** The lowest unacknowledged queue offset, if any. */
+  firstInFlight(queue: PopQueue): number | undefined {
+    let first: number | undefined
+    for (const { pending } of this.#queues.get(queueKey(queue))?.rows ?? []) {
+      // The set is in ascending order.
+      const [offset = Infinity] = pending
+      if (offset < (first ?? Infinity)) first = offset
+    }
+    return first
+  }
+
+  apply(op: string, args: readonly unknown[]): unknown {
+    const list = listOf(args[0])
+    if (op === 'apply') return list.map((change) => this.#change(change))
+    if (op === 'revive') {
+      for (const end of list) {
+        const [key, offsets] = listOf(end)
+        this.#acknowledge(String(key), numbersOf(offsets))
+      }
+      return undefined
+    }
+    return unknownOperation(TABLE, op)
+  }
+
+  forgetTopic(topic: string): void {
+    this.#forget('topic', topic)
+  }
+
+  /**
+   * If the offsets are kept, so are the checkpoints: unacknowledged messages lie before the offsets and would not be redelivered.
+   */
+  forgetGroup(group: string, withOffsets: boolean): void {
+    if (withOffsets) this.#forget('group', group)
+  }
+
+  /** The checkpoints of all groups in a queue. */
+  ofQueue({ topic, queueId }: Omit<PopQueue, 'group'>): Checkpoint[] {
+    return this.#rowsOf(topic, queueId)
+  }
+
+  /** Adds a checkpoint that comes with its queue from another broker group. */
+  restore(
+    { topic, group, queueId }: PopQueue,
+    moved: Pick<Checkpoint, 'start' | 'popTimeMs' | 'invisibleMs' | 'isUncounted'> & {
+      readonly offsets: readonly number[]
+    },
+  ): void {
+    const { start, popTimeMs, invisibleMs, isUncounted, offsets } = moved
+    const key = checkpointKey({ topic, group, queueId }, start, popTimeMs)
+    if (this.#rows.has(key) || offsets.length === 0) return
+    this.#add({ topic, group, queueId, key, start, popTimeMs, invisibleMs, isUncounted, pending: new Set(offsets) })
+  }
+
+  forgetQueue(queue: Omit<PopQueue, 'group'>): void {
+    for (const row of this.#rowsOf(queue.topic, queue.queueId)) this.#delete(row)
+    this.ordered.forgetQueue(queue)
+  }
+
+  #rowsOf(topic: string, queueId: number): Row[] {
+    const rows = this.#indexes.topic.get(topic).flatMap((key) => this.#rows.get(key) ?? [])
+    return rows.filter((row) => row.queueId === queueId)
+  }
+
+  offsetReset(queue: PopQueue): void {
+    this.ordered.onOffsetReset(queue)
+  }
+
+  #forget(kind: 'topic' | 'group', name: string): void {
+    for (const key of this.#indexes[kind].get(name)) this.#delete(present(this.#rows.get(key), 'an indexed checkpoint'))
+    this.ordered.forget(kind, name)
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return new Map([...this.#rows.takeChanges(encode), ...this.ordered.takeChanges()])
+  }
+
+  *rows(): Generator<readonly [key: string, value: unknown]> {
+    // Keys of ordered rows start with a character that sorts after every valid name character.
+    yield* this.#rows.sorted(encode)
+    yield* this.ordered.rows()
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    const all = [...rows]
+    this.ordered.load(all.filter(([key]) => OrderedPops.isOrderedKey(key)))
+    this.#rows.load(
+      all.filter(([key]) => !OrderedPops.isOrderedKey(key)),
+      (value, key) => decode(key, value),
+    )
+    this.#queues.clear()
+    for (const row of this.#rows.values()) this.#index(row)
+  }
+
+  #growth([kind, ...args]: readonly unknown[]): Growth {
+    if (kind === 'move') {
+      // Moving the last message replaces the checkpoint, so a consumer can always renew a single message.
+      const row = this.#rows.get(String(args[0]))
+      if (row === undefined || row.pending.size === 1) return NO_GROWTH
+      return { popCheckpoints: TableRows.bytesOfNew(row.key, checkpointBytes(row.key, 1)) }
+    }
+    if (kind !== 'pop' && kind !== 'orderPop') return NO_GROWTH
+    const queue = { topic: String(args[0]), group: String(args[1]), queueId: Number(args[2]) }
+    const offsets = this.#deps.offsetGrowth(queue)
+    if (kind === 'orderPop')
+      return {
+        offsets,
+        orderedPops: this.ordered.growth(queue, listOf(args[6]).length, String(args[7]), args[8] !== undefined),
+      }
+    const taken = listOf(args[7])
+    const key = checkpointKey(queue, Number(taken[0]), Number(args[3]))
+    return {
+      offsets,
+      popCheckpoints: taken.length === 0 ? 0 : TableRows.bytesOfNew(key, checkpointBytes(key, taken.length)),
+    }
+  }
+
+  #change(change: unknown): unknown {
+    const [kind, ...args] = listOf(change)
+    switch (kind) {
+      case 'pop':
+        return this.#pop(args)
+      case 'ack':
+        this.#acknowledge(String(args[0]), numbersOf(args[1]))
+        return true
+      case 'move':
+        return this.#move(args)
+      default:
+        return this.ordered.change(String(kind), args)
+    }
+  }
+
+  #pop([topic, group, ...rest]: readonly unknown[]): boolean {
+    const [queueId, popTimeMs, invisibleMs, from, next] = numbersOf(rest.slice(0, 5))
+    const offsets = numbersOf(rest[5])
+    const queue = { topic: String(topic), group: String(group), queueId: queueId ?? 0 }
+    if (this.#deps.isQueueClosed(queue.topic, queue.queueId)) return false
+    if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
+    const start = offsets[0]
+    if (start !== undefined) {
+      const key = checkpointKey(queue, start, popTimeMs ?? 0)
+      if (this.#rows.has(key)) return false
+      // A spread would give every row a hidden class of its own.
+      this.#add({
+        topic: queue.topic,
+        group: queue.group,
+        queueId: queue.queueId,
+        key,
+        start,
+        popTimeMs: popTimeMs ?? 0,
+        invisibleMs: invisibleMs ?? 0,
+        isUncounted: rest[6] === 1,
+        pending: new Set(offsets),
+      })
+    }
+    this.#deps.commit(queue, next ?? 0)
+    return true
+  }
+
+  #move([key, ...rest]: readonly unknown[]): boolean {
+    const [offset = 0, popTimeMs = 0, invisibleMs = 0, uncounted] = numbersOf(rest)
+    const row = this.#rows.get(String(key))
+    if (row?.pending.has(offset) !== true) return false
+    this.#acknowledge(row.key, [offset])
+    const { topic, group, queueId } = row
+    const moved = checkpointKey(row, offset, popTimeMs)
+    const [pending, isUncounted] = [new Set([offset]), uncounted === 1]
+    this.#add({ topic, group, queueId, key: moved, start: offset, popTimeMs, invisibleMs, isUncounted, pending })
+    return true
+  }
+
+  #acknowledge(key: string, offsets: readonly number[]): void {
+    const row = this.#rows.get(key)
+    if (row === undefined) return
+    const inFlight = this.#queues.get(queueKey(row))
+    assert(inFlight !== undefined, 'every checkpoint is indexed by its queue')
+    let count = 0
+    for (const offset of offsets) if (row.pending.delete(offset)) count++
+    inFlight.pending -= count
+    if (row.pending.size === 0) this.#delete(row)
+    else if (count > 0) this.#rows.touch(key)
+  }
+
+  #add(row: Row): void {
+    this.#rows.set(row.key, row)
+    this.#index(row)
+  }
+
+  #index(row: Row): void {
+    const key = queueKey(row)
+    let inFlight = this.#queues.get(key)
+    if (inFlight === undefined) this.#queues.set(key, (inFlight = { rows: new Set(), pending: 0 }))
+    inFlight.rows.add(row)
+    inFlight.pending += row.pending.size
+  }
+
+  #delete(row: Row): void {
+    this.#rows.delete(row.key)
+    const key = queueKey(row)
+    const inFlight = this.#queues.get(key)
+    if (inFlight === undefined) return
+    inFlight.rows.delete(row)
+    inFlight.pending -= row.pending.size
+    if (inFlight.rows.size === 0) this.#queues.delete(key)
+  }
+}
+
+export const popCommands = {
+  apply: (changes: readonly PopChange[]): Command => ({ table: TABLE, op: 'apply', args: [changes] }),
+  revive: (ends: readonly (readonly [key: string, offsets: readonly number[]])[]): Command => ({
+    table: TABLE,
+    op: 'revive',
+    args: [ends],
+  }),
+}
+
+export const popChanges = {
+  pop: (
+    { topic, group, queueId }: PopQueue,
+    taken: {
+      readonly popTimeMs: number
+      readonly invisibleMs: number
+      readonly from: number | undefined
+      readonly next: number
+      readonly offsets: readonly number[]
+      readonly isUncounted?: boolean | undefined
+    },
+  ): PopChange => {
+    const { popTimeMs, invisibleMs, from, next, offsets, isUncounted } = taken
+    const change = ['pop', topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, next, offsets]
+    return isUncounted === true ? [...change, 1] : change
+  },
+  ack: (key: string, offsets: readonly number[]): PopChange => ['ack', key, offsets],
+  move: (key: string, offset: number, popTimeMs: number, invisibleMs: number, isUncounted: boolean): PopChange => [
+    'move',
+    key,
+    offset,
+    popTimeMs,
+    invisibleMs,
+    Number(isUncounted),
+  ],
+}
+
+export function checkpointKey(queue: PopQueue, start: number, popTimeMs: number): string {
+  return `${queueKey(queue)}@${start}@${popTimeMs}`
+}
+
+/** Offsets are delta-encoded to keep the numbers small. */
+function encode({ invisibleMs, isUncounted, pending }: Row): unknown {
+  const sorted = [...pending].sort((a, b) => a - b)
+  return [invisibleMs, Number(isUncounted), ...sorted.map((offset, at) => offset - (sorted[at - 1] ?? 0))]
+}
+
+function decode(key: string, value: unknown): Row {
+  const [topic = '', group = '', queueId, start, popTimeMs] = key.split('@')
+  const [invisibleMs = 0, uncounted, ...deltas] = numbersOf(value)
+  const pending = new Set<number>()
+  let last = 0
+  for (const delta of deltas) {
+    last += delta
+    pending.add(last)
+  }
+  const position = { topic, group, queueId: Number(queueId), start: Number(start) }
+  return { key, ...position, popTimeMs: Number(popTimeMs), invisibleMs, isUncounted: uncounted === 1, pending }
+}

@@ -1,0 +1,97 @@
+/** POP consumers: checkpoints, acknowledgements and redelivery. */
+import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { Claims } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type AckDeps, ackHandlers } from './ack.ts'
+import { AcksInFlight } from './acks-in-flight.ts'
+import { BlockedQueues, type BlockedQueuesDeps } from './blocked-queues.ts'
+import { PopProposer } from './checkpoint-proposer.ts'
+import { popChanges, popCommands, PopCheckpoints } from './checkpoints.ts'
+import { popHandlers, type PopHandlersDeps } from './handlers.ts'
+import { popOperations } from './operations.ts'
+import { orderChanges } from './ordered-pops.ts'
+import { PopRetention, type PopRetentionDeps } from './pop-retention.ts'
+import { Pops, type PopsDeps } from './pops.ts'
+import { PopRevival, type PopRevivalDeps } from './revival.ts'
+import { type Keeper, orderedHoldings, PopHolders, type PopHoldersDeps } from './holders.ts'
+
+type PopDeps = BasicDeps &
+  PopRetentionDeps &
+  Omit<PopsDeps & PopRevivalDeps & BlockedQueuesDeps & PopHoldersDeps, 'proposer' | 'claims' | 'acks' | 'ordered'> & {
+    readonly polls: PopHandlersDeps['polls']
+    readonly leadership: Pick<Leadership, 'term'>
+    readonly closedTopics: Pick<TableDeps, 'isFenced'>
+  }
+
+const PENDING_CHANGES_MAX = 100_000
+const CHANGES_PER_ENTRY = 1_000
+
+/** A standby takes over the checkpoints of a fenced topic, so waiting pops get nothing from it, and nothing is redelivered. */
+const closingFenced = (deps: PopDeps): PopDeps => ({
+  ...deps,
+  isQueueClosed: (topic, queueId) => deps.isQueueClosed(topic, queueId) || deps.closedTopics.isFenced(topic),
+})
+
+export const popFeature = defineFeature({
+  featureLevel: 1,
+  operations: popOperations,
+  tables: ({ offsets, isQueueClosed, isFenced }: TableDeps & { readonly offsets: ConsumerOffsets }) => ({
+    checkpoints: new PopCheckpoints({
+      isQueueClosed: (topic, queueId) => isQueueClosed(topic, queueId) || isFenced(topic),
+      offsetOf: ({ topic, group, queueId }) => offsets.get(topic, group, queueId),
+      commit: (queue, queueOffset) => offsets.move(queue, queueOffset),
+      offsetGrowth: ({ topic, group, queueId }) => offsets.growth(topic, group, [queueId]),
+    }),
+  }),
+  services(given: PopDeps) {
+    const deps = closingFenced(given)
+    const { checkpoints, leadership, listen } = deps
+    const acks = new AcksInFlight()
+    const proposer = new PopProposer({
+      ...deps,
+      command: popCommands.apply,
+      maxPending: PENDING_CHANGES_MAX,
+      changesPerEntry: CHANGES_PER_ENTRY,
+    })
+    const pops = new Pops({ ...deps, proposer, claims: new Claims(leadership) })
+    listen(new PopRevival({ ...deps, acks, claims: new Claims(leadership) }))
+    listen(new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer }))
+    // Lite topics add theirs.
+    const popHolders: Keeper[] = [
+      listen(new PopHolders(deps, orderedHoldings(checkpoints.ordered, proposer, deps.polls))),
+    ]
+    return { acks, proposer, pops, popHolders, popRetention: new PopRetention(given) }
+  },
+  handlers: (deps: PopHandlersDeps & AckDeps & { readonly popHolders: readonly Keeper[] }) => ({
+    ...popHandlers(deps),
+    ...ackHandlers(deps),
+    async keepOrderedPops({ alive, received }) {
+      await Promise.all(deps.popHolders.map((holders) => holders.keep(alive, received)))
+    },
+  }),
+  *remains({ checkpoints, isQueueClosed }: PopDeps) {
+    const counts = new Map<string, number>()
+    for (const { topic, group, queueId, pending } of checkpoints.all()) {
+      // A cancelled move leaves a copy of the checkpoints at its target. A queue that is still leaving is reported as such.
+      if (isQueueClosed(topic, queueId)) continue
+      const name = `${topic} by ${group}`
+      counts.set(name, pending.size + (counts.get(name) ?? 0))
+    }
+    // Those of an ordered pop lie after the group's offset, and count as unread.
+    for (const [name, count] of counts) yield { kind: 'unacknowledged messages', name, count }
+  },
+  budgets: {
+    popCheckpoints: {
+      size: 3 / 4,
+      remedy: 'acknowledge popped messages',
+      deleteRow: (key, { proposer, checkpoints }) =>
+        proposer.propose(popChanges.ack(key, [...(checkpoints.get(key)?.pending ?? [])])),
+    },
+    orderedPops: {
+      size: 3 / 4,
+      remedy: 'acknowledge popped messages',
+      deleteRow: (key, { proposer }) => proposer.propose(orderChanges.drop(key)),
+    },
+  },
+})

@@ -1,0 +1,329 @@
+/** Pop, peek and long polling (RocketMQ PopMessageProcessor, PeekMessageProcessor, NotificationProcessor). */
+import type { Clock } from '../../../lib/clock.ts'
+import { POP_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
+import { popRetryTopics } from '../../../message/pop-retries.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { fail } from '../../foundation/api/broker-api.ts'
+import { type RequestContext, pollDeadline } from '../../foundation/api/context.ts'
+import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
+import type { PopResult, PopRequest } from '../../foundation/api/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { IsQueueClosed } from '../../foundation/common/ports.ts'
+import { FilterCache } from '../consume/filter-cache.ts'
+import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
+import type { GroupReader } from '../script-filters/group-reader.ts'
+import type { PullOffsets } from '../consume/pull-offsets.ts'
+import type { PullResets } from '../consume/pull-resets.ts'
+import { ownRetries } from '../consume/retry-topics.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type Subscription, parseSubscription } from '../../foundation/sessions/subscription.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { checkPopAccess } from './access.ts'
+import { checkInvisibleTime } from './ack.ts'
+import type { PopHandlers } from './operations.ts'
+import type { PopQueue } from './pop-queue.ts'
+import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
+import { ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
+import { WaitingConsumers, type WaitingPop } from './waiting-consumers.ts'
+
+export interface PopHandlersDeps {
+  readonly topics: Topics
+  readonly groups: Pick<SubscriptionGroups, 'has'>
+  readonly autoCreate: AutoCreate
+  readonly offsets: ConsumerOffsets
+  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
+  readonly pops: Pops
+  readonly isQueueClosed: IsQueueClosed
+  readonly polls: LongPolls
+  readonly deliveryThrottle: DeliveryThrottle
+  readonly pullOffsets: Pick<PullOffsets, 'record'>
+  readonly resets: Pick<PullResets, 'onPop'>
+  readonly store: Pick<MessageStore, 'queueBounds'>
+  readonly reader: Pick<GroupReader, 'pull'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
+  readonly identity: BrokerIdentity
+  readonly clock: Clock
+  readonly options: { readonly brokerPermission: number; readonly maxTransferBytesOnMessageInMemory: number }
+}
+
+/** Immediate retries of a pop that reads messages but finds none to deliver. */
+const ROUNDS_MAX = 8
+/** RocketMQ popPollingSize. */
+const GROUP_POLLS_MAX = 1_024
+
+interface PendingPop {
+  readonly selection: Selection
+  readonly context: RequestContext
+  readonly filter: PopRequest['filter']
+  readonly deadlineMs: number
+  readonly waiting: WaitingPop
+  readonly done: Callback<PopResult>
+}
+
+export function popHandlers(deps: PopHandlersDeps) {
+  const { topics, offsets, pops, polls, deliveryThrottle, store, identity, clock, options } = deps
+  const filters = new FilterCache()
+  const consumers = new WaitingConsumers()
+
+  return {
+    pop(request, context, done) {
+      const { invisibleMs, waitMs = 0, initMode = 'min' } = request
+      const extended = request.ordered === true ? undefined : request.extendedMaxCount
+      const maxCount = extended ?? request.maxCount
+      const limit = extended === undefined ? STOCK_POP_MESSAGES_MAX : POP_MESSAGES_MAX
+      if (maxCount > limit || maxCount < 1) {
+        throw brokerError(
+          'BROKER_INVALID_PARAMETER',
+          `the broker[${identity.ip}] pop message's num is greater than ${limit}`,
+        )
+      }
+      checkInvisibleTime(invisibleMs, 1)
+      checkPopAccess(deps, request)
+      const { tagsCodes, filter } = parseFilter(request)
+      createGroup(request.group, context)
+      const selection = {
+        ...unfiltered(request, context),
+        maxCount,
+        invisibleMs,
+        initMode,
+        tagsCodes,
+        accept: filter?.accepts,
+        // The gateway reports its holders to the group that it has called.
+        holder: context.principal.isPassedOn === true ? undefined : request.holder,
+      }
+      const waiting = consumers.add(request, context.session, maxCount)
+      attempt(
+        {
+          selection,
+          context,
+          filter: request.filter,
+          deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()),
+          waiting,
+          done,
+        },
+        waitMs > 0,
+        0,
+      )
+      return DEFERRED
+    },
+
+    waitForMessages(request, context, done) {
+      checkPopAccess(deps, request)
+      parseFilter(request)
+      createGroup(request.group, context)
+      const selection = unfiltered(request, context)
+      const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
+      const poll = (mayWait: boolean): void => {
+        const isAvailable = pops.hasAvailable(selection)
+        const delayMs = isAvailable ? deliveryThrottle.delay(selection.group) : 0
+        const hasMessages = isAvailable && delayMs === 0
+        const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
+        if (
+          shouldWait &&
+          hold(
+            {
+              deadlineMs,
+              ...awaitedQueues(selection),
+              retryAtMs: delayMs > 0 ? clock.monotonicMs() + delayMs : unblockedMs(selection),
+              isNotification: true,
+              resume: poll,
+            },
+            context,
+            request.filter,
+          )
+        )
+          return
+        done(undefined, { hasMessages, tooManyWaiters: shouldWait })
+      }
+      poll(request.waitMs > 0)
+      return DEFERRED
+    },
+
+    countPopWaiters(request) {
+      checkPopAccess(deps, request)
+      return polls.count(request.topic, request.group, request.queueId)
+    },
+
+    async peek(request) {
+      checkPopAccess(deps, request)
+      const { topic, group } = request
+      const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
+      const slices: Buffer[] = []
+      let left = Math.min(request.maxCount, STOCK_POP_MESSAGES_MAX)
+      let maxBytes = options.maxTransferBytesOnMessageInMemory
+      let remaining = 0
+      for (const queue of [...own, ...popRetryTopics(topic, group).flatMap(queuesOf)]) {
+        const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
+        const from = Math.max(min, offsets.get(queue.topic, group, queue.queueId) ?? min)
+        remaining += Math.max(0, max - from)
+        if (left <= 0) continue
+        const accept = ownRetries(deps.groups, { topic: queue.topic, group })
+        const result = await deps.reader.pull(group, { queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
+        // As with a pop, the first message is returned whatever its size.
+        const fits = result.bytes <= maxBytes || slices.length === 0
+        if (fits) slices.push(...result.slices)
+        left = fits ? left - result.count : 0
+        maxBytes -= result.bytes
+      }
+      return { slices, remaining, timestampMs: clock.nowMs() }
+    },
+  } satisfies Partial<PopHandlers>
+
+  function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
+    if (!deps.leadership.isReady) return reject(pop, brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
+    const selection = shared(pop)
+    const grant = deliveryThrottle.grant(selection.group, selection.maxCount)
+    // The pop runs even if the quota allows no messages, because it commits the initial offsets of a new group.
+    pops.pop(grant === undefined ? selection : { ...selection, maxCount: grant.messages, maxBytes: grant.bytes }).then(
+      (result) => {
+        grant?.settle(result)
+        if (result.count > 0) return deliver(pop, result)
+        result.lease.end()
+        // There is no await between this check and parking, so a new message cannot be missed.
+        const hasMore = pops.hasAvailable(pop.selection)
+        if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
+        // An ordered pop whose attempt id has already returned messages gets no new ones, so it wakes the next poll instead of
+        // waiting.
+        const isServed = pops.isServed(pop.selection)
+        if (isServed) polls.wake(pop.selection.topic, pop.selection.group)
+        parkOrComplete(pop, mayWait && !isServed, hasMore)
+      },
+      (error: unknown) => {
+        grant?.settle()
+        reject(pop, error)
+      },
+    )
+  }
+
+  /** Leaves a share for the other waiting consumers: of the messages or, since an ordered pop blocks what it reads, of the queues. */
+  function shared({ selection, waiting }: PendingPop): Selection {
+    const competitors = waiting.competitors()
+    if (competitors === 0) return selection
+    if (!selection.ordered) return { ...selection, maxCount: waiting.shareOf(pops.unread(selection)) }
+    return { ...selection, maxQueues: Math.max(1, Math.ceil(pops.unblockedQueues(selection) / (competitors + 1))) }
+  }
+
+  function deliver({ selection, context, waiting, done }: PendingPop, result: Popped): void {
+    const { topic, group } = selection
+    const { popTimeMs, queues, slices, lease, rest: remaining } = result
+    deps.stats.got(topic, group, result, context)
+    for (const { topic: source, queueId, start, offsets: popped } of queues) {
+      deps.resets.onPop(source, group, queueId)
+      deps.pullOffsets.record({
+        topic: source,
+        group,
+        queueId,
+        queueOffset: (popped.at(-1) ?? start) + 1,
+        owner: ownerOf(context),
+      })
+    }
+    waiting.end(result.count, remaining)
+    // Other pops could not read these queues while this one had claimed them, so the next one is woken.
+    if (remaining > 0 || pops.hasPriorities(topic))
+      polls.wake(topic, group, waiting.competitors() > 0 ? selection.queueId : -1)
+    done(undefined, { outcome: 'found', popTimeMs, queues, slices, lease, remaining })
+  }
+
+  function parkOrComplete(pop: PendingPop, mayWait: boolean, hasMore: boolean): void {
+    const { selection, deadlineMs } = pop
+    const shouldWait = mayWait && deadlineMs > clock.monotonicMs()
+    const isParked =
+      shouldWait &&
+      hold(
+        {
+          deadlineMs,
+          ...awaitedQueues(selection),
+          // A match may lie further ahead, so continue after yielding to other requests.
+          retryAtMs: hasMore ? clock.monotonicMs() + deliveryThrottle.delay(selection.group) : unblockedMs(selection),
+          resume: (mayWaitAgain) => {
+            // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
+            if (!pop.context.session.closed) return attempt(pop, mayWaitAgain, 0)
+            pop.waiting.end(0, 0)
+            polls.wake(selection.topic, selection.group)
+          },
+        },
+        pop.context,
+        pop.filter,
+      )
+    if (isParked) return
+    pop.waiting.end(0, 0)
+    deps.stats.getMissed()
+    pop.done(undefined, {
+      outcome: shouldWait ? 'tooManyWaiters' : 'empty',
+      popTimeMs: clock.nowMs(),
+      queues: [],
+      slices: [],
+      remaining: 0,
+    })
+  }
+
+  function hold(
+    poll: LongPoll & { readonly group: string },
+    context: RequestContext,
+    filter: PopRequest['filter'],
+  ): boolean {
+    return polls.count(poll.topics[0] ?? '', poll.group) < GROUP_POLLS_MAX && polls.hold(poll, context, filter)
+  }
+
+  /** When a queue that an ordered pop blocks becomes available (RocketMQ enableNotifyAfterPopOrderLockRelease). */
+  function unblockedMs(selection: Selection): number | undefined {
+    const inMs = pops.unblocksInMs(selection)
+    return inMs === undefined ? undefined : clock.monotonicMs() + inMs
+  }
+
+  function queuesOf(topic: string): { readonly topic: string; readonly queueId: number }[] {
+    const all = Array.from({ length: consumableTopic(topics, topic)?.readQueueNums ?? 0 }, (_, queueId) => ({
+      topic,
+      queueId,
+    }))
+    return all.filter(({ queueId }) => !deps.isQueueClosed(topic, queueId))
+  }
+
+  function parseFilter({ topic, filter }: Pick<PopRequest, 'topic' | 'filter'>): Subscription {
+    return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
+  }
+
+  /** Creates the group in the background. The request uses the default settings meanwhile. */
+  function createGroup(name: string, context: OwnerSource): void {
+    const group = deps.autoCreate.group(name, ownerOf(context))
+    if (group instanceof Promise) group.catch(() => undefined)
+  }
+}
+
+function reject({ waiting, done }: PendingPop, error: unknown): void {
+  waiting.end(0, 0)
+  fail(done, error)
+}
+
+function unfiltered(
+  { topic, group, queueId, ordered = false, attemptId }: PopQueue & Pick<PopRequest, 'ordered' | 'attemptId'>,
+  context: RequestContext,
+): Selection {
+  return {
+    skipsRetries: context.principal.isPassedOn,
+    owner: ownerOf(context),
+    topic,
+    group,
+    queueId,
+    ordered,
+    attemptId,
+    maxCount: STOCK_POP_MESSAGES_MAX,
+    invisibleMs: 0,
+    initMode: 'min',
+    tagsCodes: undefined,
+    accept: undefined,
+  }
+}
+
+function awaitedQueues(selection: Selection) {
+  const { topic, group, queueId } = selection
+  return { topics: [topic, ...retryTopicsOf(selection)], group, queueId }
+}

@@ -1,0 +1,113 @@
+/**
+ * Releases the ordered pops of push consumers whose gateway has failed, which would otherwise block their queues until the invisible
+ * time ends. Such a pop names its `Holder`, and gateways report the holders that they serve. Reports are not replicated, so a new
+ * leader starts the timeouts again. See docs/internals/decisions/0049-ordered-pop-holders.md.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { Liveness } from '../../../lib/liveness.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { LongPolls } from '../delivery/long-polls.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { PopProposer } from './checkpoint-proposer.ts'
+import { type HeldPop, orderChanges, type OrderedPops } from './ordered-pops.ts'
+
+/** What holders block: the queues of ordered pops, or lite topics. */
+export interface Holdings<Held> {
+  readonly index: {
+    onHeld: () => void
+    readonly hasHeld: boolean
+    held(): Iterable<Held>
+    heldBy(id: string): Held[]
+  }
+  readonly confirm: (held: Held) => Promise<unknown>
+  /** Resolves with whether anything was released. */
+  readonly release: (held: Held, nowMs: number) => Promise<boolean>
+}
+
+export type Keeper = Pick<PopHolders<HeldPop>, 'keep'>
+
+export interface PopHoldersDeps {
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly options: { readonly orderedPopHolderTimeoutMs: number }
+}
+
+const CHECK_PERIOD_MS = 100
+/** The share of the timeout that applies to a response. Unlike a consumer, it cannot reappear at another gateway. */
+const RESPONSE_TIMEOUT_SHARE = 0.4
+
+export class PopHolders<Held extends Pick<HeldPop, 'holder'>> implements Lifecycle {
+  readonly #deps: PopHoldersDeps
+  readonly #holdings: Holdings<Held>
+  readonly #liveness: Liveness<Held>
+  readonly #releasing = new Set<Held>()
+  #isClosed = false
+
+  constructor(deps: PopHoldersDeps, holdings: Holdings<Held>) {
+    const { clock, options } = deps
+    this.#deps = deps
+    this.#holdings = holdings
+    this.#liveness = new Liveness({
+      clock,
+      periodMs: CHECK_PERIOD_MS,
+      peers: () => holdings.index.held(),
+      timeoutMs: ({ holder }) =>
+        options.orderedPopHolderTimeoutMs * (holder.response === '' ? 1 : RESPONSE_TIMEOUT_SHARE),
+      checked: (expired) => expired.forEach((held) => void this.#release(held)),
+    })
+    holdings.index.onHeld = () => this.roleChanged()
+    this.roleChanged()
+  }
+
+  /** Only the leader of a group that has such consumers needs a timer. */
+  roleChanged(): void {
+    if (!this.#deps.leadership.isReady || this.#isClosed) this.#liveness.stop()
+    else if (this.#holdings.index.hasHeld) this.#liveness.start()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#liveness.stop()
+  }
+
+  /** See `keepOrderedPops`. Rejects like `Proposals.command`. */
+  async keep(alive: readonly string[], received: readonly string[]): Promise<void> {
+    const { index, confirm } = this.#holdings
+    for (const id of [...alive, ...received]) for (const held of index.heldBy(id)) this.#liveness.heardFrom(held)
+    await Promise.all(received.flatMap((id) => index.heldBy(id)).map(confirm))
+  }
+
+  async #release(held: Held): Promise<void> {
+    const { clock, log } = this.#deps
+    if (this.#releasing.has(held)) return
+    this.#releasing.add(held)
+    try {
+      if (await this.#holdings.release(held, clock.nowMs()))
+        log.debug({ consumer: held.holder.consumer }, 'released an ordered pop that no gateway has reported')
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      log.debug({ reason: errorMessage(error) }, 'failed to release an ordered pop; will retry')
+    } finally {
+      this.#releasing.delete(held)
+    }
+  }
+}
+
+export function orderedHoldings(
+  ordered: OrderedPops,
+  proposer: Pick<PopProposer, 'propose'>,
+  polls: Pick<LongPolls, 'wake'>,
+): Holdings<HeldPop> {
+  return {
+    index: ordered,
+    confirm: (pop) => proposer.propose(orderChanges.confirm(pop)),
+    async release(pop, nowMs) {
+      const isReleased = (await proposer.propose(orderChanges.release(pop, nowMs))) === true
+      if (isReleased) polls.wake(pop.topic, pop.group, pop.queueId)
+      return isReleased
+    },
+  }
+}

@@ -1,0 +1,97 @@
+/** The operations of POP consumers. */
+import * as field from '../../foundation/api/fields.ts'
+import { arrayOf, isBoolean, isInteger, maybe, shape } from '../../../lib/guards.ts'
+import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
+import { noPermissions, onNamed, toConsume } from '../../foundation/api/permissions.ts'
+import {
+  bytes,
+  groupQueueFields,
+  int32,
+  MessageFilter,
+  none,
+  Receipt,
+  PopRequest,
+  PopResult,
+} from '../../foundation/api/shapes.ts'
+
+export const popOperations = defineOperations({
+  /** Takes messages and hides them for `invisibleMs`. Never completes if the session closes while it waits. */
+  pop: operation({
+    request: PopRequest,
+    result: PopResult,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: onNamed('Sub'),
+  }),
+  /** Reads the messages that the group would get next, without taking them. */
+  peek: operation({
+    request: shape({ ...groupQueueFields, maxCount: int32 }),
+    result: shape({ slices: arrayOf(bytes), remaining: isInteger, timestampMs: isInteger }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Sub'),
+  }),
+  /** Waits up to `waitMs` until a pop would return messages. */
+  waitForMessages: operation({
+    request: shape({
+      ...groupQueueFields,
+      waitMs: isInteger,
+      ordered: maybe(isBoolean),
+      attemptId: maybe(field.shortText),
+      filter: maybe(MessageFilter),
+    }),
+    result: shape({ hasMessages: isBoolean, tooManyWaiters: isBoolean }),
+    placement: 'leader',
+    permissions: onNamed('Sub'),
+  }),
+  countPopWaiters: operation({
+    request: shape(groupQueueFields),
+    result: isInteger,
+    placement: 'leader',
+    permissions: onNamed('Get'),
+  }),
+  /** Acknowledges a popped message. A message that is no longer in flight is ignored. */
+  ack: operation({
+    request: shape({ ...groupQueueFields, queueOffset: isInteger, receipt: Receipt }),
+    result: none,
+    placement: 'leader',
+    permissions: toConsume,
+  }),
+  ackBatch: operation({
+    request: shape({
+      acks: arrayOf(
+        shape({ ...groupQueueFields, queueOffsets: arrayOf(isInteger, field.LIST_LENGTH_MAX), receipt: Receipt }),
+        field.ROWS_MAX,
+      ),
+    }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ acks }) => acks.flatMap(toConsume),
+  }),
+  /** Keeps the ordered pops of these `PopHolder` ids from being released, and records that the `received` responses have arrived. */
+  keepOrderedPops: operation({
+    request: shape({ alive: arrayOf(field.keyword, field.ROWS_MAX), received: arrayOf(field.keyword, field.ROWS_MAX) }),
+    result: none,
+    placement: 'leader',
+    isInternal: true,
+    permissions: noPermissions,
+  }),
+  /** Hides a popped message for `invisibleMs` from now, and returns the receipt that replaces the given one. */
+  changeInvisibility: operation({
+    request: shape({
+      ...groupQueueFields,
+      queueOffset: isInteger,
+      receipt: Receipt,
+      invisibleMs: isInteger,
+      /** The application has not processed the message, so its redelivery is not a retry (RocketMQ's `suspend`). */
+      isUncounted: maybe(isBoolean),
+      /** A gateway extends the time for a consumer. Any other change ends the early release of an ordered pop. */
+      isRenewal: maybe(isBoolean),
+    }),
+    result: shape({ receipt: Receipt, /** Counted from the receipt's `popTimeMs`. */ invisibleMs: isInteger }),
+    placement: 'leader',
+    permissions: toConsume,
+  }),
+})
+
+export type PopHandlers = Handlers<typeof popOperations>

@@ -1,0 +1,384 @@
+/**
+ * Ordered pops (RocketMQ ConsumerOrderInfoManager). A queue is blocked for a group until the delivered messages are
+ * acknowledged or visible again; delivery then resumes at the first unacknowledged message. There is at most one row
+ * per queue and group. The rows belong to the table in `checkpoints.ts`, which documents the changes.
+ */
+import { TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import type { PopChange, PopCheckpointsDeps } from './checkpoints.ts'
+import { listOf, numbersOf } from './lists.ts'
+import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type BudgetedRows, textBytes } from '../../foundation/common/budgets.ts'
+import type { PopHolder } from '../../foundation/api/shapes.ts'
+
+interface Row extends PopQueue {
+  readonly popTimeMs: number
+  readonly invisibleMs: number
+  readonly attemptId: string
+  readonly offsets: readonly number[]
+  /** Number of earlier deliveries of each message. */
+  readonly counts: readonly number[]
+  /** The time at which each message becomes visible, if it was changed; otherwise 0. */
+  readonly visibleMs: number[]
+  readonly acked: boolean[]
+  /** Whether the next delivery of each message leaves its count unchanged. */
+  readonly uncounted: boolean[]
+  /** It does not move with the queue to another broker group, to which no gateway may report it. */
+  readonly holder?: PopHolder | undefined
+  /** When the pop was released because its holder was not reported. A sign of life of the consumer undoes that. */
+  readonly releasedMs?: number | undefined
+}
+
+/** An ordered pop that blocks its queue for a holder. It is replaced by another object when its holder changes. */
+export interface HeldPop extends PopQueue {
+  readonly popTimeMs: number
+  readonly holder: PopHolder
+}
+
+/** An ordered pop with unacknowledged messages. */
+export interface UnfinishedPop extends PopQueue {
+  readonly key: string
+  readonly popTimeMs: number
+  /** The longest invisible time among its messages. */
+  readonly invisibleMs: number
+  /** The unacknowledged queue offsets. */
+  readonly offsets: readonly number[]
+}
+
+const PREFIX = '~order@'
+
+const HOLDER_BYTES = 400
+
+const rowBytes = (key: string, messages: number, attemptId: string, hasHolder: boolean): number =>
+  640 + key.length + textBytes(attemptId) + 40 * messages + (hasHolder ? HOLDER_BYTES : 0)
+
+const isHeld = (row: Row | undefined): row is Row & HeldPop => row?.holder !== undefined && row.releasedMs === undefined
+/** The id that currently stands for the messages. */
+export const idOf = ({ response, consumer }: PopHolder): string => response || consumer
+
+export class OrderedPops {
+  readonly #deps: PopCheckpointsDeps
+  readonly #rows = new TableRows<Row>({
+    name: 'orderedPops',
+    bytes: ({ offsets, attemptId, holder }, key) => rowBytes(key, offsets.length, attemptId, holder !== undefined),
+  })
+  readonly part: BudgetedRows = this.#rows
+  readonly #indexes = {
+    topic: this.#rows.indexBy(({ topic }) => topic, 'topic'),
+    group: this.#rows.indexBy(({ group }) => group, 'group'),
+  }
+
+  readonly #byHolder = this.#rows.indexBy(({ holder }) => holder && idOf(holder))
+  readonly #byState = this.#rows.indexBy((row) => (isHeld(row) ? 'held' : undefined))
+  /** Called when there may be a first `held` pop. */
+  onHeld: () => void = () => {}
+
+  constructor(deps: PopCheckpointsDeps) {
+    this.#deps = deps
+  }
+
+  static isOrderedKey(key: string): boolean {
+    return key.startsWith(PREFIX)
+  }
+
+  /**
+   * Whether the queue is waiting for acknowledgements. A retry of the same attempt is not blocked and gets the same
+   * messages.
+   */
+  isBlocked(queue: PopQueue, nowMs: number, attemptId: string | undefined): boolean {
+    const row = this.#rows.get(keyOf(queue))
+    if (row === undefined || (attemptId !== undefined && attemptId !== '' && attemptId === row.attemptId)) return false
+    return this.unblocksAtMs(queue) > nowMs
+  }
+
+  /** How many bytes a pop of this many messages would add. */
+  growth(queue: PopQueue, messages: number, attemptId: string, hasHolder: boolean): number {
+    const key = keyOf(queue)
+    return Math.max(
+      0,
+      TableRows.bytesOfNew(key, rowBytes(key, messages, attemptId, hasHolder)) - this.#rows.bytesAt(key),
+    )
+  }
+
+  /** The attempt whose messages are unacknowledged, if any. */
+  attemptOf(queue: PopQueue): string | undefined {
+    return this.#rows.get(keyOf(queue))?.attemptId
+  }
+
+  /** When the message was popped, if it is unacknowledged. */
+  popTimeOf(queue: PopQueue, offset: number): number | undefined {
+    const row = this.#rows.get(keyOf(queue))
+    return row?.acked[row.offsets.indexOf(offset)] === false ? row.popTimeMs : undefined
+  }
+
+  /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
+  unblocksAtMs(queue: PopQueue): number {
+    const row = this.#rows.get(keyOf(queue))
+    let last = -Infinity
+    row?.offsets.forEach((_offset, at) => {
+      if (row.acked[at] !== true) last = Math.max(last, visibleAt(row, at))
+    })
+    return Math.min(last, row?.releasedMs ?? Infinity)
+  }
+
+  get hasHeld(): boolean {
+    return this.#byState.count('held') > 0
+  }
+
+  *held(): Generator<HeldPop> {
+    for (const key of this.#byState.values('held')) {
+      const row = this.#rows.get(key)
+      if (isHeld(row)) yield row
+    }
+  }
+
+  /** The pops for which this id of a `PopHolder` stands, including released ones. */
+  heldBy(id: string): HeldPop[] {
+    const rows = this.#byHolder.get(id).map((key) => this.#rows.get(key))
+    return rows.filter((row): row is Row & HeldPop => row?.holder !== undefined)
+  }
+
+  *unfinished(): Generator<UnfinishedPop> {
+    for (const row of this.#rows.values()) {
+      const { topic, group, queueId, popTimeMs } = row
+      const offsets = row.offsets.filter((_offset, at) => row.acked[at] !== true)
+      const key = `${keyOf(row)}@${popTimeMs}`
+      yield { topic, group, queueId, key, popTimeMs, invisibleMs: this.unblocksAtMs(row) - popTimeMs, offsets }
+    }
+  }
+
+  change(kind: string, [topic, group, queueId, ...rest]: readonly unknown[]): unknown {
+    if (kind === 'orderDrop') return this.#rows.delete(String(topic))
+    const queue = { topic: String(topic), group: String(group), queueId: Number(queueId) }
+    if (kind === 'orderPop') return this.#pop(queue, rest)
+    if (kind === 'orderConfirm' || kind === 'orderRelease') return this.#changeHolder(kind, queue, rest)
+    const [popTimeMs, offset = -1, visibleMs = 0, uncounted, renewal] = numbersOf(rest)
+    const row = this.#rows.get(keyOf(queue))
+    const at = row?.offsets.indexOf(offset) ?? -1
+    if (row === undefined || row.popTimeMs !== popTimeMs || at < 0) return false
+    this.#rows.touch(keyOf(queue))
+    if (kind === 'orderMove') {
+      row.visibleMs[at] = visibleMs
+      row.uncounted[at] = uncounted === 1
+      // The consumer has chosen when the message reappears, which must hold even if it disconnects.
+      if (renewal !== 1 && row.holder !== undefined) this.#set({ ...row, holder: undefined, releasedMs: undefined })
+    } else if (kind === 'orderAck') this.#ack(row, at)
+    else return unknownOperation('popCheckpoints', kind)
+    return true
+  }
+
+  /** Drops the row after an offset reset, because a late acknowledgement would undo the reset. */
+  onOffsetReset(queue: PopQueue): void {
+    this.#rows.delete(keyOf(queue))
+  }
+
+  /** The rows of all groups in a queue, by key. */
+  ofQueue({ topic, queueId }: Omit<PopQueue, 'group'>): (readonly [key: string, row: Readonly<Row>])[] {
+    return this.#indexes.topic.get(topic).flatMap((key) => {
+      const row = this.#rows.get(key)
+      return row?.queueId === queueId ? [[key, row] as const] : []
+    })
+  }
+
+  /** Adds a row that comes with its queue from another broker group. */
+  restore(
+    queue: PopQueue,
+    moved: { readonly [Name in Exclude<keyof Row, keyof HeldPop | 'releasedMs'> | 'popTimeMs']: Readonly<Row[Name]> },
+  ): void {
+    const { popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted } = moved
+    const encoded = [popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted]
+    this.#rows.set(keyOf(queue), decode(keyOf(queue), encoded))
+  }
+
+  forgetQueue(queue: Omit<PopQueue, 'group'>): void {
+    for (const [key] of this.ofQueue(queue)) this.#rows.delete(key)
+  }
+
+  forget(kind: 'topic' | 'group', name: string): void {
+    for (const key of this.#indexes[kind].get(name)) this.#rows.delete(key)
+  }
+
+  takeChanges(): Map<string, unknown> {
+    return this.#rows.takeChanges(encode)
+  }
+
+  rows(): Iterable<readonly [key: string, value: unknown]> {
+    return this.#rows.sorted(encode)
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    this.#rows.load(rows, (value, key) => decode(key, value))
+    this.onHeld()
+  }
+
+  #set(row: Row): void {
+    this.#rows.set(keyOf(row), row)
+    if (isHeld(row)) this.onHeld()
+  }
+
+  #changeHolder(kind: string, queue: PopQueue, [popTimeMs, id, nowMs]: readonly unknown[]): boolean {
+    const row = this.#rows.get(keyOf(queue))
+    if (row?.holder === undefined || row.popTimeMs !== popTimeMs || idOf(row.holder) !== id) return false
+    if (kind === 'orderConfirm') this.#confirm(row)
+    else {
+      // Only the oldest message of a response that has arrived is sure to have reached the application.
+      row.uncounted.fill(true)
+      if (row.holder.response === '') row.uncounted[row.acked.indexOf(false)] = false
+      this.#set({ ...row, releasedMs: Number(nowMs) })
+    }
+    return true
+  }
+
+  #confirm(row: Row): void {
+    if (row.holder === undefined || (row.holder.response === '' && row.releasedMs === undefined)) return
+    row.uncounted.fill(false)
+    this.#set({ ...row, holder: { response: '', consumer: row.holder.consumer }, releasedMs: undefined })
+  }
+
+  #pop(
+    queue: PopQueue,
+    [popTime, invisible, from, list, attempt, holder]: readonly unknown[],
+  ): readonly number[] | false {
+    if (this.#deps.isQueueClosed(queue.topic, queue.queueId)) return false
+    if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
+    const offsets = numbersOf(list)
+    const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
+    // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
+    if (this.isBlocked(queue, popTimeMs, String(attempt))) return false
+    const before = this.#rows.get(keyOf(queue))
+    // A retry of the same attempt lost its response, so it does not count as another delivery.
+    const increment = attempt !== '' && before?.attemptId === attempt ? 0 : 1
+    const counts = offsets.map((offset) => {
+      const at = before?.offsets.indexOf(offset) ?? -1
+      return at < 0 ? 0 : (before?.counts[at] ?? 0) + (before?.uncounted[at] === true ? 0 : increment)
+    })
+    const fresh = {
+      visibleMs: offsets.map(() => 0),
+      acked: offsets.map(() => false),
+      uncounted: offsets.map(() => false),
+    }
+    this.#set({
+      topic: queue.topic,
+      group: queue.group,
+      queueId: queue.queueId,
+      popTimeMs,
+      invisibleMs,
+      attemptId: String(attempt),
+      offsets,
+      counts,
+      holder: decodeHolder(holder),
+      ...fresh,
+    })
+    // Gives the group a committed offset, even if nothing is ever acknowledged.
+    if (from === -1) this.#deps.commit(queue, offsets[0] ?? 0)
+    return counts
+  }
+
+  #ack(row: Row, at: number): void {
+    row.acked[at] = true
+    const first = row.acked.indexOf(false)
+    const last = row.offsets.at(-1) ?? 0
+    this.#deps.commit(row, first < 0 ? last + 1 : (row.offsets[first] ?? 0))
+    if (first < 0) this.#rows.delete(keyOf(row))
+    else this.#confirm(row)
+  }
+}
+
+export const orderChanges = {
+  drop: (key: string): PopChange => ['orderDrop', key],
+  pop: (
+    { topic, group, queueId }: PopQueue,
+    taken: {
+      readonly popTimeMs: number
+      readonly invisibleMs: number
+      readonly from: number | undefined
+      readonly offsets: readonly number[]
+      readonly attemptId: string | undefined
+      readonly holder?: PopHolder | undefined
+    },
+  ): PopChange => {
+    const { popTimeMs, invisibleMs, from, offsets, attemptId, holder } = taken
+    const change = ['orderPop', topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, offsets, attemptId ?? '']
+    return holder === undefined ? change : [...change, [holder.response, holder.consumer]]
+  },
+  confirm: ({ topic, group, queueId, popTimeMs, holder }: HeldPop): PopChange => [
+    'orderConfirm',
+    topic,
+    group,
+    queueId,
+    popTimeMs,
+    idOf(holder),
+  ],
+  release: ({ topic, group, queueId, popTimeMs, holder }: HeldPop, nowMs: number): PopChange => [
+    'orderRelease',
+    topic,
+    group,
+    queueId,
+    popTimeMs,
+    idOf(holder),
+    nowMs,
+  ],
+  ack: ({ topic, group, queueId }: PopQueue, popTimeMs: number, offset: number): PopChange => [
+    'orderAck',
+    topic,
+    group,
+    queueId,
+    popTimeMs,
+    offset,
+  ],
+  move: (
+    { topic, group, queueId }: PopQueue,
+    popTimeMs: number,
+    moved: {
+      readonly offset: number
+      readonly visibleMs: number
+      readonly isUncounted: boolean
+      readonly isRenewal?: boolean | undefined
+    },
+  ): PopChange => {
+    const { offset, visibleMs, isUncounted, isRenewal } = moved
+    const change = ['orderMove', topic, group, queueId, popTimeMs, offset, visibleMs, Number(isUncounted)]
+    return isRenewal === true ? [...change, 1] : change
+  },
+}
+
+function visibleAt(row: Row, at: number): number {
+  const changed = row.visibleMs[at] ?? 0
+  return changed > 0 ? changed : row.popTimeMs + row.invisibleMs
+}
+
+function keyOf(queue: PopQueue): string {
+  return PREFIX + queueKey(queue)
+}
+
+function encode(row: Row): unknown {
+  const { popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted, holder, releasedMs } = row
+  const encoded = [popTimeMs, invisibleMs, attemptId, offsets, counts, [...visibleMs], [...acked], [...uncounted]]
+  return holder === undefined ? encoded : [...encoded, [holder.response, holder.consumer], releasedMs ?? 0]
+}
+
+export function decodeHolder(value: unknown): PopHolder | undefined {
+  if (value === undefined) return undefined
+  const [response, consumer] = listOf(value)
+  return { response: String(response), consumer: String(consumer) }
+}
+
+function decode(key: string, value: unknown): Row {
+  const [topic = '', group = '', queueId] = key.slice(PREFIX.length).split('@')
+  const [popTime, invisible, attemptId, offsets, counts, visible, acked, uncounted, holder, released] = listOf(value)
+  const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
+  return {
+    topic,
+    group,
+    queueId: Number(queueId),
+    popTimeMs,
+    invisibleMs,
+    attemptId: String(attemptId),
+    offsets: numbersOf(offsets),
+    counts: numbersOf(counts),
+    visibleMs: [...numbersOf(visible)],
+    acked: listOf(acked).map((one) => one === true),
+    uncounted: listOf(uncounted).map((one) => one === true),
+    holder: decodeHolder(holder),
+    releasedMs: Number(released) || undefined,
+  }
+}

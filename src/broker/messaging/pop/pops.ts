@@ -1,0 +1,500 @@
+/**
+ * Executes pops on the leader (RocketMQ PopMessageProcessor): reads from several queues and replicates checkpoints
+ * before responding. Only one pop at a time reads a queue for a group. If the group's offset changes meanwhile (by a
+ * reset or an earlier leader), the checkpoint is rejected and its messages are not delivered.
+ */
+import { Lease } from '../../../lib/buffer-pool.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import type { Random } from '../../../lib/prng.ts'
+import { PRIORITY_FACTOR } from '../../../lib/topic-flags.ts'
+import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
+import { popRetryTopics } from '../../../message/pop-retries.ts'
+import { recordQueueOffset, recordSize, splitRecords } from '../../../message/record.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { MessageStore, PullRequest } from '../../../store/index.ts'
+import type { PopHolder, PoppedQueue } from '../../foundation/api/shapes.ts'
+import type { IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { GroupReader } from '../script-filters/group-reader.ts'
+import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
+import { ownRetries } from '../consume/retry-topics.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Claims } from '../../foundation/replication/claims.ts'
+import type { PopProposer } from './checkpoint-proposer.ts'
+import { type PopCheckpoints, popChanges } from './checkpoints.ts'
+import { orderChanges } from './ordered-pops.ts'
+import { type PopQueue, queueKey } from './pop-queue.ts'
+import { errorCode, toError } from '../../../lib/errors.ts'
+
+export interface PopsDeps {
+  readonly checkpoints: PopCheckpoints
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'has' | 'get'>
+  readonly proposer: PopProposer
+  readonly isQueueClosed: IsQueueClosed
+  readonly inheritance: Pick<OffsetInheritance, 'complete'>
+  /** Queues that a pop is currently reading, by `queueKey`. */
+  readonly claims: Claims<string>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'isRecentQueue'>
+  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
+  /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
+  readonly responses: { readonly isBackedUp: boolean }
+  readonly random: Random
+  readonly clock: Clock
+  readonly options: {
+    readonly maxTransferBytesOnMessageInMemory: number
+    readonly popInflightMessageThreshold: number
+    readonly popFromRetryProbability: number
+    readonly popFromRetryProbabilityForPriority: number
+    readonly priorityOrderAsc: boolean
+  }
+}
+
+export interface PopRequest {
+  /** Who is charged for the checkpoints. */
+  readonly owner: string
+  readonly topic: string
+  readonly group: string
+  /** -1 selects all queues of the topic. */
+  readonly queueId: number
+  readonly maxCount: number
+  /** Lowers the size limit of the response. The first message is returned regardless of its size. */
+  readonly maxBytes?: number
+  readonly invisibleMs: number
+  /** Where a group without an offset starts (RocketMQ ConsumeInitMode). */
+  readonly initMode: 'min' | 'max'
+  readonly ordered: boolean
+  readonly attemptId: string | undefined
+  readonly holder?: PopHolder | undefined
+  /** Limits the queues from which it takes messages. */
+  readonly maxQueues?: number
+  /** The client would acknowledge a retry in another group, which has retry topics of its own. */
+  readonly skipsRetries?: boolean | undefined
+  /** A redelivery does not increment `reconsumeTimes`. */
+  readonly isUncounted?: boolean
+  readonly tagsCodes: ReadonlySet<number> | undefined
+  readonly accept: ((record: Buffer) => boolean) | undefined
+}
+
+export interface PopResult {
+  readonly popTimeMs: number
+  readonly queues: readonly PoppedQueue[]
+  readonly slices: readonly Buffer[]
+  /** Keeps `slices` valid. */
+  readonly lease: Lease
+  readonly count: number
+  readonly bytes: number
+  /** Number of messages remaining in the queues. */
+  readonly rest: number
+}
+
+interface ClaimedBatch {
+  readonly queue: PopQueue
+  readonly release: () => void
+  readonly from: number | undefined
+  readonly next: number
+  readonly offsets: readonly number[]
+  readonly slices: readonly Buffer[]
+  readonly bytes: number
+}
+
+/** The remaining capacity of a response. */
+interface Capacity {
+  readonly count: number
+  readonly bytes: number
+}
+
+const NO_CAPACITY: Capacity = { count: 0, bytes: 0 }
+const hasRoom = ({ count, bytes }: Capacity): boolean => count > 0 && bytes > 0
+/** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
+const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
+/** Limits the checkpoints that `expire` keeps in memory for one queue. */
+const EXPIRED_MAX = 4_096
+const READ_RETRIES_MAX = 4
+/** A pop with a script filter reads no further queues after this time. */
+const FILTER_BUDGET_MS = 250
+const SERVED_ATTEMPTS_MAX = 20_000
+/** SDKs use UUIDs. Longer ids are not remembered. */
+const ATTEMPT_ID_LENGTH_MAX = 128
+
+export class Pops {
+  readonly #deps: PopsDeps
+  /** Attempt ids of recent ordered pops that returned messages, and their groups. */
+  readonly #servedAttempts = new Map<string, true>()
+
+  constructor(deps: PopsDeps) {
+    this.#deps = deps
+  }
+
+  /** Rejects like `Proposals.command`. */
+  async pop(request: PopRequest): Promise<PopResult> {
+    const { clock, options } = this.#deps
+    const responseBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
+    const maxBytes = Math.min(responseBytes, request.maxBytes ?? Infinity)
+    const taken: ClaimedBatch[] = []
+    const lease = new Lease()
+    let rest = 0
+    let unavailable: Error | undefined
+    const endMs = this.#deps.reader.hasFilter(request.group) ? clock.monotonicMs() + FILTER_BUDGET_MS : undefined
+    try {
+      let capacity: Capacity = { count: request.maxCount, bytes: maxBytes }
+      let queuesLeft = request.maxQueues ?? Infinity
+      const byPriority = this.#followsPriority(request)
+      for (const queue of this.#queues(request, byPriority)) {
+        if (endMs !== undefined && clock.monotonicMs() > endMs) capacity = NO_CAPACITY
+        if (byPriority && this.#isContended(queue)) capacity = NO_CAPACITY
+        // A new group's initial offset is committed even if the response is full, because the queue may not be read for a long
+        // time and its end moves meanwhile.
+        const shouldTake = hasRoom(capacity) || ((byPriority || request.initMode === 'max') && this.#isNew(queue))
+        const batch = shouldTake ? await this.#take(queue, capacity, request, lease) : 'later'
+        // The other queues may have recent messages, unless they have a lower priority.
+        if (batch instanceof Error) {
+          unavailable = batch
+          if (byPriority) capacity = NO_CAPACITY
+          continue
+        }
+        if (batch === undefined) continue
+        // The first message is returned regardless of its size.
+        const fits = batch !== 'later' && (batch.bytes <= Math.max(0, capacity.bytes) || capacity.bytes === maxBytes)
+        if (fits) {
+          taken.push(batch)
+          capacity = { count: capacity.count - batch.offsets.length, bytes: capacity.bytes - batch.bytes }
+          if (batch.offsets.length > 0 && --queuesLeft === 0) capacity = NO_CAPACITY
+          // A size limit or a filter can end a read early. Lower priorities must not overtake the messages that remain.
+          if (byPriority && this.#remainingAfter(batch) > 0) capacity = NO_CAPACITY
+        } else {
+          if (batch !== 'later') batch.release()
+          capacity = NO_CAPACITY
+          rest += this.#remaining(queue)
+        }
+      }
+      const popTimeMs = clock.nowMs()
+      const recorded = await Promise.all(taken.map((batch) => this.#record(batch, popTimeMs, request)))
+      // Messages that arrived during replication found their queue claimed. Counting them makes this pop wake the next
+      // one.
+      for (const batch of taken) rest += this.#remainingAfter(batch)
+      const delivered = recorded.flatMap((batch) =>
+        batch === undefined || batch instanceof Error || batch.popped.offsets.length === 0 ? [] : [batch],
+      )
+      if (delivered.length > 0) this.#onServed(request)
+      // The batches that fit into the owner's budget are delivered, if there are any.
+      else for (const refusal of [...recorded, unavailable]) if (refusal instanceof Error) throw refusal
+      return {
+        popTimeMs,
+        queues: delivered.map(({ popped }) => popped),
+        slices: delivered.flatMap(({ slices }) => slices),
+        lease,
+        count: delivered.reduce((sum, { popped }) => sum + popped.offsets.length, 0),
+        bytes: delivered.reduce((sum, { bytes }) => sum + bytes, 0),
+        rest,
+      }
+    } finally {
+      for (const { release } of taken) release()
+    }
+  }
+
+  /** Has unread messages of a retry queue redelivered at once, without counting an attempt. Resolves with their number. */
+  async expire(queue: PopQueue): Promise<number> {
+    const { checkpoints, clock } = this.#deps
+    const unfiltered = { attemptId: undefined, tagsCodes: undefined, accept: undefined, initMode: 'min' } as const
+    const request = { ...queue, ...unfiltered, owner: BROKER_OWNER, ordered: false, isUncounted: true, invisibleMs: 0 }
+    let total = 0
+    while (checkpoints.inFlight(queue) < EXPIRED_MAX && checkpoints.ordered.unblocksAtMs(queue) <= clock.nowMs()) {
+      const { count, lease } = await this.pop({ ...request, maxCount: CHECKPOINT_MESSAGES_MAX })
+      lease.end()
+      if (count === 0) break
+      total += count
+    }
+    return total
+  }
+
+  /** Whether an earlier pop with this attempt id has returned messages. */
+  isServed({ ordered, group, attemptId }: PopRequest): boolean {
+    return ordered && attemptId !== undefined && this.#servedAttempts.has(`${group} ${attemptId}`)
+  }
+
+  /** Whether a pop would find messages to read now. */
+  hasAvailable(request: PopRequest): boolean {
+    const byPriority = this.#followsPriority(request)
+    for (const queue of this.#queues(request, byPriority)) {
+      if (byPriority && this.#isContended(queue)) return false
+      if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) continue
+      if (!this.#isBlocked(queue, request) && this.#remaining(queue) > 0) return true
+    }
+    return false
+  }
+
+  /** The unread messages in the queues of an unordered pop. */
+  unread(request: PopRequest): number {
+    return sumOf(this.#allQueues(request), (queue) => this.#remaining(queue))
+  }
+
+  /** The queues from which an ordered pop could take messages. Infinity for a retry, which must get all of its messages again. */
+  unblockedQueues(request: PopRequest): number {
+    const { attemptId = '' } = request
+    const queues = this.#allQueues(request)
+    if (attemptId !== '' && queues.some((queue) => this.#deps.checkpoints.ordered.attemptOf(queue) === attemptId))
+      return Infinity
+    return queues.filter((queue) => !this.#isBlocked(queue, request) && this.#remaining(queue) > 0).length
+  }
+
+  /** Whether the queue ids of the topic are priorities (RIP-80). A pop may then wait for another pop to finish. */
+  hasPriorities(topic: string): boolean {
+    return this.#deps.topics.get(topic)?.attributes[MESSAGE_TYPE] === 'PRIORITY'
+  }
+
+  /**
+   * Milliseconds until a blocked queue unblocks for an ordered pop without an acknowledgement; undefined if none is
+   * blocked.
+   */
+  unblocksInMs(request: PopRequest): number | undefined {
+    if (!request.ordered) return undefined
+    const { checkpoints, clock } = this.#deps
+    const nowMs = clock.nowMs()
+    let first: number | undefined
+    for (const queue of this.#allQueues(request)) {
+      const inMs = checkpoints.ordered.unblocksAtMs(queue) - nowMs
+      if (inMs > 0 && inMs < (first ?? Infinity)) first = inMs
+    }
+    return first
+  }
+
+  #allQueues(request: PopRequest): PopQueue[] {
+    const { topic, group, queueId } = request
+    const all = [topic, ...retryTopicsOf(request)].flatMap((name) => this.#queuesOf(name, group))
+    return all.filter((queue) => queueId < 0 || queue.topic !== topic || queue.queueId === queueId)
+  }
+
+  /** The queues to try, in order: those of the topic and of its retry topics. */
+  #queues(request: PopRequest, byPriority: boolean): PopQueue[] {
+    const { topic, group, queueId, ordered } = request
+    const { random, options } = this.#deps
+    const arrange = (queues: PopQueue[]): PopQueue[] => {
+      if (byPriority) return options.priorityOrderAsc ? queues.toReversed() : queues
+      const first = queues.length > 1 ? random.integer(0, queues.length - 1) : 0
+      return [...queues.slice(first), ...queues.slice(0, first)]
+    }
+    const own = arrange(this.#queuesOf(topic, group).filter((queue) => queueId < 0 || queue.queueId === queueId))
+    const retries = retryTopicsOf(request).flatMap((retry) => arrange(this.#queuesOf(retry, group)))
+    if (ordered) return [...retries, ...own]
+    const retriesFirst = byPriority ? options.popFromRetryProbabilityForPriority : options.popFromRetryProbability
+    return random.integer(0, 99) < retriesFirst ? [...retries, ...own] : [...own, ...retries]
+  }
+
+  #followsPriority({ topic, group, ordered }: PopRequest): boolean {
+    if (ordered || !this.hasPriorities(topic)) return false
+    const { groups, random } = this.#deps
+    return random.integer(0, 99) < Number(groups.get(group)?.attributes[PRIORITY_FACTOR] ?? 100)
+  }
+
+  /**
+   * Whether another pop is taking messages from the queue. RocketMQ moves on to a lower priority, but here a claim
+   * lasts for a round of replication, so concurrent consumers would then be served from all priorities alike.
+   */
+  #isContended(queue: PopQueue): boolean {
+    return this.#deps.claims.has(queueKey(queue)) && this.#remaining(queue) > 0
+  }
+
+  #isNew({ topic, group, queueId }: PopQueue): boolean {
+    return this.#deps.offsets.get(topic, group, queueId) === undefined
+  }
+
+  #queuesOf(topic: string, group: string): PopQueue[] {
+    const count = consumableTopic(this.#deps.topics, topic)?.readQueueNums ?? 0
+    const all = Array.from({ length: count }, (_, queueId) => ({ topic, group, queueId }))
+    return all.filter(({ queueId }) => !this.#deps.isQueueClosed(topic, queueId))
+  }
+
+  #remaining(queue: PopQueue): number {
+    const { offsets, store } = this.#deps
+    const bounds = store.queueBounds(queue.topic, queue.queueId)
+    if (bounds === undefined) return 0
+    const from = offsets.get(queue.topic, queue.group, queue.queueId) ?? bounds.min
+    return from > bounds.max ? 0 : bounds.max - Math.max(from, bounds.min)
+  }
+
+  /** Number of messages after the ones that were taken. */
+  #remainingAfter({ queue: { topic, queueId }, next }: ClaimedBatch): number {
+    return Math.max(0, (this.#deps.store.queueBounds(topic, queueId)?.max ?? 0) - next)
+  }
+
+  /** Fast path for the common case: there is nothing to read and the offset need not change. */
+  #isAtEnd({ topic, group, queueId }: PopQueue): boolean {
+    const { offsets, store } = this.#deps
+    const committed = offsets.get(topic, group, queueId)
+    if (committed === undefined) return false
+    const bounds = store.queueBounds(topic, queueId)
+    return bounds === undefined || committed === bounds.max
+  }
+
+  /**
+   * An attempt that has returned messages may only return those again. After a failover, the poll that a consumer sent
+   * through the failed gateway can outlive its retry, and would block the queue with messages that nobody receives.
+   */
+  #isBlocked(queue: PopQueue, request: PopRequest): boolean {
+    const { ordered, attemptId } = request
+    if (!ordered) return false
+    const { checkpoints, clock } = this.#deps
+    if (this.isServed(request)) return checkpoints.ordered.attemptOf(queue) !== attemptId
+    return checkpoints.ordered.isBlocked(queue, clock.nowMs(), attemptId)
+  }
+
+  #onServed({ ordered, group, queueId, attemptId = '' }: PopRequest): void {
+    // The id of a pop for a single queue is not remembered, because its client may use the same id for other queues.
+    if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
+    this.#servedAttempts.set(`${group} ${attemptId}`, true)
+    evictOldest(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
+  }
+
+  #isFull(queue: PopQueue): boolean {
+    return this.#deps.checkpoints.inFlight(queue) >= this.#deps.options.popInflightMessageThreshold
+  }
+
+  /**
+   * Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record, or the
+   * error if its messages are in tiered storage and cannot be read now.
+   */
+  async #take(
+    queue: PopQueue,
+    capacity: Capacity,
+    request: PopRequest,
+    lease: Lease,
+  ): Promise<ClaimedBatch | Error | undefined> {
+    const { claims } = this.#deps
+    if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
+    if (this.#isBlocked(queue, request)) return undefined
+    const release = claims.take([queueKey(queue)])
+    try {
+      const taken = await this.#read(queue, capacity, request, lease)
+      if (taken !== undefined) return { release, ...taken }
+    } catch (error) {
+      release()
+      if (errorCode(error) === 'BROKER_TIER_UNAVAILABLE') return toError(error)
+      throw error
+    }
+    release()
+    return undefined
+  }
+
+  async #read(
+    queue: PopQueue,
+    capacity: Capacity,
+    request: PopRequest,
+    lease: Lease,
+  ): Promise<Omit<ClaimedBatch, 'release'> | undefined> {
+    const { offsets, reader, responses, options } = this.#deps
+    const { topic, group, queueId } = queue
+    const from = offsets.get(topic, group, queueId)
+    let at = from ?? (await this.#initialOffset(queue, request))
+    if (!hasRoom(capacity)) return { queue, from, next: at, offsets: [], slices: [], bytes: 0 }
+    const isMainTopic = topic === request.topic
+    for (let tries = 0; ; tries++) {
+      const pull: PullRequest = {
+        topic,
+        queueId,
+        queueOffset: at,
+        maxCount: Math.min(capacity.count, CHECKPOINT_MESSAGES_MAX),
+        // A limit of 1 byte still makes progress, because the store always returns at least one message.
+        maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
+        ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
+        accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
+        lease,
+        owner: request.owner,
+      }
+      const read = reader.pull(group, pull)
+      const result = read instanceof Promise ? await read : read
+      const { status, nextQueueOffset: next, maxQueueOffset: max, slices, bytes } = result
+      if (status === 'found') {
+        return { queue, from, ...withinCheckpoint({ next, offsets: offsetsOf(slices), slices, bytes }) }
+      }
+      const canContinue = status === 'noMatched' || status === 'removing' || status === 'tooSmall'
+      if (
+        canContinue &&
+        next < max &&
+        tries < READ_RETRIES_MAX &&
+        (status !== 'noMatched' || !reader.hasFilter(group))
+      ) {
+        at = next
+        continue
+      }
+      // Nothing matched: advance the offset so that the same messages are not scanned again. An initial offset is
+      // committed too, so that the group receives messages that arrive while its consumers are offline.
+      const isMoved = from === undefined || (next !== from && (canContinue || status === 'overflowBadly'))
+      return isMoved ? { queue, from, next, offsets: [], slices: [], bytes: 0 } : undefined
+    }
+  }
+
+  /**
+   * RocketMQ getInitOffset: the first message, or the last one if `initMode` is `max` and the queue is not recently
+   * created.
+   */
+  async #initialOffset({ topic, queueId }: PopQueue, request: PopRequest): Promise<number> {
+    const { store } = this.#deps
+    const isFromStart =
+      request.initMode === 'min' || topic !== request.topic || (await store.isRecentQueue(topic, queueId))
+    // If the group inherits an offset now, the checkpoint of this read is rejected and the pop reads again.
+    if (!isFromStart) await this.#deps.inheritance.complete(topic)
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    return isFromStart ? min : Math.max(min, max - 1)
+  }
+
+  async #record(
+    taken: ClaimedBatch,
+    popTimeMs: number,
+    { ordered, invisibleMs, attemptId, holder, owner, isUncounted }: PopRequest,
+  ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | Error | undefined> {
+    const { queue, from, next, offsets, slices, bytes } = taken
+    const { proposer } = this.#deps
+    const isOrdered = ordered && offsets.length > 0
+    let result: unknown
+    try {
+      result = await proposer.propose(
+        isOrdered
+          ? orderChanges.pop(queue, { popTimeMs, invisibleMs, from, offsets, attemptId, holder })
+          : popChanges.pop(queue, { popTimeMs, invisibleMs, from, next, offsets, isUncounted }),
+        owner,
+      )
+    } catch (error) {
+      if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
+      return toError(error)
+    }
+    if (result === false) return undefined
+    const counts = Array.isArray(result) ? result.map(Number) : undefined
+    const { topic, queueId } = queue
+    return { popped: { topic, queueId, start: offsets[0] ?? 0, offsets, counts }, slices, bytes }
+  }
+}
+
+/**
+ * Unlike in RocketMQ, ordered pops read retry topics too, because resent dead letters are there. Among the pops for a single
+ * queue, only that of queue 0 does: they may share an attempt id, which would give each of them the same messages.
+ */
+export function retryTopicsOf({ topic, group, queueId, ordered, skipsRetries }: PopRequest): readonly string[] {
+  return skipsRetries === true || (ordered && queueId > 0) ? [] : popRetryTopics(topic, group)
+}
+
+type Read = Pick<ClaimedBatch, 'next' | 'offsets' | 'slices' | 'bytes'>
+
+/** Cuts a read with large gaps, such as those of a compacted queue, to the offsets that the bit set of a batch acknowledgement covers. */
+function withinCheckpoint(read: Read): Read {
+  const [first = 0] = read.offsets
+  const count = read.offsets.findIndex((offset) => offset - first >= CHECKPOINT_MESSAGES_MAX)
+  const next = read.offsets[count]
+  if (next === undefined) return read
+  const slices = read.slices.flatMap(splitRecords).slice(0, count)
+  return { next, offsets: read.offsets.slice(0, count), slices, bytes: sumOf(slices, ({ length }) => length) }
+}
+
+/** The queueOffsets of concatenated records. */
+function offsetsOf(slices: readonly Buffer[]): number[] {
+  const offsets: number[] = []
+  for (const slice of slices) {
+    for (let at = 0; at < slice.length; at += recordSize(slice, at)) offsets.push(recordQueueOffset(slice, at))
+  }
+  return offsets
+}

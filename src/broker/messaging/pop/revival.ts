@@ -1,0 +1,194 @@
+/**
+ * Redelivers popped messages that were not acknowledged in time (RocketMQ PopReviveService). In one entry, the leader
+ * writes the message to the group's retry topic and removes it from its checkpoint. After a failover the next leader
+ * finds the remaining checkpoints, so each expiry causes exactly one redelivery, with little extra delay.
+ */
+import { type Clock, nextTurn, type Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '../../../message/properties.ts'
+import { draftFrom } from '../../../message/real-destination.ts'
+import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
+import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
+import { isRetryTopic } from '../../../message/topic-name.ts'
+import type { IsQueueClosed, Proposals } from '../../foundation/common/ports.ts'
+import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { MessageHomes } from '../outbox/homes.ts'
+import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { AcksInFlight } from './acks-in-flight.ts'
+import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
+import { PopExpiryTracker } from './pop-expiry-tracker.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+
+export interface PopRevivalDeps extends RetryTables {
+  readonly checkpoints: PopCheckpoints
+  /** The checkpoints of a closed queue are redelivered by its next home. */
+  readonly isQueueClosed: IsQueueClosed
+  readonly owners: Pick<RowOwners, 'ownerOf'>
+  /** Redeliveries that this leader has proposed, by `messageKey`. */
+  readonly claims: Claims<string>
+  /** Messages with an acknowledgement in flight are not redelivered. */
+  readonly acks: Pick<AcksInFlight, 'has'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
+  readonly store: { localMin(topic: string, queueId: number): number }
+  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
+  readonly messageHomes: Pick<MessageHomes, 'place'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly options: { readonly enableRetryTopicV2: boolean; readonly useSeparateRetryQueue: boolean }
+}
+
+interface DueMessage {
+  readonly checkpoint: Checkpoint
+  readonly offset: number
+  readonly draft: RecordDraft | undefined
+}
+
+const PERIOD_MS = 200
+const MESSAGES_PER_ENTRY = 64
+const BYTES_PER_ENTRY = 1 << 20
+
+export class PopRevival {
+  readonly #deps: PopRevivalDeps
+  readonly #timer: Timer
+  readonly #expiry: PopExpiryTracker
+  /** Topics whose tiered messages could not be read in this run. Trying each of them would delay all other redeliveries. */
+  readonly #unavailable = new Set<string>()
+  #isRunning = false
+
+  constructor(deps: PopRevivalDeps) {
+    this.#deps = deps
+    this.#expiry = new PopExpiryTracker(deps.clock)
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
+  }
+
+  /** On a ready leader, redelivers the messages that are due. Never rejects: failures are retried by the next run. */
+  async run(): Promise<void> {
+    const { checkpoints, leadership, log, clock } = this.#deps
+    if (this.#isRunning || !leadership.isReady) return
+    this.#isRunning = true
+    this.#unavailable.clear()
+    try {
+      const due = await this.#expiry.expired(checkpoints.all())
+      // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
+      // buffers.
+      if (due.length > 0) await nextTurn(clock)
+      let batch: DueMessage[] = []
+      let bytes = 0
+      for (const checkpoint of due) {
+        for (const offset of Array.from(checkpoint.pending)) {
+          const message = await this.#due(checkpoint, offset)
+          if (message === undefined) continue
+          batch.push(message)
+          bytes += message.draft?.body.length ?? 0
+          if (batch.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
+          await this.#revive(batch)
+          batch = []
+          bytes = 0
+        }
+      }
+      await this.#revive(batch)
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      log.debug({ reason: errorMessage(error) }, 'failed to redeliver popped messages; will retry')
+    } finally {
+      this.#isRunning = false
+    }
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  async #revive(due: readonly DueMessage[]): Promise<void> {
+    const { checkpoints, claims, acks, messageHomes, proposals, leadership, stats } = this.#deps
+    // Checked again, because acknowledgements may have been proposed or applied during the disk read.
+    const left = due.filter(({ checkpoint, offset }) => {
+      if (this.#deps.isQueueClosed(checkpoint.topic, checkpoint.queueId)) return false
+      const isPending = checkpoints.get(checkpoint.key)?.pending.has(offset) === true
+      return isPending && !claims.has(messageKey(checkpoint.key, offset)) && !acks.has(checkpoint.key, offset)
+    })
+    if (left.length === 0 || !leadership.isReady) return
+    const keys = left.map(({ checkpoint, offset }) => messageKey(checkpoint.key, offset))
+    const offsetsByCheckpoint = new Map<string, number[]>()
+    for (const { checkpoint, offset } of left)
+      offsetsByCheckpoint.set(checkpoint.key, [...(offsetsByCheckpoint.get(checkpoint.key) ?? []), offset])
+    const drafts = left.flatMap(({ draft }) => (draft && messageHomes.place(draft)) ?? [])
+    await whileClaimed(claims, keys, () =>
+      proposals.commandWithRecords(popCommands.revive([...offsetsByCheckpoint]), drafts),
+    )
+    stats.delivered(drafts)
+  }
+
+  /**
+   * Returns undefined if the message cannot be read now. It is retried in the next run and does not block other
+   * messages.
+   */
+  async #due(checkpoint: Checkpoint, offset: number): Promise<DueMessage | undefined> {
+    const { topic, queueId } = checkpoint
+    if (this.#unavailable.has(topic) && offset < this.#deps.store.localMin(topic, queueId)) return undefined
+    try {
+      return { checkpoint, offset, draft: await this.#draft(checkpoint, offset) }
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      if (errorCode(error) === 'BROKER_TIER_UNAVAILABLE') this.#unavailable.add(topic)
+      this.#deps.log.debug(
+        { offset, key: checkpoint.key, reason: errorMessage(error) },
+        'failed to prepare a popped message for redelivery; will retry',
+      )
+      return undefined
+    }
+  }
+
+  /**
+   * The record to redeliver. Undefined if the message has expired or is lost; it is then only removed from its
+   * checkpoint.
+   */
+  async #draft(checkpoint: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
+    const { topic, group, queueId, popTimeMs, isUncounted } = checkpoint
+    const { corruptMessages, options, autoCreate, owners } = this.#deps
+    const record = await corruptMessages.recordAt({ topic, queueId, queueOffset: offset })
+    if (record === undefined) return undefined
+    const message = decodeRecord(record, 0)
+    const retry = isRetryTopic(topic)
+      ? topic
+      : popRetryDestination(this.#deps, topic, group, options.enableRetryTopicV2)
+    const retryQueueId = options.useSeparateRetryQueue ? queueId : 0
+    await autoCreate.topicWithQueues(retry, retryQueueId + 1, owners.ownerOf('popCheckpoints', checkpoint.key))
+    return draftFrom(message, {
+      topic: retry,
+      queueId: retryQueueId,
+      reconsumeTimes: isUncounted ? message.reconsumeTimes : incrementReconsumeTimes(message.reconsumeTimes),
+      preparedTransactionOffset: 0,
+      properties: propertiesOf(message, { topic, group, popTimeMs }),
+    })
+  }
+}
+
+/** Records the group, topic and time of the first pop, as far as the size limit for properties allows. */
+function propertiesOf(
+  { properties: own }: StoredMessage,
+  { topic, group, popTimeMs }: Pick<Checkpoint, 'topic' | 'group' | 'popTimeMs'>,
+): Buffer {
+  let properties = removeProperty(own, PropertyName.POP_CK)
+  const additions = [
+    // ORIGIN_GROUP is added first so that it fits, because it decides who receives the message (`retry-topics.ts`).
+    { name: PropertyName.ORIGIN_GROUP, value: group, keepsExisting: false },
+    { name: PropertyName.RETRY_TOPIC, value: topic, keepsExisting: true },
+    { name: PropertyName.FIRST_POP_TIME, value: String(popTimeMs), keepsExisting: true },
+  ]
+  for (const { name, value, keepsExisting } of additions) {
+    if (!keepsExisting || findProperty(own, name) === undefined) properties = setPropertyIfFits(properties, name, value)
+  }
+  return properties
+}
+
+/** Identifies one message of a checkpoint. */
+const messageKey = (checkpointKey: string, offset: number): string => `${checkpointKey}/${offset}`

@@ -1,0 +1,34 @@
+/** The write path, and the operations that store messages through it. */
+import { defineFeature } from '../../foundation/api/feature.ts'
+import { Admission } from '../../foundation/replication/admission.ts'
+import { produceOperations } from './operations.ts'
+import { type RecallDeps, recallHandlers } from './recall.ts'
+import { type ReplyDeps, replyHandlers } from './reply.ts'
+import { type SendBackDeps, sendBackHandlers } from './send-back.ts'
+import { sendManyHandlers } from './send-many.ts'
+import { type SendDeps, sendHandlers } from './send.ts'
+import { WritePath, type WritePathDeps } from './write-path.ts'
+
+type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
+  readonly retention: { readonly rejectsSends: boolean }
+  readonly machine: { readonly appliedIndex: number }
+  readonly options: { readonly maxWaitingSends: number }
+}
+
+export const produceFeature = defineFeature({
+  featureLevel: 1,
+  operations: produceOperations,
+  services(deps: ProduceDeps) {
+    const { options, retention, machine } = deps
+    const isClosed = (): boolean => retention.rejectsSends
+    const admission = new Admission({ max: options.maxWaitingSends, label: 'sends', isClosed })
+    return { admission, writePath: new WritePath({ ...deps, admission, appliedIndex: () => machine.appliedIndex }) }
+  },
+  handlers: (deps: SendDeps & ReplyDeps & RecallDeps & SendBackDeps) => ({
+    ...sendHandlers(deps),
+    ...sendManyHandlers(deps),
+    ...replyHandlers(deps),
+    ...recallHandlers(deps),
+    ...sendBackHandlers(deps),
+  }),
+})

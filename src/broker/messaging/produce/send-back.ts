@@ -1,0 +1,115 @@
+/**
+ * Redelivers a message that a consumer failed to process (RocketMQ AbstractSendMessageProcessor.consumerSendMsgBack). It goes
+ * to the group's retry topic with a growing delay, and to the dead-letter topic once the retries are exhausted.
+ */
+import type { Random } from '../../../lib/prng.ts'
+import { Perm, TopicFlag } from '../../../lib/topic-flags.ts'
+import { hasMessageId } from '../../../message/message-id.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { draftFrom } from '../../../message/real-destination.ts'
+import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
+import { decodeRecord, type StoredMessage, type RecordDraft } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
+import { toConsume } from '../../foundation/api/permissions.ts'
+import { type Authorizer, consumedTopic } from '../../foundation/auth/authorizer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { deadLetterOf, failureProperties } from '../delivery/dead-letters.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { type ProduceHandlers, produceOperations } from './operations.ts'
+import type { WritePath } from './write-path.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+
+export interface SendBackDeps {
+  readonly authorizer: Authorizer
+  readonly autoCreate: AutoCreate
+  readonly checkpoints: {
+    popTimeOf(queue: { topic: string; group: string; queueId: number }, queueOffset: number): number | undefined
+  }
+  readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
+  readonly writePath: Pick<WritePath, 'writeCopy'>
+  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly delayLevels: DelayLevels
+  readonly stats: Pick<BrokerStats, 'sentBack'>
+  readonly identity: BrokerIdentity
+  readonly random: Random
+  readonly options: { readonly brokerPermission: number }
+}
+
+/** The delay level of the first retry. Each further retry uses the next level. */
+const FIRST_DELAY_LEVEL = 3
+
+export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sendBack'> {
+  const { autoCreate, identity, options } = deps
+  return {
+    async sendBack(request, context) {
+      const owner = ownerOf(context)
+      const group = autoCreate.groupOrDefault(request.group)
+      if (group === undefined) throw groupNotFound(request.group)
+      if ((options.brokerPermission & Perm.write) === 0) {
+        throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
+      }
+      if (group.retryQueueNums <= 0) return
+      const flags = { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 }
+      const planned = await autoCreate.preview.retryTopic(group, flags, owner)
+      if (!isWritable(planned))
+        throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
+      const record = await deps.store.anyRecordAt(request.offset, owner)
+      const mustMatch = request.messageId !== undefined && deps.queueHomes.isStatic(request.topic ?? '')
+      if (record === undefined || (mustMatch && !hasMessageId(decodeRecord(record, 0), request.messageId)))
+        throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
+      deps.authorizer.checkMessage(produceOperations.sendBack, context, record, (stored) =>
+        toConsume({ topic: consumedTopic(stored), group: request.group }),
+      )
+      // A removed message gets no retry. After an error, the consumer would send its own copy to the retry topic.
+      if (!deps.store.isVisible(record)) return
+      const message = decodeRecord(record, 0)
+      await autoCreate.all({ groups: [group], topics: [planned] }, owner)
+      const retries = await autoCreate.retryTopic(group, flags, owner)
+      await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))
+      deps.stats.sentBack(
+        findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic,
+        request.group,
+        context,
+      )
+    },
+  }
+
+  async function retryDraft(
+    request: RequestOf<typeof produceOperations.sendBack>,
+    message: StoredMessage,
+    group: SubscriptionGroup,
+    retries: TopicConfig,
+    owner: string,
+  ): Promise<RecordDraft> {
+    const isExhausted =
+      message.reconsumeTimes >= (request.maxReconsumeTimes ?? group.retryMaxTimes) || request.delayLevel < 0
+    const source = { topic: message.topic, group: request.group, queueId: message.queueId }
+    const popTimeMs = deps.checkpoints.popTimeOf(source, message.queueOffset)
+    const reconsumeTimes = incrementReconsumeTimes(message.reconsumeTimes)
+    const { storeHost } = identity
+    if (isExhausted)
+      return {
+        ...(await deadLetterOf(autoCreate, message, { group: request.group, owner, reconsumeTimes, popTimeMs })),
+        storeHost,
+      }
+    const requestedLevel = request.delayLevel === 0 ? FIRST_DELAY_LEVEL + message.reconsumeTimes : request.delayLevel
+    const delayLevel = Math.min(requestedLevel, deps.delayLevels.max)
+    // A retry topic that a send created may have more queues than the group is configured with.
+    const queues = Math.min(retries.writeQueueNums, group.retryQueueNums)
+    const draft = draftFrom(message, {
+      topic: retries.topicName,
+      queueId: deps.random.integer(0, Math.max(0, queues - 1)),
+      storeHost,
+      reconsumeTimes,
+      preparedTransactionOffset: 0,
+      properties: failureProperties(message, delayLevel, popTimeMs),
+    })
+    return delayLevel > 0 ? delayedDraft(draft, delayLevel) : draft
+  }
+}

@@ -1,0 +1,210 @@
+/**
+ * Sends to many queues in one request, so that a producer with many topics does not need a request per message. Each part is
+ * validated like a batch send and has its own outcome. The valid parts share one log entry.
+ */
+import { present } from '../../../lib/assert.ts'
+import type { Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { encodeOffsetMessageId } from '../../../message/message-id.ts'
+import type { SendId } from '../../../message/send-id.ts'
+import { decodeSendParts, type SendPart } from '../../../message/send-parts.ts'
+import type { RequestContext } from '../../foundation/api/context.ts'
+import { DEFERRED, type RequestOf } from '../../foundation/api/operation.ts'
+import type { SendRequest, PartResult } from '../../foundation/api/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { countListings } from './listings.ts'
+import type { ProduceHandlers, produceOperations } from './operations.ts'
+import { bornHost, type PreparedSend } from './send-validator.ts'
+import { type SendDeps, sendIdOf } from './send.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+
+/** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
+const PARTS_BYTES_MAX = 4 * 1024 * 1024
+const OFFSET_HEX_DIGITS = 16
+
+export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMany'> {
+  const { writePath, clock, options } = deps
+  const { validator } = writePath
+  const messageIdPrefix = encodeOffsetMessageId(deps.identity.storeHost, 0).slice(0, -OFFSET_HEX_DIGITS)
+
+  return {
+    sendMany(request, requester, done) {
+      const bytesMax = Math.max(options.maxMessageSize, PARTS_BYTES_MAX)
+      if (request.parts.length > bytesMax)
+        throw brokerError('BROKER_MESSAGE_ILLEGAL', `the total size of the parts exceeds ${bytesMax} bytes`)
+      // Clients probe for support with an empty request.
+      if (request.parts.length === 0) return { parts: [], messageIdPrefix, retainsRequest: false }
+      const rejection = writePath.rejection(requester, request.parts.length)
+      if (rejection !== undefined) throw rejection
+      const parts = decodeSendParts(request.parts)
+      const id = sendIdOf(request, requester)
+      const prepared: PreparedSend[] = []
+      const unresolved: { readonly at: number; readonly part: SendPart }[] = []
+      let timeout: Timer | undefined
+      const results = new PartResults(parts.length, (all, isIdempotent) => {
+        timeout?.cancel()
+        done(undefined, {
+          parts: all,
+          messageIdPrefix,
+          retainsRequest: timeout !== undefined,
+          isIdempotent: isIdempotent || undefined,
+        })
+      })
+      // One object is reused for thousands of parts; the validator does not keep it.
+      const batch = batchRequest(request)
+      const from = bornHost(requester.session)
+      let listings = 0
+      for (let at = 0; at < parts.length; at++) {
+        const before = prepared.length
+        const part = present(parts[at], 'the index is within the parts')
+        try {
+          const topic = validator.existingTopic(select(batch, part))
+          if (topic === undefined) unresolved.push({ at, part })
+          else prepared.push(validator.prepare(batch, from, topic, part, at))
+        } catch (error) {
+          results.settle(at, failedPart(error))
+        }
+        const names = prepared[before]?.names
+        if (names !== undefined) listings = countListings(listings, names)
+      }
+      // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
+      store(requester, prepared, id, results, prepared.length === parts.length ? done : undefined)
+      if (unresolved.length > 0) {
+        timeout = clock.after(options.proposalTimeoutMs, () =>
+          results.settleRest(
+            failedPart(brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for the outcome of this part')),
+          ),
+        )
+        void resolveAndStore(request, requester, unresolved, results)
+      }
+      return DEFERRED
+    },
+  }
+
+  function store(
+    requester: RequestContext,
+    sends: readonly PreparedSend[],
+    id: SendId | undefined,
+    results: PartResults,
+    failRequest?: (error: Error) => void,
+  ): void {
+    if (sends.length === 0) return
+    // A refusal by a draining group says that no earlier attempt was stored either, which may hold for only some of the parts.
+    if (sends.length > 1 && deps.fence.isActive) return sends.forEach((send) => store(requester, [send], id, results))
+    // A full topic or a refused logical queue must not fail the parts for other topics, nor those that are already stored.
+    const hasTopics = hasSeveralTopics(sends)
+    const isLimited = ({ topic, names }: PreparedSend): boolean =>
+      (hasTopics && names !== undefined) || (deps.gates.isActive && deps.gates.covers(topic?.topicName))
+    if (sends.length > 1 && sends.some(isLimited)) {
+      for (const send of sends.filter(isLimited)) store(requester, [send], id, results)
+      return store(
+        requester,
+        sends.filter((send) => !isLimited(send)),
+        id,
+        results,
+      )
+    }
+    // The callbacks must not capture the drafts, which would stay in memory until the entry commits.
+    const positions = sends.map(({ part }) => part)
+    const failParts = (error: Error): void => {
+      for (const at of positions) results.settle(at, failedPart(error))
+    }
+    writePath.write({ requester, sends, id }, failRequest ?? failParts, (outcomes, status, isIdempotent) => {
+      results.isIdempotent &&= isIdempotent
+      outcomes.forEach(({ queueId, queueOffset, offsets }, n) =>
+        results.settle(positions[n] ?? 0, { status, queueId, queueOffset, offsets }),
+      )
+    })
+  }
+
+  /** Stores the parts whose topics must be created first. They keep their order, because they may share a queue. */
+  async function resolveAndStore(
+    request: RequestOf<typeof produceOperations.sendMany>,
+    requester: RequestContext,
+    unresolved: readonly { readonly at: number; readonly part: SendPart }[],
+    results: PartResults,
+  ): Promise<void> {
+    const topics = await Promise.allSettled(
+      unresolved.map(({ part }) =>
+        validator.resolveTopic(select(batchRequest(request), part), ownerOf(requester), part),
+      ),
+    )
+    const prepared: PreparedSend[] = []
+    for (const [n, { at, part }] of unresolved.entries()) {
+      const topic = topics[n]
+      try {
+        if (topic?.status !== 'fulfilled') throw topic?.reason
+        prepared.push(
+          validator.prepare(select(batchRequest(request), part), bornHost(requester.session), topic.value, part, at),
+        )
+      } catch (error) {
+        results.settle(at, failedPart(error))
+      }
+    }
+    store(requester, prepared, sendIdOf(request, requester), results)
+  }
+}
+
+const hasSeveralTopics = (sends: readonly PreparedSend[]): boolean =>
+  sends.some(({ topic }) => topic !== sends[0]?.topic)
+
+type MutableSend = { -readonly [Name in keyof SendRequest]: SendRequest[Name] }
+
+function batchRequest({
+  parts,
+  defaultTopic,
+  defaultTopicQueueNums,
+}: RequestOf<typeof produceOperations.sendMany>): MutableSend {
+  return {
+    topic: '',
+    queueId: 0,
+    bornMs: 0,
+    body: parts,
+    isBatch: true,
+    defaultTopic,
+    defaultTopicQueueNums,
+  }
+}
+
+/** Makes `batch` describe `part`. */
+function select(batch: MutableSend, part: SendPart): SendRequest {
+  batch.topic = part.topic
+  batch.queueId = part.queueId
+  batch.bornMs = part.bornMs
+  return batch
+}
+
+export function failedPart(error: unknown): PartResult {
+  if (errorCode(error) === 'RMQ_ASSERTION') throw error
+  return { status: 'failed', errorCode: errorCode(error), message: errorMessage(error) }
+}
+
+/** Collects the first outcome of each part, and calls `complete` once all are known. */
+class PartResults {
+  /** Whether retries of the stored parts will be recognized. */
+  isIdempotent = true
+  readonly #results: (PartResult | undefined)[] = []
+  readonly #complete: (results: readonly PartResult[], isIdempotent: boolean) => void
+  #missing: number
+
+  constructor(count: number, complete: (results: readonly PartResult[], isIdempotent: boolean) => void) {
+    // Much faster than `Array.from` for hundreds of parts.
+    for (let part = 0; part < count; part++) this.#results.push(undefined)
+    this.#complete = complete
+    this.#missing = count
+  }
+
+  settle(part: number, result: PartResult): void {
+    if (this.#results[part] !== undefined) return
+    this.#results[part] = result
+    if (--this.#missing === 0)
+      this.#complete(
+        this.#results.filter((one) => one !== undefined),
+        this.isIdempotent,
+      )
+  }
+
+  settleRest(result: PartResult): void {
+    for (let part = 0; part < this.#results.length; part++) this.settle(part, result)
+  }
+}

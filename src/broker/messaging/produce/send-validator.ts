@@ -1,0 +1,635 @@
+/**
+ * Validates client messages and turns them into record drafts (RocketMQ SendMessageProcessor,
+ * AbstractSendMessageProcessor, HookUtils). Error messages are RocketMQ's, because clients and tools match on them.
+ */
+import { Buffer } from 'node:buffer'
+import { createHash } from 'node:crypto'
+import { errorMessage } from '../../../lib/errors.ts'
+import type { Random } from '../../../lib/prng.ts'
+import { DEDUPLICATION_WINDOW, TopicFlag, Perm } from '../../../lib/topic-flags.ts'
+import { asBatchRecord, type BatchDraft, batchDraft, type CompressedBatch } from '../../../message/batch-draft.ts'
+import { scanBatch } from '../../../message/batch-index.ts'
+import { COMPRESSED_BATCH_BYTES_MAX } from '../../../message/batch-record.ts'
+import {
+  type BatchRange,
+  bodyLengthInBatch,
+  decodeBatch,
+  encodeBatch,
+  hasPropertyInBatch,
+  nextInBatch,
+} from '../../../message/batch.ts'
+import { compactionKey } from '../../../message/compaction-keys.ts'
+import { decompressBody, isCheapToDecompress } from '../../../message/compression.ts'
+import { reservedNameError } from '../../../message/logical-queues.ts'
+import { messageTypeOf, parsePriority } from '../../../message/message-type.ts'
+import { encodeProperties, parseProperties, PropertyName, findProperty } from '../../../message/properties.ts'
+import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../../message/record.ts'
+import { COMPRESSION_MASK, withTransactionType, SysFlag, transactionType } from '../../../message/sys-flag.ts'
+import {
+  isDlqTopic,
+  isRetryTopic,
+  MQTT_TOPIC,
+  topicNameError,
+  RETRY_TOPIC_PREFIX,
+  isSendForbidden,
+  SystemTopic,
+} from '../../../message/topic-name.ts'
+import { ipBytes } from '../../../net/ip-bytes.ts'
+import type { ClientSession } from '../../foundation/api/context.ts'
+import type { SendRequest } from '../../foundation/api/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { AckWhen } from '../../foundation/common/ports.ts'
+import { popRetryDestination } from '../consume/retry-topics.ts'
+import type { CandidateSend, SendWindow } from '../deduplication/deduplicator.ts'
+import { messageKey } from '../deduplication/message-key.ts'
+import { deadLetterTopic, markDiverted } from '../delivery/dead-letters.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import { type AutoCreate, retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
+import { MESSAGE_TYPE, checkMessageType } from '../../foundation/metadata/message-types.ts'
+import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
+import {
+  checkRetryTopicGroup,
+  groupNotFound,
+  type SubscriptionGroups,
+} from '../../foundation/metadata/subscription-groups.ts'
+import {
+  isBatchQueue,
+  isCompacted,
+  isLiteTopic,
+  type TopicConfig,
+  type Topics,
+} from '../../foundation/metadata/topics.ts'
+import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
+import { halfDraft } from '../transaction/half-messages.ts'
+import type { Placements } from '../../extensions/protocol-state/placements.ts'
+import { acceptListings, countListings } from './listings.ts'
+
+/** A validated send, ready to be stored. */
+export interface PreparedSend extends CandidateSend {
+  /** The configuration that it was validated against. Undefined for a copy of a stored message. */
+  readonly topic: TopicConfig | undefined
+  readonly uniqueKey: string | undefined
+  readonly ackWhen: AckWhen
+  /** The logical queues that its messages will be listed in, if any, with repetitions. */
+  readonly names?: readonly string[] | undefined
+}
+
+export interface SendValidatorDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly autoCreate: AutoCreate
+  readonly locks: Pick<QueueLocks, 'isGroupLocked'>
+  readonly fence: { refusal(topic: string): Error | undefined }
+  readonly placements: Pick<Placements, 'writeRefusal'>
+  readonly closedTopics: { refusal(topic: string): Error | undefined }
+  readonly mirrors: { creationRefusal(topic: string): Error | undefined }
+  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly identity: BrokerIdentity
+  readonly scheduledMessages: Pick<ScheduledMessages, 'schedule'>
+  readonly random: Random
+  /** Generates the UNIQ_KEY of a message that has none. */
+  readonly uniqueId: () => string
+  readonly options: {
+    readonly maxMessageSize: number
+    readonly brokerPermission: number
+    readonly rejectTransactionMessage: boolean
+    readonly enableTopicMessageTypeCheck: boolean
+    readonly enableRetryTopicV2: boolean
+  }
+}
+
+/** Properties that need more than plain storage. */
+const SPECIAL =
+  // oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
+  /(?:^|\u0002)(?:DELAY|TRAN_MSG|POP_CK|INNER_NUM|TIMER_DELAY_SEC|TIMER_DELAY_MS|TIMER_DELIVER_MS|_SYS_MSG_PRIORITY_|__LITE_TOPIC|INNER_MULTI_DISPATCH)\u0001/
+/** Properties that delay a message. RocketMQ does not accept them on a batch. */
+// oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
+const DELAYED = /(?:^|\u0002)(?:DELAY\u0001[1-9]|TIMER_(?:DELAY_SEC|DELAY_MS|DELIVER_MS)\u0001)/
+
+/** The properties that `#checkMembers` acts on. */
+const SPECIAL_IN_BATCH = [
+  PropertyName.DELAY,
+  PropertyName.TRAN_MSG,
+  PropertyName.POP_CK,
+  PropertyName.INNER_NUM,
+  PropertyName.TIMER_DELAY_SEC,
+  PropertyName.TIMER_DELAY_MS,
+  PropertyName.TIMER_DELIVER_MS,
+  PropertyName.LITE_TOPIC,
+  PropertyName.INNER_MULTI_DISPATCH,
+].map((name) => Buffer.from(name))
+/** The producer group with which `mqadmin queryMsgById -s` sends a stored message again. */
+const RESEND_PRODUCER_GROUP = 'ReSendMsgById'
+
+/** The bits of `sysFlag` that describe the body of an inner batch, and not the messages in it. */
+const BATCH_BODY_FLAGS = SysFlag.innerBatch | SysFlag.needUnwrap | SysFlag.compressed | COMPRESSION_MASK
+/** Bounds the id of a batch. Real ids have 32 or 56 characters. */
+const BATCH_ID_LENGTH_MAX = 1_024
+const NO_PROPERTIES = Buffer.alloc(0)
+
+interface PreparedBatch extends PreparedSend {
+  readonly draft: BatchDraft
+  /** The index section for `draft`, if validation has built it. */
+  readonly index: Buffer | undefined
+}
+
+/** Its methods throw `BROKER_*` errors for sends that must be rejected. */
+export class SendValidator {
+  readonly #deps: SendValidatorDeps
+  /** The properties that the broker appends to every single message. */
+  readonly #suffix: Buffer
+
+  constructor(deps: SendValidatorDeps) {
+    this.#deps = deps
+    const { regionId, traceOn, clusterName } = deps.identity
+    this.#suffix = Buffer.from(
+      propertyText([
+        [PropertyName.MSG_REGION, regionId],
+        [PropertyName.TRACE_ON, String(traceOn)],
+        [PropertyName.CLUSTER, clusterName],
+      ]),
+    )
+  }
+
+  /** The synchronous fast path. Undefined if the send needs `resolveTopic`. */
+  existingTopic(request: SendRequest): TopicConfig | undefined {
+    const refusal = this.#deps.placements.writeRefusal(request.topic)
+    if (refusal !== undefined) throw refusal
+    return this.localTopic(request)
+  }
+
+  /** `existingTopic`, for a caller that knows that the message belongs in this group. */
+  localTopic(request: SendRequest): TopicConfig | undefined {
+    const topic = this.#deps.topics.get(request.topic)
+    if (topic === undefined || isRetryTopic(request.topic)) return undefined
+    this.#check(request, topic)
+    return topic
+  }
+
+  /**
+   * Creates missing topics and groups, once the message is known to be valid. Resolves with the destination, which may be a
+   * dead-letter or POP retry topic.
+   */
+  async resolveTopic(request: SendRequest, owner: string, range?: BatchRange): Promise<TopicConfig> {
+    const { topics, fence, mirrors } = this.#deps
+    await this.preview(request, range)
+    // A topic that only a draining group has would be in the routes without a writable queue, and never be created elsewhere.
+    const refusal = topics.has(request.topic)
+      ? undefined
+      : (fence.refusal(request.topic) ?? mirrors.creationRefusal(request.topic))
+    if (refusal !== undefined) throw refusal
+    return this.#resolve(request, this.#deps.autoCreate, owner)
+  }
+
+  /** Validates a send as if its topics and groups had been created. The result must not be stored. */
+  async preview(request: SendRequest, range?: BatchRange): Promise<PreparedSend> {
+    const { autoCreate, identity } = this.#deps
+    return this.prepare(
+      request,
+      identity.storeHost,
+      await this.#resolve(request, autoCreate.preview, BROKER_OWNER),
+      range,
+    )
+  }
+
+  async #resolve(request: SendRequest, autoCreate: AutoCreate, owner: string): Promise<TopicConfig> {
+    const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
+    const problem = topicNameError(name) ?? reservedNameError(name)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+    const isRetry = isRetryTopic(name)
+    if (isRetry) checkRetryTopicGroup(name)
+    const sysFlag = request.unitMode === true ? (isRetry ? TopicFlag.unitSub : TopicFlag.unit) : 0
+    const topic =
+      (await autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag }, owner)) ??
+      (isRetry ? await this.#createRetryTopic(name, sysFlag, autoCreate, owner) : undefined)
+    if (topic === undefined)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
+    this.#check(request, topic)
+    return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic, autoCreate, owner) : topic
+  }
+
+  /** `from` is the sender. `range` and `part` locate a batch that is only a part of the request's body. */
+  prepare(request: SendRequest, from: Host, topic: TopicConfig, range?: BatchRange, part = 0): PreparedSend {
+    const { random, identity } = this.#deps
+    const isRedirected = topic.topicName !== request.topic
+    // The broker decides the transaction state of a record, not the client.
+    let sysFlag = withTransactionType(request.sysFlag ?? 0, 0) & ~(SysFlag.fromMqtt | SysFlag.listed)
+    if (topic.topicFilterType === 'MULTI_TAG') sysFlag |= SysFlag.multiTags
+    const isInnerBatch = (sysFlag & SysFlag.innerBatch) !== 0
+    if (isInnerBatch && !isBatchQueue(topic)) throw this.#illegalMessage()
+    const isBatchRecord = isBatchQueue(topic) && (isInnerBatch || request.isBatch === true)
+    const mayPack = request.isBatch === true && request.mayPack === true
+    if (isBatchRecord || mayPack) sysFlag &= ~BATCH_BODY_FLAGS
+    const head: RecordHead = {
+      topic: topic.topicName,
+      queueId: request.queueId >= 0 && !isRedirected ? request.queueId : random.integer(0, topic.writeQueueNums - 1),
+      sysFlag,
+      bornTimestampMs: request.bornMs,
+      bornHost: from,
+      storeHost: identity.storeHost,
+      reconsumeTimes: request.reconsumeTimes ?? 0,
+      preparedTransactionOffset: 0,
+    }
+    if (isBatchRecord) return this.#prepareBatchRecord(request, head, topic, range, part)
+    if (request.isBatch !== true) return this.#prepareSingle(request, head, topic)
+    if (!mayPack) return this.#prepareBatch(request, head, topic, range, part)
+    const prepared = this.#prepareBatch(this.#decompressed(request), head, topic, range, part)
+    const compressed = compressedForm(request, prepared)
+    return compressed === undefined ? prepared : packed(prepared, NO_PROPERTIES, compressed)
+  }
+
+  /** `prepare` for a message of an MQTT connection, which is marked as such. */
+  prepareMqtt(request: SendRequest, from: Host, topic: TopicConfig): PreparedSend {
+    const send = this.prepare(request, from, topic)
+    // The draft is mutated, which is safe because it is not shared yet. A copy would be slow on this path.
+    if ('sysFlag' in send.draft) Object.assign(send.draft, { sysFlag: send.draft.sysFlag | SysFlag.fromMqtt })
+    return send
+  }
+
+  async #createRetryTopic(
+    name: string,
+    sysFlag: number,
+    autoCreate: AutoCreate,
+    owner: string,
+  ): Promise<TopicConfig | undefined> {
+    const group = autoCreate.groupOrDefault(name.slice(RETRY_TOPIC_PREFIX.length))
+    if (group === undefined) return undefined
+    const topic = retryTopicConfig({ ...group, retryQueueNums: 1 }, { sysFlag })
+    await autoCreate.all({ groups: [group], topics: [topic] }, owner)
+    return autoCreate.topic(topic, owner)
+  }
+
+  /** A message is dead-lettered when it has been retried too often, or its group consumes in order. */
+  async #retryOrDeadLetter(
+    request: SendRequest,
+    topic: TopicConfig,
+    autoCreate: AutoCreate,
+    owner: string,
+  ): Promise<TopicConfig> {
+    const { locks } = this.#deps
+    const groupName = request.topic.slice(RETRY_TOPIC_PREFIX.length)
+    const group = await autoCreate.group(groupName, owner)
+    if (group === undefined) throw groupNotFound(groupName)
+    const times = request.reconsumeTimes ?? 0
+    // A consumer that returns a message sets a retry count or limit. A message with neither was sent by an operator.
+    const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
+    const isExhausted =
+      times > (request.maxReconsumeTimes ?? group.retryMaxTimes) || (isReturned && locks.isGroupLocked(groupName))
+    if (isExhausted) return deadLetterTopic(autoCreate, groupName, owner)
+    const popRetries = isReturned ? undefined : this.#popRetryTopic(request.properties ?? '', groupName)
+    return popRetries === undefined ? topic : autoCreate.topicWithQueues(popRetries, 1, owner)
+  }
+
+  /**
+   * The POP retry topic for a resent dead letter that its group had popped, because most POP consumers do not read
+   * `%RETRY%group`.
+   */
+  #popRetryTopic(properties: string, group: string): string | undefined {
+    const origin = lastProperty(properties, PropertyName.RETRY_TOPIC)
+    if (origin === undefined || lastProperty(properties, PropertyName.FIRST_POP_TIME) === undefined) return undefined
+    if (isRetryTopic(origin) || !this.#deps.topics.has(origin)) return undefined
+    return popRetryDestination(this.#deps, origin, group, this.#deps.options.enableRetryTopicV2)
+  }
+
+  /**
+   * RocketMQ msgCheck. A topic's write permission only affects routes: producers keep sending to a topic that is being
+   * drained until they refresh their route.
+   */
+  #check(request: SendRequest, topic: TopicConfig): void {
+    const { options, identity } = this.#deps
+    if ((options.brokerPermission & Perm.write) === 0 && topic.order) {
+      throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
+    }
+    const refusal = this.#deps.closedTopics.refusal(topic.topicName)
+    if (refusal !== undefined) throw refusal
+    if (isSendForbidden(topic.topicName)) {
+      throw brokerError('BROKER_NO_PERMISSION', `Sending message to topic[${topic.topicName}] is forbidden.`)
+    }
+    if (request.queueId >= Math.max(topic.writeQueueNums, topic.readQueueNums)) {
+      const queues = `writeQueueNums=${topic.writeQueueNums}, readQueueNums=${topic.readQueueNums}`
+      throw brokerError(
+        'BROKER_INVALID_PARAMETER',
+        `request queueId[${request.queueId}] is illegal, TopicConfig [topicName=${topic.topicName}, ${queues}]`,
+      )
+    }
+    if ((request.reconsumeTimes ?? 0) < 0) {
+      throw brokerError(
+        'BROKER_INVALID_PARAMETER',
+        `reconsumeTimes must be non-negative, got ${request.reconsumeTimes}`,
+      )
+    }
+    if (request.isBatch !== true && this.#checksType(topic)) checkMessageType(topic, request.properties ?? '')
+    if (request.queueId < 0 && topic.writeQueueNums === 0) {
+      throw brokerError('BROKER_INVALID_PARAMETER', `topic[${topic.topicName}] has no queue to write to`)
+    }
+  }
+
+  #prepareSingle(request: SendRequest, head: RecordHead, topic: TopicConfig): PreparedSend {
+    const { options, uniqueId, scheduledMessages } = this.#deps
+    if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
+    let properties = request.properties ?? ''
+    if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
+    const isSpecial = isRetryTopic(request.topic) || SPECIAL.test(properties) || isLiteTopic(topic)
+    let names: string[] | undefined
+    if (isSpecial) {
+      const sanitized = this.#sanitize(properties, head.topic, request.topic)
+      const listed = acceptListings(topic, sanitized, this.#deps.queueHomes)
+      if (listed.length > 0) names = listed
+      properties = propertyText(sanitized)
+    }
+    // As in RocketMQ, a priority selects the queue whatever the type of the topic.
+    const priority = isSpecial ? parsePriority(lastProperty(properties, PropertyName.PRIORITY)) : undefined
+    const queueId = priority === undefined ? head.queueId : Math.max(0, Math.min(priority, topic.writeQueueNums - 1))
+    let uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
+    if (uniqueKey === undefined) {
+      uniqueKey = request.sendId === undefined ? uniqueId() : uniqueKeyOfSend(request.sendId)
+      properties += `${PropertyName.UNIQ_KEY}\u0001${uniqueKey}\u0002`
+    }
+    const encoded = propertyBytes(properties, this.#suffix)
+    if (encoded.length > PROPERTIES_BYTES_MAX) throw this.#illegalMessage()
+    if (isCompacted(topic)) requireKey(encoded)
+    // Listed one by one, because an object spread is slow on this path.
+    let draft: RecordDraft = {
+      topic: head.topic,
+      queueId,
+      flag: request.flag ?? 0,
+      sysFlag: names === undefined ? head.sysFlag : head.sysFlag | SysFlag.listed,
+      bornTimestampMs: head.bornTimestampMs,
+      bornHost: head.bornHost,
+      storeHost: head.storeHost,
+      reconsumeTimes: head.reconsumeTimes,
+      preparedTransactionOffset: 0,
+      body: request.body,
+      properties: encoded,
+    }
+    let ackWhen = ackWhenOf(properties)
+    const isHalf = isSpecial && this.#isHalfMessage(request, properties)
+    if (isSpecial) {
+      // Also validates the delay of a half message: an error at commit time would never reach its producer.
+      const scheduled = scheduledMessages.schedule(draft)
+      draft = isHalf ? halfDraft(draft, uniqueKey) : scheduled
+      if (isHalf) ackWhen = 'applied'
+    }
+    const timerMs =
+      draft.topic === SystemTopic.timer ? Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) || 0 : 0
+    const window = windowOf(request, topic, () => [
+      messageKey(
+        { flag: request.flag ?? 0, sysFlag: head.sysFlag, body: request.body, properties: request.properties ?? '' },
+        { uniqueKey, isHalf, isTimer: timerMs > 0 },
+      ),
+    ])
+    return { draft, topic, part: 0, queueId, timerMs, window, uniqueKey, ackWhen, names }
+  }
+
+  /** Removes the properties that only the broker may set or that do not apply, as RocketMQ does. */
+  #sanitize(text: string, topic: string, requestedTopic: string): Map<string, string> {
+    const properties = parseProperties(text)
+    properties.delete(PropertyName.POP_CK)
+    // A client's ORIGIN_GROUP could assign the record to another group (`consume/retry-topics.ts`).
+    if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
+    if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
+    if (topic !== requestedTopic && isDlqTopic(topic)) {
+      markDiverted(properties)
+    } else if (topic !== requestedTopic) {
+      properties.set(PropertyName.ORIGIN_GROUP, requestedTopic.slice(RETRY_TOPIC_PREFIX.length))
+    }
+    if (messageTypeOf(properties) !== 'PRIORITY') properties.delete(PropertyName.PRIORITY)
+    return properties
+  }
+
+  #isHalfMessage(request: SendRequest, text: string): boolean {
+    const { options, identity } = this.#deps
+    const properties = parseProperties(text)
+    if (properties.get(PropertyName.TRAN_MSG)?.toLowerCase() !== 'true') return false
+    // Clients before 4.6.1 keep the transaction marker on a message that they return for a retry.
+    if ((request.reconsumeTimes ?? 0) > 0 && Number.parseInt(properties.get(PropertyName.DELAY) ?? '0', 10) > 0)
+      return false
+    if (options.rejectTransactionMessage) {
+      throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending transaction message is forbidden`)
+    }
+    return true
+  }
+
+  #prepareBatch(
+    request: SendRequest,
+    head: RecordHead,
+    topic: TopicConfig,
+    range: BatchRange | undefined,
+    part: number,
+  ): PreparedBatch {
+    const { body, properties = '' } = request
+    if (isRetryTopic(request.topic)) {
+      throw brokerError('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${request.topic}`)
+    }
+    if (transactionType(request.sysFlag ?? 0) !== 0 || DELAYED.test(properties)) throw this.#illegalMessage()
+    const { start, end } = range ?? { start: 0, end: body.length }
+    const isCompressed = request.mayPack === true && ((request.sysFlag ?? 0) & SysFlag.compressed) !== 0
+    // The parts of a multi-queue send are often single messages, which need no index section either.
+    const needsIndex = (isBatchQueue(topic) || isCompressed) && nextInBatch(body, start) !== end
+    const scanned = needsIndex ? scanBatch(head.topic, body, { start, end }, SPECIAL_IN_BATCH) : undefined
+    let draft = batchDraft(head, body, range ?? { start, end }, scanned?.messages)
+    // A single message that the client only combined with other sends is limited by its body, as if sent alone.
+    const size = range !== undefined && draft.messages === 1 ? bodyLengthInBatch(body, start) : end - start
+    if (size > this.#deps.options.maxMessageSize) throw this.#illegalMessage()
+    let names: string[] | undefined
+    const isSpecial = scanned?.hasProperty ?? hasPropertyInBatch(body, draft.range, SPECIAL_IN_BATCH)
+    if (isSpecial || this.#checksType(topic) || isLiteTopic(topic)) [draft, names] = this.#checkMembers(draft, topic)
+    if (isCompacted(topic)) for (const member of decodeBatch(body, range)) requireKey(member.properties)
+    const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
+    const window = windowOf(request, topic, () =>
+      decodeBatch(body, range).map((message) => messageKey({ ...message, properties: message.properties.toString() })),
+    )
+    return {
+      draft,
+      index: draft.batch === body ? scanned?.index : undefined,
+      topic,
+      part,
+      queueId: head.queueId,
+      timerMs: 0,
+      window,
+      uniqueKey,
+      ackWhen: ackWhenOf(properties),
+      names,
+    }
+  }
+
+  /** Applies the rules of a single message to each message of a batch, which cannot be delayed or transactional. */
+  #checkMembers(draft: BatchDraft, topic: TopicConfig): [BatchDraft, names: string[] | undefined] {
+    const members = decodeBatch(draft.batch, draft.range).map(({ flag, body, properties }) => ({
+      flag,
+      body,
+      properties: properties.toString(),
+    }))
+    const names: string[] = []
+    let listings = 0
+    let isChanged = false
+    for (const [at, member] of members.entries()) {
+      const properties = parseProperties(member.properties)
+      // A message that a consumer passes on keeps the marks of its finished delay or transaction.
+      const isDelayed = DELAYED.test(member.properties) && !properties.has(PropertyName.REAL_TOPIC)
+      const isHalf = messageTypeOf(properties) === 'TRANSACTION' && !properties.has(PropertyName.TRANSACTION_ID)
+      if (isDelayed || isHalf) {
+        const kind = isHalf ? 'transactional' : 'delayed'
+        throw brokerError('BROKER_MESSAGE_ILLEGAL', `message ${at} of the batch is ${kind}; send it on its own`)
+      }
+      if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
+      if (this.#checksType(topic)) checkMessageType(topic, member.properties)
+      const { size } = properties
+      const listed = acceptListings(topic, properties, this.#deps.queueHomes)
+      listings = countListings(listings, listed)
+      names.push(...listed)
+      properties.delete(PropertyName.POP_CK)
+      if (listed.length === 0 && properties.size === size) continue
+      member.properties = propertyText(properties)
+      if (Buffer.byteLength(member.properties) > PROPERTIES_BYTES_MAX) throw this.#illegalMessage()
+      isChanged = true
+    }
+    if (!isChanged) return [draft, undefined]
+    const batch = encodeBatch(members)
+    const head = names.length === 0 ? draft.head : { ...draft.head, sysFlag: draft.head.sysFlag | SysFlag.listed }
+    return [batchDraft(head, batch, { start: 0, end: batch.length }), names.length === 0 ? undefined : names]
+  }
+
+  #checksType(topic: TopicConfig): boolean {
+    return topic.attributes[MESSAGE_TYPE] !== undefined && this.#deps.options.enableTopicMessageTypeCheck
+  }
+
+  /** A batch for a batch queue: from SEND_BATCH_MESSAGE, or a single message that the client marked as an inner batch. */
+  #prepareBatchRecord(
+    request: SendRequest,
+    head: RecordHead,
+    topic: TopicConfig,
+    range: BatchRange | undefined,
+    part: number,
+  ): PreparedSend {
+    const { sysFlag = 0, properties = '' } = request
+    if (request.isBatch !== true && (sysFlag & SysFlag.needUnwrap) === 0) {
+      throw brokerError(
+        'BROKER_MESSAGE_ILLEGAL',
+        'an inner batch must have NEED_UNWRAP_FLAG and the body of a batch send',
+      )
+    }
+    if (lastProperty(properties, PropertyName.TRAN_MSG)?.toLowerCase() === 'true') throw this.#illegalMessage()
+    const prepared = this.#prepareBatch(this.#decompressed(request), head, topic, range, part)
+    const { draft, uniqueKey } = prepared
+    const declared = lastProperty(properties, PropertyName.INNER_NUM)
+    if (declared !== undefined && Number(declared) !== draft.messages) {
+      throw brokerError(
+        'BROKER_MESSAGE_ILLEGAL',
+        `INNER_NUM must be ${draft.messages}, the number of messages in the batch`,
+      )
+    }
+    if (uniqueKey === undefined && draft.messages === 1) return prepared
+    if ((uniqueKey?.length ?? 0) > BATCH_ID_LENGTH_MAX) throw this.#illegalMessage()
+    const own = uniqueKey === undefined ? NO_PROPERTIES : encodeProperties([[PropertyName.UNIQ_KEY, uniqueKey]])
+    return packed(prepared, own, compressedForm(request, prepared))
+  }
+
+  /** The leader reads every message of a compressed batch, so that compression exempts it from no rule. */
+  #decompressed(request: SendRequest): SendRequest {
+    const { body, sysFlag = 0 } = request
+    if ((sysFlag & SysFlag.compressed) === 0) return request
+    try {
+      return { ...request, body: decompressBody(body, sysFlag, this.#deps.options.maxMessageSize) }
+    } catch (error) {
+      throw brokerError('BROKER_MESSAGE_ILLEGAL', `the batch cannot be decoded: ${errorMessage(error)}`)
+    }
+  }
+
+  /** RocketMQ uses this one text for every MESSAGE_ILLEGAL. */
+  #illegalMessage(): Error {
+    return brokerError(
+      'BROKER_MESSAGE_ILLEGAL',
+      'the message is illegal, maybe msg body or properties length not matched. msg body length limit ' +
+        `${this.#deps.options.maxMessageSize}B, msg properties length limit 32KB.`,
+    )
+  }
+}
+
+/** Makes the batch one record, unless its messages are listed in logical queues, whose entries refer to ordinary records. */
+function packed(prepared: PreparedBatch, properties: Buffer, compressed: CompressedBatch | undefined): PreparedSend {
+  const { draft, names } = prepared
+  if (names !== undefined || draft.topic === MQTT_TOPIC) return prepared
+  const index = prepared.index ?? scanBatch(draft.topic, draft.batch, draft.range).index
+  return { ...prepared, draft: asBatchRecord(draft, index, properties, compressed) }
+}
+
+/**
+ * The body of the request, if it is a compressed batch that can be stored as it is. It cannot if validation has changed a message.
+ * A compacted topic is charged for the size of its records, and compaction rewrites them uncompressed.
+ */
+function compressedForm(request: SendRequest, { draft, index, topic }: PreparedBatch): CompressedBatch | undefined {
+  const { body, sysFlag = 0 } = request
+  if ((sysFlag & SysFlag.compressed) === 0 || index === undefined || topic === undefined) return undefined
+  const plainBytes = draft.batch.length
+  if (body.length >= plainBytes || plainBytes > COMPRESSED_BATCH_BYTES_MAX) return undefined
+  if (isCompacted(topic) || !isCheapToDecompress(body, sysFlag)) return undefined
+  return { body, sysFlag: sysFlag & (SysFlag.compressed | COMPRESSION_MASK) }
+}
+
+function requireKey(properties: Buffer): void {
+  if (compactionKey(properties) === undefined)
+    throw brokerError('BROKER_MESSAGE_ILLEGAL', 'Required message key is missing')
+}
+
+/** Undefined if the topic has no deduplication window, or the request repeats a message on purpose. */
+function windowOf(
+  request: SendRequest,
+  { topicName, attributes }: TopicConfig,
+  keys: () => SendWindow['keys'],
+): SendWindow | undefined {
+  const windowMs = Number(attributes[DEDUPLICATION_WINDOW] ?? 0)
+  const isChecked = windowMs > 0 && !isRetryTopic(request.topic) && request.producerGroup !== RESEND_PRODUCER_GROUP
+  return isChecked ? { topic: topicName, windowMs, keys: keys() } : undefined
+}
+
+/** The id for a message that has none. Every attempt must get the same one, because the result contains it. */
+function uniqueKeyOfSend(sendId: string): string {
+  const send = sendId.slice(0, sendId.lastIndexOf(':'))
+  return createHash('sha256').update(send).digest().toString('hex', 0, 16).toUpperCase()
+}
+
+/** RocketMQ Message.isWaitStoreMsgOK: true by default, otherwise Boolean.parseBoolean. */
+function ackWhenOf(properties: string): AckWhen {
+  const value = lastProperty(properties, PropertyName.WAIT)
+  return value === undefined || value === 'true' || value.toLowerCase() === 'true' ? 'byMode' : 'written'
+}
+
+const bornHosts = new WeakMap<ClientSession, Host>()
+
+/** The client's address as records store it, parsed once per session. */
+export function bornHost(session: ClientSession): Host {
+  let host = bornHosts.get(session)
+  if (host === undefined) bornHosts.set(session, (host = { ip: ipBytes(session.remoteHost), port: session.remotePort }))
+  return host
+}
+
+function propertyText(properties: Iterable<readonly [name: string, value: string]>): string {
+  let text = ''
+  for (const [name, value] of properties) text += `${name}\u0001${value}\u0002`
+  return text
+}
+
+export function propertyBytes(properties: string, suffix: Uint8Array): Buffer {
+  const encoded = Buffer.allocUnsafe(Buffer.byteLength(properties) + suffix.length)
+  encoded.set(suffix, encoded.write(properties))
+  return encoded
+}
+
+/** The value of `name` in encoded properties; the last one if it is repeated. */
+export function lastProperty(
+  properties: string,
+  name: (typeof PropertyName)[keyof typeof PropertyName],
+): string | undefined {
+  if (properties === '') return undefined
+  let start = -1
+  // Searches forwards, because `lastIndexOf` is a call into the V8 runtime.
+  for (let at = properties.indexOf(name); at >= 0; at = properties.indexOf(name, at + 1)) {
+    const nameEnd = at + name.length
+    if ((at === 0 || properties.charCodeAt(at - 1) === 2) && properties.charCodeAt(nameEnd) === 1) start = nameEnd + 1
+  }
+  if (start < 0) return undefined
+  const end = properties.indexOf('\u0002', start)
+  return end < 0 ? properties.slice(start) : properties.slice(start, end)
+}

@@ -1,0 +1,150 @@
+/** Stores one message or one batch (RocketMQ SendMessageProcessor). */
+import { assert } from '../../../lib/assert.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { offsetMessageIds } from '../../../message/message-id.ts'
+import { parseSendId, type SendId } from '../../../message/send-id.ts'
+import { isRetryTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
+import { fail } from '../../foundation/api/broker-api.ts'
+import type { RequestContext, Requester } from '../../foundation/api/context.ts'
+import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { SendRequest, SendResult } from '../../foundation/api/shapes.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { isBatchQueue, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import { encodeRecallHandle } from '../schedule/recall-handle.ts'
+import { type ProduceHandlers, produceOperations } from './operations.ts'
+import { withReplyAddress } from './reply-address.ts'
+import { bornHost } from './send-validator.ts'
+import { UnknownOutcomes } from './unknown-outcomes.ts'
+import type { TopicGates, WritePath } from './write-path.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { Placements } from '../../extensions/protocol-state/placements.ts'
+
+export interface SendDeps {
+  readonly writePath: WritePath
+  readonly fence: { readonly isActive: boolean }
+  readonly gates: TopicGates
+  /** The groups that take over the topics of a draining one. */
+  readonly successors: {
+    lookUp(topics: string[]): Promise<void>
+    of(topic: string, queueId: number): string | undefined
+  }
+  readonly placements: Pick<Placements, 'homeOf'>
+  readonly otherGroups: Pick<OtherGroups, 'onBehalf'>
+  readonly identity: BrokerIdentity
+  readonly clock: Clock
+  readonly options: { readonly maxMessageSize: number; readonly proposalTimeoutMs: number }
+}
+
+export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
+  const { writePath } = deps
+  const { validator } = writePath
+  const unknownOutcomes = new UnknownOutcomes(deps.clock)
+  const messageId = offsetMessageIds(deps.identity.storeHost)
+
+  return {
+    send(received, context, done) {
+      const request = withReplyAddress(received, context)
+      const holder = request.topic === MQTT_TOPIC ? deps.placements.homeOf(request.topic) : undefined
+      if (holder !== undefined && context.principal.isPassedOn !== true) {
+        // A stock producer keeps its route for 30 s, even after an error.
+        const copy = { ...request, queueId: 0, body: Buffer.from(request.body) }
+        deps.otherGroups.onBehalf(holder).call(produceOperations.send, context, copy, done)
+        return DEFERRED
+      }
+      const sendId = sendIdOf(request, context)
+      const topic = validator.existingTopic(request)
+      if (topic !== undefined) store(request, sendId, context, topic, done)
+      else {
+        validator.resolveTopic(request, ownerOf(context)).then(
+          (resolved) => {
+            try {
+              store(request, sendId, context, resolved, done)
+            } catch (error) {
+              fail(done, error)
+            }
+          },
+          (error: unknown) => fail(done, error),
+        )
+      }
+      return DEFERRED
+    },
+  }
+
+  function store(
+    request: SendRequest,
+    sendId: SendId | undefined,
+    requester: RequestContext,
+    topic: TopicConfig,
+    done: Callback<SendResult>,
+  ): void {
+    const { topic: name, properties = '' } = request
+    // Only this closure may keep the request, and with it the body, in memory.
+    const onFenced = requester.isOneway === true && deps.fence.isActive ? passOn(request, requester, done) : undefined
+    const onError = (error: Error): void => {
+      if (onFenced !== undefined && errorCode(error) === 'BROKER_DRAINING') void onFenced(error)
+      else done(unknownOutcomes.errorFor(name, properties, error))
+    }
+    const rejection = writePath.rejection(requester, request.body.length)
+    if (rejection !== undefined) return onError(rejection)
+    const prepared = validator.prepare(request, bornHost(requester.session), topic)
+    const { uniqueKey: ownKey } = prepared
+    const isBatch = 'batch' in prepared.draft
+    // As in RocketMQ, a batch that has an id and is stored as one record is acknowledged like one message.
+    const batchKey = isBatch && isBatchQueue(topic) ? ownKey : undefined
+    writePath.write({ requester, sends: [prepared], id: sendId }, onError, ([outcome], status, isIdempotent) => {
+      assert(outcome !== undefined, 'a send has an outcome')
+      const { offsets, queueId, queueOffset, timerMs } = outcome
+      const uniqueKey = (isBatch ? undefined : outcome.uniqueKey) ?? ownKey
+      done(undefined, {
+        status,
+        messageId:
+          offsets.length === 1 || batchKey !== undefined
+            ? messageId(offsets[0] ?? 0)
+            : offsets.map(messageId).join(','),
+        queueId,
+        queueOffset,
+        uniqueKey,
+        batchKey,
+        recallHandle: recallHandleOf(name, timerMs, uniqueKey),
+        isIdempotent: isIdempotent || undefined,
+        isDuplicate: outcome.isDuplicate || undefined,
+        messages: isBatch ? outcome.messages : undefined,
+      })
+    })
+  }
+
+  /** The producer of a one-way send learns of no refusal, so the message goes to another group that has its topic. */
+  function passOn(request: SendRequest, requester: RequestContext, done: Callback<SendResult>) {
+    const { successors, otherGroups } = deps
+    const copy = { ...request, queueId: -1, body: Buffer.from(request.body) }
+    return async (refusal: Error): Promise<void> => {
+      await successors.lookUp([copy.topic])
+      const target = successors.of(copy.topic, request.queueId)
+      if (target === undefined) done(refusal)
+      else otherGroups.onBehalf(target).call(produceOperations.send, requester, copy, done)
+    }
+  }
+
+  /** RocketMQ attachRecallHandle. */
+  function recallHandleOf(topic: string, timerMs: number, uniqueKey: string | undefined): string | undefined {
+    if (timerMs === 0 || uniqueKey === undefined || isRetryTopic(topic)) return undefined
+    return encodeRecallHandle({ topic, brokerName: deps.identity.brokerName, timestampMs: timerMs + 1, uniqueKey })
+  }
+}
+
+/** Each user has its own producer ids, so nobody can make the send of another look like a retry. Throws `BROKER_MESSAGE_ILLEGAL`. */
+export function sendIdOf({ sendId }: Pick<SendRequest, 'sendId'>, requester: Requester): SendId | undefined {
+  if (sendId === undefined) return undefined
+  try {
+    const id = parseSendId(sendId)
+    const { username } = requester.principal
+    return username === ''
+      ? id
+      : { producerId: `${username}:${id.producerId}`, sequence: id.sequence, firstPending: id.firstPending }
+  } catch (error) {
+    throw brokerError('BROKER_MESSAGE_ILLEGAL', errorMessage(error))
+  }
+}

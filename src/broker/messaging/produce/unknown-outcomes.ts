@@ -1,0 +1,48 @@
+/**
+ * Remembers the messages whose send recently had an unknown outcome. Stock clients retry such a send and report only the
+ * last response, so "not stored" for the retry would be a false statement about the message.
+ */
+import { Buffer } from 'node:buffer'
+import { errorCode } from '../../../lib/errors.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { PropertyName } from '../../../message/properties.ts'
+import { outcomeUnknown } from '../../foundation/replication/proposal-outcomes.ts'
+import { lastProperty } from './send-validator.ts'
+
+const MESSAGES_MAX = 65_536
+/** Longer than the retries of any client. */
+const KEPT_MS = 60_000
+/** Real ids have up to 56 characters. */
+const ID_LENGTH_MAX = 64
+
+export class UnknownOutcomes {
+  readonly #clock: { monotonicMs(): number }
+  /** When each is forgotten, by topic and message id. */
+  readonly #untilMs = new Map<string, number>()
+  #lastUntilMs = 0
+
+  constructor(clock: { monotonicMs(): number }) {
+    this.#clock = clock
+  }
+
+  /** The error to report for a send with these encoded properties that failed with `error`. */
+  errorFor(topic: string, properties: string, error: Error): Error {
+    const nowMs = this.#clock.monotonicMs()
+    if (this.#untilMs.size > 0 && nowMs >= this.#lastUntilMs) this.#untilMs.clear()
+    const code = errorCode(error)
+    const isUnknown = code === 'BROKER_OUTCOME_UNKNOWN'
+    const isRejectedRetry =
+      this.#untilMs.size > 0 && ['BROKER_BUSY', 'BROKER_DISK_FULL', 'BROKER_TOPIC_FULL'].includes(code ?? '')
+    const id = isUnknown || isRejectedRetry ? lastProperty(properties, PropertyName.UNIQ_KEY) : undefined
+    if (id === undefined) return error
+    const key = `${topic} ${id.slice(-ID_LENGTH_MAX)}`
+    if (isUnknown) {
+      // The key is copied, because a V8 substring would keep all properties of the message in memory.
+      this.#untilMs.set(Buffer.from(key).toString(), (this.#lastUntilMs = nowMs + KEPT_MS))
+      evictOldest(this.#untilMs, MESSAGES_MAX)
+    } else if (nowMs < (this.#untilMs.get(key) ?? 0)) {
+      return outcomeUnknown(`an earlier attempt had an unknown outcome, and this one failed: ${error.message}`)
+    }
+    return error
+  }
+}

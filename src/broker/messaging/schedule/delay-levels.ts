@@ -1,0 +1,54 @@
+/**
+ * Delay levels (RocketMQ messageDelayLevel). A delayed message is stored in a system topic, with its destination in
+ * properties.
+ */
+import { checkPropertiesBytes } from '../../../message/properties.ts'
+import { draftFrom, realDestination, withRealDestination } from '../../../message/real-destination.ts'
+import type { RecordDraft } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+
+/** Space reserved for the due time property, which is added if a pending message is rewritten. */
+const GROWTH_BYTES = 32
+
+export interface DelayLevels {
+  /** Levels are 1 to `max`. */
+  readonly max: number
+  /** The delay of a level. */
+  delayMs(level: number): number
+}
+
+/** `delaysMs[0]` is the delay of level 1. */
+export function delayLevels(delaysMs: readonly number[]): DelayLevels {
+  // As in RocketMQ ScheduleMessageService.computeDeliverTimestamp, a level that is no longer configured delays by 1 s.
+  return { max: delaysMs.length, delayMs: (level) => delaysMs[level - 1] ?? 1_000 }
+}
+
+/** The highest level that may have pending messages, including levels that are no longer configured. */
+export function highestLevel(levels: DelayLevels, store: { queueIds(topic: string): readonly number[] }): number {
+  return Math.max(levels.max, ...store.queueIds(SystemTopic.schedule).map((queueId) => queueId + 1))
+}
+
+/** The SCHEDULE_TOPIC_XXXX queue of a level. */
+export function delayQueueId(level: number): number {
+  return level - 1
+}
+
+/**
+ * Converts `draft` to a delayed message, moving its topic and queue into properties (RocketMQ
+ * HookUtils.transformDelayLevelMessage). Throws `MESSAGE_BAD_PROPERTIES` if they do not fit.
+ */
+export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
+  const properties = withRealDestination(draft.properties, draft)
+  checkPropertiesBytes(properties.length + GROWTH_BYTES)
+  return { ...draft, topic: SystemTopic.schedule, queueId: delayQueueId(level), properties }
+}
+
+/**
+ * The message to deliver when `pending` is due (RocketMQ messageTimeUp), or undefined if it has no destination. The
+ * delay level property is kept, because RocketMQ removes it only after encoding the properties.
+ */
+export function deliveredDraft(pending: RecordDraft): RecordDraft | undefined {
+  const destination = realDestination(pending)
+  if (destination === undefined) return undefined
+  return draftFrom(pending, { preparedTransactionOffset: 0, properties: pending.properties, ...destination })
+}

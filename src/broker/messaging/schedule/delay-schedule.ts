@@ -1,0 +1,246 @@
+/**
+ * Delivers delayed messages when they are due (RocketMQ ScheduleMessageService). Runs on the leader. The delivered
+ * messages and the new offset share one entry, so a failover neither repeats nor skips a delivery.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { recordLength } from '../../../message/record-writer.ts'
+import { decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import { MessageAgeTracker, type MessageStore, type PullRequest, type PullResult } from '../../../store/index.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { MessageHomes } from '../outbox/homes.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+import { timerDraft } from './timer-messages.ts'
+
+export interface DelayScheduleDeps {
+  readonly offsets: DelayOffsets
+  readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'queueIds'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly messageHomes: Pick<MessageHomes, 'place'>
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly levels: DelayLevels
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'lostRunLength' | 'recordSkipped'>
+  readonly clock: Clock
+  readonly log: Log
+}
+
+interface Level {
+  readonly level: number
+  isBusy: boolean
+  /** The first message that is not yet due, with its due time on the monotonic clock. */
+  head: { readonly queueOffset: number; readonly dueMs: number } | undefined
+  seen: MessageAgeTracker
+  /** A delivery with an unknown outcome. It blocks the level until it is applied or the term changes. */
+  unresolved: { readonly term: number; readonly next: number } | undefined
+}
+
+/** Selects the prefix of the pending messages to process. */
+type Select = (pending: readonly StoredMessage[]) => readonly StoredMessage[]
+/** Returns the record that replaces a pending message, or undefined to drop it. */
+type Transform = (message: StoredMessage) => RecordDraft | undefined
+
+/** RocketMQ's DELAY_FOR_A_WHILE. */
+const TICK_MS = 100
+/** Limits for one entry. */
+const BATCH_MESSAGES = 64
+const BATCH_BYTES = 256 * 1024
+
+export class DelaySchedule {
+  readonly #deps: DelayScheduleDeps
+  readonly #levels: Level[] = []
+  readonly #timer: Timer
+  readonly #warnings: RateLimitedLogger
+  #rewrittenBytes = 0
+  #term = -1
+
+  constructor(deps: DelayScheduleDeps) {
+    this.#deps = deps
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  /** Total bytes rewritten by `rewriteBefore`. */
+  get rewrittenBytes(): number {
+    return this.#rewrittenBytes
+  }
+
+  /**
+   * Rewrites the pending messages before `offset` to the end of the log. They become timer messages, since in their
+   * level's queue they would wait behind newer messages. Skips levels with a delivery in progress or unresolved.
+   */
+  async rewriteBefore(offset: number): Promise<void> {
+    const select: Select = (pending) => pending.filter((message) => message.offset < offset)
+    for (const level of this.#levels) {
+      if (level.isBusy || this.#isUnresolved(level)) continue
+      level.isBusy = true
+      await this.#process(level, select, (message) => this.#rolled(level, message)).finally(() => {
+        level.isBusy = false
+      })
+    }
+  }
+
+  #tick(): void {
+    const { leadership } = this.#deps
+    if (!leadership.isReady) return
+    if (this.#term !== leadership.term) {
+      this.#term = leadership.term
+      const { levels, store } = this.#deps
+      const seenOf = (level: number): MessageAgeTracker => new MessageAgeTracker(levels.delayMs(level))
+      for (const level of this.#levels) Object.assign(level, { unresolved: undefined, seen: seenOf(level.level) })
+      const highest = highestLevel(levels, store)
+      for (let level = this.#levels.length + 1; level <= highest; level++) {
+        this.#levels.push({ level, isBusy: false, head: undefined, seen: seenOf(level), unresolved: undefined })
+      }
+    }
+    for (const level of this.#levels) {
+      if (level.isBusy || !this.#mayBeDue(level)) continue
+      level.isBusy = true
+      this.#process(
+        level,
+        (pending) => this.#due(level, pending),
+        (message) => this.#delivered(message),
+      )
+        .catch((error: unknown) => {
+          if (errorCode(error) === 'RMQ_ASSERTION') throw error
+          this.#warnings.warn(
+            { level: level.level, error: errorMessage(error) },
+            'failed to deliver delayed messages; will retry',
+          )
+        })
+        .finally(() => {
+          level.isBusy = false
+        })
+    }
+  }
+
+  /** Whether the level's queue may have a due message. */
+  #mayBeDue(level: Level): boolean {
+    if (this.#isUnresolved(level)) return false
+    const from = this.#nextOf(level)
+    if (from === undefined) return false
+    return level.head?.queueOffset !== from || level.head.dueMs <= this.#deps.clock.monotonicMs()
+  }
+
+  #isUnresolved(level: Level): boolean {
+    const { unresolved } = level
+    if (unresolved !== undefined && this.#deps.offsets.get(level.level) >= unresolved.next) level.unresolved = undefined
+    return level.unresolved !== undefined
+  }
+
+  /** The next queueOffset to deliver, or undefined if no message is pending. */
+  #nextOf(level: Level): number | undefined {
+    const { store, offsets, clock } = this.#deps
+    const bounds = store.queueBounds(SystemTopic.schedule, delayQueueId(level.level))
+    level.seen.observe(bounds?.max ?? 0, clock.monotonicMs())
+    if (bounds === undefined) return undefined
+    const from = Math.max(offsets.get(level.level), bounds.min)
+    return from < bounds.max ? from : undefined
+  }
+
+  /** Processes messages from the head of the level's queue until `select` returns none. */
+  async #process(level: Level, select: Select, transform: Transform): Promise<void> {
+    const { leadership } = this.#deps
+    const { term } = leadership
+    for (;;) {
+      const from = this.#nextOf(level)
+      if (from === undefined) return
+      const position = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
+      const read = await this.#read(position)
+      const corrupt = read === undefined ? await this.#deps.corruptMessages.lostRunLength(position) : 0
+      if (!leadership.isReady || leadership.term !== term) return
+      if (read === undefined) {
+        if (!(await this.#advance(level, [], from + corrupt))) return
+        const { topic, queueId, queueOffset } = position
+        this.#deps.corruptMessages.recordSkipped(topic, { queueId, queueOffset }, corrupt)
+        continue
+      }
+      if (read.status !== 'found') return
+      const pending = read.slices.flatMap((slice) => decodeRecords(slice))
+      const selected = select(pending)
+      const last = selected.at(-1)
+      if (last === undefined) return
+      const drafts = selected.flatMap((message) => transform(message) ?? [])
+      if (!(await this.#advance(level, drafts, last.queueOffset + 1))) return
+      if (!leadership.isReady || leadership.term !== term || this.#nextOf(level) === from) return
+    }
+  }
+
+  /** Returns undefined if the first message is unrecoverable. */
+  async #read(position: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>): Promise<PullResult | undefined> {
+    try {
+      return await this.#deps.store.pull({ ...position, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
+    } catch (error) {
+      if (this.#deps.corruptMessages.isUnrecoverable(error)) return undefined
+      throw error
+    }
+  }
+
+  /** Returns the prefix of `pending` that is due, and records the due time of the next message. */
+  #due(level: Level, pending: readonly StoredMessage[]): StoredMessage[] {
+    const { clock } = this.#deps
+    const due: StoredMessage[] = []
+    for (const message of pending) {
+      const isKnownHead = level.head?.queueOffset === message.queueOffset
+      const dueMs = isKnownHead ? (level.head?.dueMs ?? 0) : clock.monotonicMs() + this.#remainingMs(level, message)
+      if (dueMs > clock.monotonicMs()) {
+        level.head = { queueOffset: message.queueOffset, dueMs }
+        break
+      }
+      due.push(message)
+    }
+    return due
+  }
+
+  /** The remaining delay. The wall clock age is clamped to the bounds observed on the monotonic clock. */
+  #remainingMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
+    const { clock, levels } = this.#deps
+    const delayMs = levels.delayMs(level)
+    const monotonicMs = clock.monotonicMs()
+    const ageMs = Math.min(clock.nowMs() - storeTimestampMs, seen.maxAgeMs(queueOffset, monotonicMs))
+    return delayMs - Math.max(ageMs, seen.ageMs(queueOffset, monotonicMs))
+  }
+
+  /** The record for the destination topic, or undefined if that topic was deleted. */
+  #delivered(message: StoredMessage): RecordDraft | undefined {
+    const draft = deliveredDraft(message)
+    return draft === undefined ? undefined : this.#deps.messageHomes.place(draft)
+  }
+
+  /** Converts `pending` to a timer message with the same due time. Undefined if it has no destination. */
+  #rolled(level: Level, pending: StoredMessage): RecordDraft | undefined {
+    const delivered = deliveredDraft(pending)
+    if (delivered === undefined) return undefined
+    const draft = timerDraft(delivered, Math.ceil(this.#deps.clock.nowMs() + this.#remainingMs(level, pending)))
+    this.#rewrittenBytes += recordLength(draft)
+    return draft
+  }
+
+  /** Atomically stores `drafts` and advances the level to `next`. Returns false if the outcome is unknown. */
+  async #advance(level: Level, drafts: readonly RecordDraft[], next: number): Promise<boolean> {
+    const { offsets, proposals, leadership, stats } = this.#deps
+    const command = offsets.advance(level.level, next)
+    const { term } = leadership
+    try {
+      if (drafts.length > 0) await proposals.commandWithRecords(command, drafts)
+      else await proposals.command(command)
+      stats.delivered(drafts)
+      return true
+    } catch (error) {
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') throw error
+      level.unresolved = { term, next }
+      return false
+    }
+  }
+}

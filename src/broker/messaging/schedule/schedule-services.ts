@@ -1,0 +1,125 @@
+/** The leader's time-driven services: delayed and timer message delivery, and transaction status checks. */
+import type { Clock } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { BrokerOptions } from '../../foundation/config/options.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { MessageHomes } from '../outbox/homes.ts'
+import { Claims } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
+import { TransactionChecks, type TransactionChecksDeps } from '../transaction/transaction-checks.ts'
+import { Transactions, type TransactionsDeps } from '../transaction/transactions.ts'
+import { delayLevels } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+import { DelaySchedule, type DelayScheduleDeps } from './delay-schedule.ts'
+import { PinnedOffsets } from './pinned-offsets.ts'
+import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messages.ts'
+import { TimerSchedule, type TimerMove, type TimerScheduleDeps } from './timer-schedule.ts'
+
+/** A periodic service that manages pending messages. */
+interface PendingMessageService {
+  /** Total bytes rewritten by `rewriteBefore`. */
+  readonly rewrittenBytes: number
+  /** Rewrites the pending messages before `offset`, except those affected by an in-flight entry. */
+  rewriteBefore(offset: number): Promise<unknown>
+  close(): void
+}
+
+export interface ScheduleServicesDeps {
+  readonly delayOffsets: DelayOffsets
+  readonly halfMessages: PendingHalfMessages
+  readonly topics: Topics
+  readonly messageHomes: MessageHomes
+  readonly store: DelayScheduleDeps['store'] & TransactionsDeps['store']
+  readonly timerIndex: TimerScheduleDeps['timers']
+  readonly proposals: Proposals
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly clients: TransactionChecksDeps['clients']
+  readonly relay: TransactionChecksDeps['relay']
+  readonly authorizer: TransactionChecksDeps['authorizer']
+  readonly corruptMessages: CorruptMessages
+  readonly autoCreate: AutoCreate
+  readonly stats: BrokerStats
+  readonly identity: BrokerIdentity
+  readonly options: Pick<BrokerOptions, 'messageDelayLevel'> &
+    ScheduledMessagesDeps['options'] &
+    TransactionChecksDeps['options']
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class ScheduleServices {
+  readonly scheduled: ScheduledMessages
+  readonly transactions: Transactions
+  readonly timers: TimerSchedule
+  readonly levels: ReturnType<typeof delayLevels>
+  /** Half messages that an in-flight entry resolves or rewrites. */
+  readonly claims: Claims<number>
+  readonly #offsets: PinnedOffsets
+  readonly #createServices: () => readonly [delays: DelaySchedule, checks: TransactionChecks]
+  #services: readonly PendingMessageService[] = []
+  #delays: DelaySchedule | undefined
+
+  constructor(deps: ScheduleServicesDeps) {
+    const { delayOffsets, options, identity } = deps
+    this.levels = delayLevels(options.messageDelayLevel)
+    const delays = { offsets: delayOffsets, levels: this.levels }
+    const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
+    this.scheduled = scheduled
+    this.timers = new TimerSchedule({ ...deps, timers: deps.timerIndex })
+    const claims = new Claims<number>(deps.leadership)
+    this.claims = claims
+    const schedule = scheduled.schedule.bind(scheduled)
+    const { storeHost, brokerName } = identity
+    this.transactions = new Transactions({ ...deps, claims, schedule, storeHost })
+    const checks = { ...deps, claims, brokerName }
+    this.#createServices = () => [new DelaySchedule({ ...deps, ...delays }), new TransactionChecks(checks)]
+    this.#offsets = new PinnedOffsets({ ...deps, delayLevels: this.levels })
+  }
+
+  /** Starts delayed message delivery and transaction status checks. */
+  start(): void {
+    const services = this.#createServices()
+    this.#services = services
+    this.#delays = services[0]
+  }
+
+  /** Total bytes rewritten by `rewriteBefore`. */
+  get rewrittenBytes(): number {
+    return [this.timers, ...this.#services].reduce((bytes, { rewrittenBytes }) => bytes + rewrittenBytes, 0)
+  }
+
+  /** Whether any message before `offset` is pending. */
+  async hasPendingBefore(offset: number): Promise<boolean> {
+    return (await this.#offsets.lowest()) < offset || this.timers.hasPendingBefore(offset)
+  }
+
+  /**
+   * Rewrites as many pending messages before `offset` as possible, ahead of their deletion by retention. Resolves with
+   * the offset of the oldest message that is still pending.
+   */
+  async rewriteBefore(offset: number): Promise<number> {
+    // Usually there are none, and finding the oldest is cheaper than reading the pending messages.
+    if ((await this.#offsets.lowest()) < offset)
+      for (const service of this.#services) await service.rewriteBefore(offset)
+    const lowest = await this.#offsets.lowest()
+    // If those messages still pin the segment, rewriting its timer messages would gain nothing.
+    return lowest < offset ? lowest : this.timers.rewriteBefore(offset)
+  }
+
+  /** Offers each scheduled message to `moving`, as a timer message with its due time. */
+  async moveAll(moving: TimerMove): Promise<void> {
+    await this.#delays?.rewriteBefore(Infinity)
+    await this.timers.moveAll(moving)
+  }
+
+  close(): void {
+    for (const service of this.#services) service.close()
+    this.timers.close()
+  }
+}

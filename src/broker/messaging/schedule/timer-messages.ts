@@ -1,0 +1,38 @@
+/** Conversions between the stored and delivered forms of a timer message (RocketMQ HookUtils, TimerMessageStore). */
+import { findProperty, setPropertyIfFits, PropertyName, replaceProperty } from '../../../message/properties.ts'
+import { draftFrom, realDestination, withRealDestination } from '../../../message/real-destination.ts'
+import type { RecordDraft, StoredMessage } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+
+/**
+ * Converts `draft` to a timer message due at `dueMs`. Throws `MESSAGE_BAD_PROPERTIES` if its destination does not fit.
+ */
+export function timerDraft(draft: RecordDraft, dueMs: number): RecordDraft {
+  const properties = withRealDestination(
+    replaceProperty(draft.properties, PropertyName.TIMER_OUT_MS, String(dueMs)),
+    draft,
+  )
+  return { ...draft, topic: SystemTopic.timer, queueId: 0, properties }
+}
+
+/**
+ * The record to deliver when `pending` is due, matching a stock broker's, or undefined if it has no destination. The
+ * enqueue and dequeue times are added only if they fit, because an undeliverable message would block all others.
+ */
+export function deliveredTimer(pending: StoredMessage, nowMs: number): RecordDraft | undefined {
+  const destination = realDestination(pending)
+  if (destination === undefined) return undefined
+  const since = String(pending.storeTimestampMs)
+  const properties = setPropertyIfFits(pending.properties, PropertyName.TIMER_ENQUEUE_MS, since)
+  return draftFrom(pending, {
+    properties: setPropertyIfFits(properties, PropertyName.TIMER_DEQUEUE_MS, String(nowMs)),
+    ...destination,
+  })
+}
+
+/** A copy of `pending` to rewrite at the end of the log, with its roll count incremented. */
+export function rolledTimer(pending: RecordDraft): RecordDraft {
+  const times = Number.parseInt(findProperty(pending.properties, PropertyName.TIMER_ROLL_TIMES) ?? '0', 10)
+  const properties = setPropertyIfFits(pending.properties, PropertyName.TIMER_ROLL_TIMES, String((times || 0) + 1))
+  return draftFrom(pending, { properties })
+}

@@ -1,0 +1,367 @@
+/**
+ * Delivers timer messages when they are due, recalls them, and rewrites them before retention would delete them
+ * (RocketMQ TimerMessageStore). Runs on the leader. Each action shares one entry with the removal of its timers, so a
+ * failover neither repeats nor skips a delivery.
+ */
+import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
+import { type Clock, sleep, type Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { recordLength } from '../../../message/record-writer.ts'
+import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import {
+  isCorruption,
+  type MessageStore,
+  type PendingTimer,
+  type RemovalWatch,
+  type TimerIndex,
+  timerKeyHash,
+} from '../../../store/index.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Proposals, SendReceipt } from '../../foundation/common/ports.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { MessageHomes } from '../outbox/homes.ts'
+import { Claims } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { deliveredTimer, rolledTimer } from './timer-messages.ts'
+import { removeTimers } from './timer-removals.ts'
+
+export interface TimerScheduleDeps {
+  readonly timers: Pick<TimerIndex, 'due' | 'withHash' | 'before' | 'from' | 'watch' | 'earliestMs' | 'findEarliest'>
+  readonly store: Pick<MessageStore, 'recordAt'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly messageHomes: Pick<MessageHomes, 'place'>
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
+  readonly clock: Clock
+  readonly log: Log
+}
+
+interface LoadedTimer {
+  readonly timer: PendingTimer
+  /** Undefined if there is no readable record at the timer's offset. */
+  readonly message: StoredMessage | undefined
+}
+
+export interface RecallTarget {
+  readonly topic: string
+  readonly uniqueKey: string
+  readonly dueMs: number
+}
+
+interface Entry {
+  readonly timers: readonly PendingTimer[]
+  /** The timers whose records are unreadable. */
+  readonly lost: readonly PendingTimer[]
+  readonly drafts: readonly RecordDraft[]
+  readonly until: number
+}
+
+/** Leaves a timer message pending. */
+export const KEEP = Symbol('keep')
+
+/** Returns the record that replaces a pending message, or undefined to drop it. */
+type Transform = (message: StoredMessage) => RecordDraft | undefined | typeof KEEP
+
+export interface TimerMove {
+  isWanted(): boolean
+  /** Awaited before `move` is called for these messages. */
+  prepare(this: void, messages: readonly StoredMessage[]): Promise<void>
+  /** Its result is proposed in the same turn. */
+  readonly move: Transform
+}
+
+const TICK_MS = 100
+/** Number of timers read from the index at a time. */
+const LIST_TIMERS = 4_096
+const COUNT_TIMERS = 32_768
+const COUNT_MAX = 1_000_000
+/** Number of messages rewritten per index query. */
+const BATCH_MESSAGES = 1_024
+/** Limit on the records of one entry. A single record may exceed it. */
+const BATCH_BYTES = 512 * 1024
+/** Number of records read concurrently. */
+const READ_CONCURRENCY = 64
+/** Retry interval and retry count for recalling a message that is claimed by an in-flight entry. */
+const CLAIMED_WAIT_MS = 20
+const CLAIMED_WAITS = 100
+
+export class TimerSchedule {
+  readonly #deps: TimerScheduleDeps
+  /** Offsets of the timers that an in-flight entry removes. */
+  readonly #claims: Claims<number>
+  readonly #warnings: RateLimitedLogger
+  readonly #timer: Timer
+  #isBusy = false
+  #rewrittenBytes = 0
+
+  constructor(deps: TimerScheduleDeps) {
+    this.#deps = deps
+    this.#claims = new Claims(deps.leadership)
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  /**
+   * Recalls the message due at `dueMs`, so that no copy of it is delivered. Returns false if it is not pending. Rejects
+   * with `BROKER_BUSY` if an in-flight entry keeps it claimed, or like `Proposals.commandWithRecords`.
+   *
+   * 1. Propose an entry that removes the copies in the index, even if there are none.
+   * 2. Once it is applied, so is everything acknowledged before the recall began. With async replication, that may
+   *    include the message itself.
+   * 3. Repeat until no copy is found after such an entry.
+   *
+   * `receipt` is called for each entry, with whether it removes a copy, and its result is proposed with it.
+   */
+  async recall(
+    target: RecallTarget,
+    receipt?: (isFound: boolean) => SendReceipt | undefined,
+    owner?: string,
+  ): Promise<boolean> {
+    const { timers, clock } = this.#deps
+    let isAfterBarrier = false
+    let isRecalled = false
+    for (let waits = 0; waits < CLAIMED_WAITS; ) {
+      const watch = timers.watch()
+      try {
+        let copies = await this.#copiesOf(target)
+        // A timer that came from RocketMQ is due at the end of the slot that its handle names.
+        if (copies.length === 0 && target.dueMs % STOCK_TIMER_SLOT_MS === 0)
+          copies = await this.#copiesOf({ ...target, dueMs: target.dueMs + STOCK_TIMER_SLOT_MS })
+        if (copies.length === 0 && isAfterBarrier) return isRecalled
+        // A timer that is not free is being removed or has been, perhaps by a rewrite, so the copies are looked up again.
+        if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
+          const found = copies.map(({ timer }) => timer)
+          await this.#propose(found, [], receipt?.(found.length > 0), owner)
+          isAfterBarrier = true
+          isRecalled ||= found.length > 0
+          continue
+        }
+      } finally {
+        watch.end()
+      }
+      waits++
+      await sleep(clock, CLAIMED_WAIT_MS)
+    }
+    throw brokerError('BROKER_BUSY', 'the message is currently being delivered, recalled or rewritten')
+  }
+
+  /** Total bytes rewritten by `rewriteBefore`. */
+  get rewrittenBytes(): number {
+    return this.#rewrittenBytes
+  }
+
+  async hasPendingBefore(offset: number): Promise<boolean> {
+    return (await this.#deps.timers.before(offset, 1)).length > 0
+  }
+
+  /** Rewrites the pending timer messages before `offset`. Resolves with the offset of the oldest that remains. */
+  async rewriteBefore(offset: number): Promise<number> {
+    const { timers } = this.#deps
+    for (;;) {
+      const watch = timers.watch()
+      try {
+        const found = await timers.before(offset, BATCH_MESSAGES)
+        const first = found[0]
+        if (first === undefined) return Infinity
+        // Timers claimed by other entries are left to the next retention pass.
+        if ((await this.#removeAll(found, watch, (message) => this.#rolled(message))) === 0) return first.offset
+      } finally {
+        watch.end()
+      }
+    }
+  }
+
+  /** Offers each pending timer message to `move` once, in log order. */
+  async moveAll(moving: TimerMove): Promise<void> {
+    const { timers } = this.#deps
+    for (let offset = 0; moving.isWanted(); ) {
+      const watch = timers.watch()
+      try {
+        const found = await timers.from(offset, LIST_TIMERS)
+        const last = found.at(-1)
+        if (last === undefined) return
+        await this.#removeAll(found, watch, moving.move, moving.prepare)
+        offset = last.offset + 1
+      } finally {
+        watch.end()
+      }
+    }
+  }
+
+  /** The number of pending timer messages, up to about a million. */
+  async count(): Promise<number> {
+    let count = 0
+    for (let offset = 0; count < COUNT_MAX; ) {
+      const found = await this.#deps.timers.from(offset, COUNT_TIMERS)
+      count += found.length
+      if (found.length < COUNT_TIMERS) break
+      offset = (found.at(-1)?.offset ?? 0) + 1
+    }
+    return count
+  }
+
+  #tick(): void {
+    const { leadership, timers, clock } = this.#deps
+    if (this.#isBusy || !leadership.isReady || timers.earliestMs > clock.nowMs()) return
+    this.#isBusy = true
+    this.#deliverDue()
+      .catch((error: unknown) => {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        this.#warnings.warn({ error: errorMessage(error) }, 'failed to deliver timer messages; will retry')
+      })
+      .finally(() => {
+        this.#isBusy = false
+      })
+  }
+
+  async #deliverDue(): Promise<void> {
+    const { leadership, timers, clock } = this.#deps
+    const { term } = leadership
+    const isLeader = (): boolean => leadership.isReady && leadership.term === term
+    while (isLeader()) {
+      const watch = timers.watch()
+      try {
+        const due = await timers.due(clock.nowMs(), LIST_TIMERS)
+        if (due.length === 0) return await timers.findEarliest()
+        const delivered = await this.#removeAll(due, watch, (message) => this.#delivered(message))
+        // All due timers are claimed by entries that are in flight or have an unknown outcome.
+        if (delivered === 0) return
+      } finally {
+        watch.end()
+      }
+    }
+  }
+
+  #rolled(message: StoredMessage): RecordDraft {
+    const draft = rolledTimer(message)
+    this.#rewrittenBytes += recordLength(draft)
+    return draft
+  }
+
+  /** The record for the destination topic, or undefined if that topic was deleted. */
+  #delivered(message: StoredMessage): RecordDraft | undefined {
+    const { messageHomes, clock } = this.#deps
+    const draft = deliveredTimer(message, clock.nowMs())
+    return draft === undefined ? undefined : messageHomes.place(draft)
+  }
+
+  /** Removes `timers`, storing the result of `transform` for each. Returns the number removed. */
+  async #removeAll(
+    timers: readonly PendingTimer[],
+    watch: RemovalWatch,
+    transform: Transform,
+    prepare?: TimerMove['prepare'],
+  ): Promise<number> {
+    const { leadership } = this.#deps
+    const { term } = leadership
+    let count = 0
+    for (let from = 0; from < timers.length; from += READ_CONCURRENCY) {
+      const read = await Promise.all(timers.slice(from, from + READ_CONCURRENCY).map((timer) => this.#read(timer)))
+      if (prepare !== undefined) await prepare(read.flatMap((loaded) => loaded?.message ?? []))
+      for (let at = 0; at < read.length; ) {
+        if (!leadership.isReady || leadership.term !== term) return count
+        const entry = this.#entryOf(read, at, watch, transform)
+        at = entry.until
+        if (entry.timers.length > 0) await this.#propose(entry.timers, entry.drafts)
+        for (const { offset } of entry.lost) this.#deps.corruptMessages.recordSkipped(SystemTopic.timer, { offset }, 1)
+        count += entry.timers.length
+      }
+    }
+    return count
+  }
+
+  /** Builds one entry from `read`, starting at position `at`. */
+  #entryOf(read: readonly (LoadedTimer | undefined)[], at: number, watch: RemovalWatch, transform: Transform): Entry {
+    const timers: PendingTimer[] = []
+    const lost: PendingTimer[] = []
+    const drafts: RecordDraft[] = []
+    let bytes = 0
+    let until = at
+    for (; until < read.length && bytes < BATCH_BYTES; until++) {
+      const loaded = read[until]
+      if (loaded === undefined || !this.#isFree(loaded.timer, watch)) continue
+      const { message, timer } = loaded
+      const draft = message === undefined ? undefined : transform(message)
+      if (draft === KEEP) continue
+      timers.push(timer)
+      if (message === undefined) lost.push(timer)
+      if (draft === undefined) continue
+      drafts.push(draft)
+      bytes += recordLength(draft)
+    }
+    return { timers, lost, drafts, until }
+  }
+
+  /**
+   * Returns some pending copies of the message, and none only if there are none. Copies arise when a producer retries a
+   * send whose response was lost. An unreadable record counts as a possible copy.
+   */
+  async #copiesOf(target: RecallTarget): Promise<LoadedTimer[]> {
+    const { dueMs, uniqueKey } = target
+    let first: PendingTimer = { dueMs, keyHash: timerKeyHash(uniqueKey), offset: 0 }
+    for (;;) {
+      const timers = await this.#deps.timers.withHash(first, READ_CONCURRENCY)
+      const read = await Promise.all(
+        timers.map(async (timer): Promise<LoadedTimer> => (await this.#read(timer)) ?? { timer, message: undefined }),
+      )
+      const copies = read.filter(({ message }) => message === undefined || isTarget(message, target))
+      const last = timers.at(-1)
+      if (copies.length > 0 || last === undefined) return copies
+      first = { ...last, offset: last.offset + 1 }
+    }
+  }
+
+  #isFree(timer: PendingTimer, watch: RemovalWatch): boolean {
+    return !this.#claims.has(timer.offset) && !watch.has(timer.offset)
+  }
+
+  /** There must be no await between `#isFree` and this call. */
+  async #propose(
+    timers: readonly PendingTimer[],
+    drafts: readonly RecordDraft[],
+    receipt?: SendReceipt,
+    owner?: string,
+  ): Promise<void> {
+    const release = this.#claims.take(timers.map(({ offset }) => offset))
+    try {
+      await this.#deps.proposals.commandWithRecords({ owner, ...removeTimers(timers) }, drafts, receipt)
+    } catch (error) {
+      // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
+      throw error
+    }
+    release()
+    this.#deps.stats.delivered(drafts)
+  }
+
+  /** Returns undefined if the record is corrupt but may be repaired from a peer. Other timers do not wait for that. */
+  async #read(timer: PendingTimer): Promise<LoadedTimer | undefined> {
+    let record: Buffer | undefined
+    try {
+      record = await this.#deps.store.recordAt(timer.offset)
+    } catch (error) {
+      if (!isCorruption(error)) throw error
+      if (!this.#deps.corruptMessages.isUnrecoverable(error)) return undefined
+    }
+    const message = record === undefined ? undefined : decodeRecord(record, 0)
+    return { timer, message: message?.topic === SystemTopic.timer ? message : undefined }
+  }
+}
+
+function isTarget(message: StoredMessage, target: RecallTarget): boolean {
+  const { properties } = message
+  return (
+    findProperty(properties, PropertyName.UNIQ_KEY) === target.uniqueKey &&
+    findProperty(properties, PropertyName.REAL_TOPIC) === target.topic
+  )
+}

@@ -1,0 +1,67 @@
+/** Registers, removes and lists the script filters of consumer groups. */
+import { groupNameError, isSystemGroup } from '../../../message/topic-name.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import type { GroupReader } from './group-reader.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { ScriptFilterHandlers } from './operations.ts'
+import { SCRIPT_FILTERS_MAX, SOURCE_BYTES_MAX, type ScriptFilters, scriptFilterCommands } from './table.ts'
+import { groupNotFound } from '../../foundation/metadata/subscription-groups.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
+
+export interface ScriptFilterAdminDeps {
+  readonly scriptFilters: Pick<ScriptFilters, 'all'>
+  readonly reader: Pick<GroupReader, 'check' | 'statsOf'>
+  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: { readonly enableScriptFilter: boolean }
+}
+
+const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
+
+export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
+  const { scriptFilters, reader, autoCreate, proposals, options } = deps
+  return {
+    async setScriptFilter({ group, source }, context) {
+      if (!options.enableScriptFilter) {
+        throw brokerError(
+          'BROKER_UNSUPPORTED',
+          'script filters are disabled; set enableScriptFilter=true on every node, or run "raftmq up --script-filters"',
+        )
+      }
+      const problem = groupNameError(group)
+      if (problem !== undefined) throw invalid(problem)
+      if (isSystemGroup(group)) throw invalid(`the system group ${group} cannot have a script filter`)
+      const bytes = Buffer.byteLength(source)
+      if (bytes > SOURCE_BYTES_MAX) throw invalid(`a script filter may have ${SOURCE_BYTES_MAX} bytes, got ${bytes}`)
+      if (/(?![\t\n\r])[\p{Cc}\p{Cs}]/u.test(source))
+        throw invalid('a script filter must be JavaScript text without control characters; use escape sequences')
+      await reader.check(source)
+      const [owner, row] = [ownerOf(context), autoCreate.groupOrDefault(group)]
+      if (row === undefined) throw groupNotFound(group)
+      const command = scriptFilterCommands.set(group, source)
+      await autoCreate.all({ groups: [row], topics: [] }, owner, [command])
+      const result = await proposals.command(chargedTo(owner, command))
+      if (result === 'noGroup') throw groupNotFound(group)
+      if (result === 'full')
+        throw brokerError('BROKER_REJECTED', `the limit of ${SCRIPT_FILTERS_MAX} script filters is reached; delete one`)
+    },
+
+    deleteScriptFilter: async ({ group }, context) =>
+      (await proposals.command(chargedTo(ownerOf(context), scriptFilterCommands.delete(group)))) === true,
+
+    async listScriptFilters({ group: only }) {
+      await deps.leadership.readBarrier()
+      const filters = [...scriptFilters.all()]
+        .filter(([group]) => only === undefined || group === only)
+        .map(([group, filter]) => {
+          const { accepted, rejected, failures, lastError } = reader.statsOf(filter)
+          const failed = Object.values(failures).reduce((sum, count) => sum + count)
+          return { group, ...filter, accepted, rejected, failed, lastError }
+        })
+      return { isEnabled: options.enableScriptFilter, filters }
+    },
+  } satisfies ScriptFilterHandlers
+}

@@ -1,0 +1,105 @@
+/** Ends transactions and resumes their checks (RocketMQ EndTransactionProcessor, resumeCheckHalfMessage). */
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { decodeOffsetMessageId, hasMessageId } from '../../../message/message-id.ts'
+import { removeProperty, PropertyName, replaceProperty } from '../../../message/properties.ts'
+import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { RequestContext } from '../../foundation/api/context.ts'
+import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
+import { onTopic } from '../../foundation/api/permissions.ts'
+import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { Deduplicator } from '../deduplication/deduplicator.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type TransactionHandlers, transactionOperations } from './operations.ts'
+import type { Transactions } from './transactions.ts'
+
+export interface TransactionHandlersDeps {
+  readonly authorizer: Authorizer
+  readonly transactions: Pick<Transactions, 'end'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
+  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly deduplicator: Pick<Deduplicator, 'whileEnding'>
+  readonly writePath: { writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void> }
+}
+
+export function transactionHandlers(
+  deps: TransactionHandlersDeps,
+): Pick<TransactionHandlers, 'endTransaction' | 'resumeTransactionCheck'> {
+  const { authorizer, store } = deps
+  return {
+    endTransaction(request, context) {
+      if (request.outcome === 'unknown') return { wasAlreadyEnded: false }
+      return deps.deduplicator.whileEnding(request.queueOffset, () => end(request, context))
+    },
+
+    async resumeTransactionCheck({ messageId }, context) {
+      let record: Buffer | undefined
+      try {
+        record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
+      } catch (error) {
+        if (errorCode(error) !== 'MESSAGE_BAD_ID') throw error
+      }
+      const message = record === undefined ? undefined : decodeRecord(record, 0)
+      // Only a discarded half message can be resumed. A pending one is checked anyway, and an ended one must not start again.
+      if (record === undefined || message?.topic !== SystemTopic.transactionCheckMax) {
+        throw brokerError(
+          'BROKER_REJECTED',
+          'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.',
+        )
+      }
+      authorizer.checkMessage(transactionOperations.resumeTransactionCheck, context, record, (half) =>
+        onTopic(originalTopic(half), 'Update'),
+      )
+      const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
+      const draft: RecordDraft = {
+        ...message,
+        topic: SystemTopic.transactionHalf,
+        queueId: 0,
+        properties: replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, '0'),
+      }
+      await deps.writePath.writeCopy(context, draft)
+    },
+  }
+
+  async function end(
+    {
+      producerGroup: group,
+      queueOffset,
+      offset,
+      outcome,
+      isFromCheck = false,
+      topic = '',
+      messageId,
+    }: RequestOf<typeof transactionOperations.endTransaction>,
+    context: RequestContext,
+  ): Promise<ResultOf<typeof transactionOperations.endTransaction>> {
+    // A send is acknowledged when it commits, which can be before it is applied.
+    if (offset >= store.endOffset) await deps.leadership.readBarrier()
+    const mustMatch = messageId !== undefined && deps.queueHomes.isStatic(topic)
+    const half = authorizer.isEnforced || mustMatch ? await store.recordAt(offset) : undefined
+    // A missing record is rejected here, because one that appeared later would be ended without authorization.
+    if (half === undefined ? authorizer.isEnforced : mustMatch && !hasMessageId(decodeRecord(half, 0), messageId))
+      throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
+    if (half !== undefined)
+      authorizer.checkMessage(transactionOperations.endTransaction, context, half, (message) =>
+        onTopic(originalTopic(message), 'Pub'),
+      )
+    try {
+      const isEnded = await deps.transactions.end({
+        group,
+        queueOffset,
+        offset,
+        isCommit: outcome === 'commit',
+        isFromCheck,
+      })
+      return { wasAlreadyEnded: !isEnded }
+    } catch (error) {
+      // Ending is idempotent, so an attempt that lost its leader is retried at the next one.
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' || deps.leadership.isReady) throw error
+      throw brokerError('BROKER_NOT_LEADER', errorMessage(error))
+    }
+  }
+}

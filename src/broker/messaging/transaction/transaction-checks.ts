@@ -1,0 +1,317 @@
+/**
+ * Checks unresolved transactions with their producers (RocketMQ TransactionalMessageServiceImpl.check). Runs on the
+ * leader every `transactionCheckInterval`, oldest first.
+ *
+ * A check is recorded before it is sent: one entry ends the half message and re-appends it with a higher check count. A
+ * leader may fail between recording and sending, so a leader discards a half message only after it has sent at least
+ * one check itself.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { encodeOffsetMessageId } from '../../../message/message-id.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { realDestination } from '../../../message/real-destination.ts'
+import { recordLength } from '../../../message/record-writer.ts'
+import { decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import {
+  isCorruption,
+  MessageAgeTracker,
+  type MessageStore,
+  type PullResult,
+  RetentionClock,
+} from '../../../store/index.ts'
+import type { ClientEvent } from '../../foundation/api/context.ts'
+import { onTopic } from '../../foundation/api/permissions.ts'
+import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
+import type { Proposals, Stored } from '../../foundation/common/ports.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import { topicConfig } from '../../foundation/metadata/topics.ts'
+import type { Claims } from '../../foundation/replication/claims.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Member } from '../../foundation/sessions/clients.ts'
+import {
+  checkTimesOf,
+  discardedDraft,
+  immunityMs,
+  originalQueueOffset,
+  renewedHalf,
+  checkRecord,
+} from './half-messages.ts'
+import { transactionOperations } from './operations.ts'
+import type { PendingHalfMessages } from './pending-half-messages.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+
+export interface TransactionChecksDeps {
+  readonly halfMessages: PendingHalfMessages
+  readonly claims: Claims<number>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'pull'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly clients: { producers(group: string): Member[] | undefined }
+  readonly authorizer: Pick<Authorizer, 'allows'>
+  readonly relay: { notify(member: Member, event: ClientEvent): void }
+  readonly autoCreate: Pick<AutoCreate, 'topic'>
+  readonly brokerName: string
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly options: {
+    readonly transactionCheckInterval: number
+    readonly transactionTimeOut: number
+    readonly transactionCheckMax: number
+    readonly fileReservedTime: number
+  }
+}
+
+/** The action to take for a pending half message. */
+type CheckAction = 'wait' | 'keep' | 'renew' | 'check' | 'recheck' | 'discard'
+type Decide = (half: StoredMessage) => CheckAction
+
+interface Rewrite {
+  readonly half: StoredMessage
+  readonly action: 'keep' | 'renew' | 'check' | 'discard'
+  readonly draft: RecordDraft
+}
+
+const BATCH_MESSAGES = 64
+const BATCH_BYTES = 256 * 1024
+/**
+ * A half message that is not checked is re-appended after this time, which bounds the bitmap in `PendingHalfMessages`.
+ */
+const RENEW_AFTER_MS = 3_600_000
+/** A change of the check interval takes effect within this time. */
+const INTERVAL_POLL_MS = 30_000
+
+export class TransactionChecks {
+  readonly #deps: TransactionChecksDeps
+  #timer: Timer | undefined
+  #isClosed = false
+  #term = -1
+  /** The queueOffsets of half messages that were checked in this term. */
+  #checked = new Set<number>()
+  readonly #ages = new MessageAgeTracker(RENEW_AFTER_MS)
+  readonly #retentionClock: RetentionClock
+  /** The start of the pass according to `#retentionClock`, so that a wall clock jump does not expire half messages. */
+  #passStartMs = 0
+  #rewrittenBytes = 0
+
+  constructor(deps: TransactionChecksDeps) {
+    this.#deps = deps
+    this.#retentionClock = new RetentionClock(timesOf(deps.clock))
+    this.#schedule()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#timer?.cancel()
+  }
+
+  /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
+  async check(): Promise<void> {
+    const { leadership, log, halfMessages, clock } = this.#deps
+    if (!leadership.isReady) return
+    this.#beginTerm()
+    for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
+    const startMs = clock.nowMs()
+    this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
+    try {
+      await this.#pass((half) => this.#decide(half, startMs))
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      log.warn({ error: errorMessage(error) }, 'transaction check failed; will retry')
+    }
+  }
+
+  /** Total bytes that `rewriteBefore` has re-appended. */
+  get rewrittenBytes(): number {
+    return this.#rewrittenBytes
+  }
+
+  /** Re-appends the pending half messages that are stored before `offset`. */
+  async rewriteBefore(offset: number): Promise<void> {
+    this.#beginTerm()
+    await this.#pass((half) => (half.offset < offset ? 'keep' : 'wait'), offset)
+  }
+
+  #beginTerm(): void {
+    const { term } = this.#deps.leadership
+    if (this.#term !== term) this.#checked = new Set()
+    this.#term = term
+  }
+
+  #schedule(sinceMs = this.#deps.clock.monotonicMs()): void {
+    if (this.#isClosed) return
+    const { clock, options } = this.#deps
+    const leftMs = sinceMs + options.transactionCheckInterval - clock.monotonicMs()
+    if (leftMs <= 0) return void this.check().finally(() => this.#schedule())
+    // Rounded up, because a timer for a fraction of a millisecond may fire without the clock advancing.
+    this.#timer = clock.after(Math.min(Math.ceil(leftMs), INTERVAL_POLL_MS), () => this.#schedule(sinceMs))
+  }
+
+  /** Visits the pending half messages, oldest first, until it reaches CommitLog offset `until`. */
+  async #pass(decide: Decide, until = Infinity): Promise<void> {
+    const { halfMessages, store, clock } = this.#deps
+    // Messages re-appended during this pass are left for the next one.
+    const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
+    this.#ages.observe(end, clock.monotonicMs())
+    let at = halfMessages.next(0, end)
+    while (at !== undefined && this.#isLeader()) {
+      const read = await this.#read(at)
+      if (!this.#isLeader()) return
+      if (read === 'lost' || read === 'corrupt') {
+        if (read === 'lost') await this.#dropUnrecoverable(at)
+        at = halfMessages.next(at + 1, end)
+        continue
+      }
+      if (read.status !== 'found') return
+      const found = read.slices.flatMap((slice) => decodeRecords(slice))
+      await this.#handle(
+        found.filter((half) => half.queueOffset < end),
+        decide,
+      )
+      if (found.some(({ offset }) => offset >= until)) return
+      at = halfMessages.next(Math.max(at + 1, read.nextQueueOffset), end)
+    }
+  }
+
+  /** A record that is corrupt on this disk may still be repaired from a peer. Later records do not wait for that. */
+  async #read(queueOffset: number): Promise<PullResult | 'lost' | 'corrupt'> {
+    const position = { topic: SystemTopic.transactionHalf, queueId: 0, queueOffset }
+    try {
+      return await this.#deps.store.pull({ ...position, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
+    } catch (error) {
+      if (!isCorruption(error)) throw error
+      return this.#deps.corruptMessages.isUnrecoverable(error) ? 'lost' : 'corrupt'
+    }
+  }
+
+  /**
+   * Ends an unrecoverable half message. It can be neither checked nor delivered, and would block retention while
+   * pending.
+   */
+  async #dropUnrecoverable(queueOffset: number): Promise<void> {
+    const { halfMessages, claims, corruptMessages } = this.#deps
+    if (!halfMessages.isPending(queueOffset) || claims.has(queueOffset)) return
+    await this.#end([queueOffset], [])
+    corruptMessages.recordSkipped(SystemTopic.transactionHalf, { queueId: 0, queueOffset }, 1)
+  }
+
+  #isLeader(): boolean {
+    const { leadership } = this.#deps
+    return !this.#isClosed && leadership.isReady && leadership.term === this.#term
+  }
+
+  async #handle(found: readonly StoredMessage[], decide: Decide): Promise<void> {
+    const { halfMessages, claims, autoCreate } = this.#deps
+    const actionOf: Decide = (half) =>
+      halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
+    if (found.some((half) => actionOf(half) === 'discard')) {
+      const queueNums = { readQueueNums: 1, writeQueueNums: 1 }
+      await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, queueNums), BROKER_OWNER)
+    }
+    const rewrites: Rewrite[] = []
+    // There must be no await between here and the claim.
+    for (const half of found) {
+      const action = actionOf(half)
+      if (action === 'recheck') this.#sendCheck(half)
+      else if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action) })
+    }
+    if (rewrites.length > 0) await this.#rewrite(rewrites)
+  }
+
+  /**
+   * RocketMQ's needDiscard, immunity and needSkip. Age alone does not discard the message of a connected producer,
+   * whose clock may be days behind.
+   */
+  #decide(half: StoredMessage, startMs: number): CheckAction {
+    const { options, clock } = this.#deps
+    const ageMs = startMs - half.bornTimestampMs
+    const isLast = checkTimesOf(half) >= options.transactionCheckMax
+    if (isLast && this.#checked.has(half.queueOffset)) return 'discard'
+    const customImmunityMs = immunityMs(half)
+    // The wall-clock age is too low if the producer's clock was ahead or this node's is behind.
+    const seenMs = this.#ages.ageMs(half.queueOffset, clock.monotonicMs())
+    const isImmune =
+      customImmunityMs === undefined
+        ? ageMs >= 0 && ageMs <= options.transactionTimeOut
+        : Math.max(ageMs, seenMs) <= customImmunityMs
+    // Unlike in RocketMQ, a check counts only if a producer is connected, so an offline producer does not lose its
+    // transactions.
+    if (this.#producersOf(half).length > 0 && (isLast || !isImmune)) return isLast ? 'recheck' : 'check'
+    // Even if the log expires at once, as with tiered storage, a producer needs time to reach a new leader.
+    if (this.#passStartMs - half.bornTimestampMs > Math.max(1, options.fileReservedTime) * 3_600_000) return 'discard'
+    return Math.max(seenMs, startMs - half.storeTimestampMs) > RENEW_AFTER_MS ? 'renew' : 'wait'
+  }
+
+  /** Anyone can join a producer group, and a check contains the message. Only those who may end the transaction get it. */
+  #producersOf(half: StoredMessage): readonly Member[] {
+    const { clients, authorizer } = this.#deps
+    const required = onTopic(originalTopic(half), 'Pub')
+    const members = clients.producers(findProperty(half.properties, PropertyName.PGROUP) ?? '') ?? []
+    return members.filter(({ registrant }) =>
+      authorizer.allows(transactionOperations.endTransaction, registrant, required),
+    )
+  }
+
+  async #rewrite(rewrites: readonly Rewrite[]): Promise<void> {
+    for (const { action, draft } of rewrites) if (action === 'keep') this.#rewrittenBytes += recordLength(draft)
+    const stored = await this.#end(
+      rewrites.map(({ half }) => half.queueOffset),
+      rewrites.map(({ draft }) => draft),
+    )
+    if (!this.#isLeader()) return
+    rewrites.forEach(({ action, draft }, at) => {
+      const position = stored[at]
+      if (action === 'check' && position !== undefined) this.#sendCheck({ ...draft, ...position, size: 0, bodyCrc: 0 })
+    })
+  }
+
+  async #end(queueOffsets: readonly number[], drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
+    const { halfMessages, claims, proposals } = this.#deps
+    const release = claims.take(queueOffsets)
+    try {
+      const stored = await proposals.commandWithRecords(halfMessages.end(queueOffsets), drafts)
+      release()
+      return stored
+    } catch (error) {
+      // The entry may be in the log, so it is not proposed again until its outcome is known.
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
+      throw error
+    }
+  }
+
+  /**
+   * Sends CHECK_TRANSACTION_STATE to one connection of the producer group. Successive checks rotate through the
+   * connections, because some may never respond. If none is connected, the next check retries.
+   */
+  #sendCheck(half: StoredMessage): void {
+    const { relay, brokerName } = this.#deps
+    this.#checked.add(half.queueOffset)
+    const destination = realDestination(half)
+    const producers = this.#producersOf(half)
+    const producer = producers[(originalQueueOffset(half) + checkTimesOf(half)) % Math.max(1, producers.length)]
+    if (producer === undefined || destination === undefined) return
+    const uniqueKey = findProperty(half.properties, PropertyName.UNIQ_KEY)
+    relay.notify(producer, {
+      kind: 'transactionCheck',
+      brokerName,
+      queueOffset: half.queueOffset,
+      offset: half.offset,
+      messageId: encodeOffsetMessageId(half.storeHost, half.offset),
+      uniqueKey,
+      record: checkRecord(half, destination),
+    })
+  }
+}
+
+function timesOf(clock: Clock): ConstructorParameters<typeof RetentionClock>[0] {
+  return { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
+}
+
+function draftOf(half: StoredMessage, action: Rewrite['action']): RecordDraft {
+  if (action === 'discard') return discardedDraft(half)
+  return renewedHalf(half, checkTimesOf(half) + (action === 'check' ? 1 : 0))
+}

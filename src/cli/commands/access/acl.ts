@@ -1,0 +1,97 @@
+import type { Command } from 'commander'
+import { Access, usernameOf } from '../../../client/admin/access/access.ts'
+import type { BrokerSelector } from '../../../client/admin/base/connection.ts'
+import type { AclInfo } from '../../../remoting/bodies/auth.ts'
+import {
+  clientCommand,
+  type ClientIo,
+  formatTable,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+  reportChange,
+  withClusterFilter,
+  withConnection,
+} from '../../support/client-io.ts'
+
+interface AclFlags extends BrokerSelector {
+  readonly namesrv: string
+  readonly json?: boolean
+}
+
+interface SetFlags extends AclFlags {
+  readonly actions: readonly string[]
+  readonly source: readonly string[]
+  readonly deny?: boolean
+}
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  const acl = program
+    .command('acl')
+    .description(
+      'Manage the permissions of users on brokers that have authorization enabled (docs/operations/security.md).',
+    )
+
+  withClusterFilter(clientCommand(acl, 'list', 'list the permissions of all users')).action((flags: AclFlags) =>
+    withConnection(flags, io, async (connection) => show(io, flags, await new Access(connection).acls(flags))),
+  )
+  withClusterFilter(clientCommand(acl, 'show <user>', 'show the permissions of one user')).action(
+    (user: string, flags: AclFlags) =>
+      withConnection(flags, io, async (connection) => show(io, flags, [await new Access(connection).acl(user, flags)])),
+  )
+  withClusterFilter(
+    clientCommand(
+      acl,
+      'set <user> <resources...>',
+      'allow or deny actions on resources (Topic:NAME, Group:PREFIX*, Cluster:* or *)',
+    ),
+  )
+    .requiredOption(
+      '--actions <names>',
+      'All, or a comma-separated subset of Pub,Sub,Create,Update,Delete,Get,List',
+      words,
+    )
+    .option(
+      '--source <addresses>',
+      'apply only to these source addresses or CIDR ranges, e.g. 10.0.0.0/8,127.0.0.1',
+      words,
+      [],
+    )
+    .option('--deny', 'deny the actions; overrides rules for broader resources')
+    .action((user: string, resources: readonly string[], flags: SetFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const { actions, source: sourceIps, deny = false } = flags
+        const decision = deny ? 'Deny' : 'Allow'
+        const permissions = resources.map((resource) => ({ resource, actions, sourceIps, decision }) as const)
+        await new Access(connection).setAcl(user, permissions, flags)
+        const line = `${user} ${deny ? 'denied' : 'allowed'} ${actions.join(', ')}: ${resources.join(', ')}`
+        await reportChange(io, flags, line, { command: 'acl set', user, rights: permissions })
+      }),
+    )
+  withClusterFilter(
+    clientCommand(acl, 'delete <user> [resource]', 'delete the rules of a user for one resource, or for all resources'),
+  ).action((user: string, resource: string | undefined, flags: AclFlags) =>
+    withConnection(flags, io, async (connection) => {
+      await new Access(connection).deleteAcl(user, resource, flags)
+      const line = `deleted the ACL rules of ${user}${resource === undefined ? '' : ` for ${resource}`}`
+      await reportChange(io, flags, line, { command: 'acl delete', user, resource })
+    }),
+  )
+}
+
+const words = (text: string): readonly string[] => text.split(',').map((word) => word.trim())
+
+async function show(io: ClientIo, { json = false }: AclFlags, acls: readonly AclInfo[]): Promise<void> {
+  const permissions = acls.flatMap(({ subject, policies }) =>
+    policies.flatMap(({ policyType, entries }) =>
+      entries.map((entry) => ({ user: usernameOf(subject), policyType, ...entry })),
+    ),
+  )
+  if (json) return printJson(io, permissions)
+  if (permissions.length === 0) return printStatus(io, 'no ACL rules found')
+  const rows = permissions.map(({ user, policyType = '', resource = '', actions, sourceIps, decision = '' }) => {
+    return [user, resource, actions.join(','), sourceIps.join(',') || 'any', decision, policyType]
+  })
+  await print(io, formatTable(['user', 'resource', 'actions', 'source', 'decision', 'policy'], rows))
+}

@@ -1,0 +1,125 @@
+/** `raftmq cluster list`, `move-metadata` and `merge`. */
+import type { Command } from 'commander'
+import { clusterOperations } from '../../../broker/foundation/cluster/operations.ts'
+import {
+  callOperation,
+  checkedResult,
+  type ClusterDescription,
+  describeClusters,
+} from '../../../client/admin/base/cluster.ts'
+import type { AdminConnection } from '../../../client/admin/base/connection.ts'
+import type { Operation } from '../../../broker/foundation/api/operation.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  reportChange,
+  withConnection,
+} from '../../support/client-io.ts'
+
+interface MoveFlags extends ClientFlags {
+  readonly to: string
+  readonly force?: boolean
+}
+
+/** These operations wait for other groups, and a merge copies all rows. */
+const TIMEOUT_MS = 60_000
+
+export function addMetadataCommands(cluster: Command, io: ClientIo): void {
+  clientCommand(cluster, 'list', 'list the broker groups of each cluster, including those that are down').action(
+    (flags: ClientFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const clusters = await describeClusters(connection)
+        if (clusters.length === 0) throw new Error('no RaftMQ broker group that belongs to a cluster has responded')
+        await (flags.json === true ? printJson(io, clusters) : print(io, clusters.map(formatCluster).join('\n')))
+      }),
+  )
+
+  clientCommand(cluster, 'move-metadata', 'change the broker group that defines the cluster-wide metadata')
+    .requiredOption('--to <broker>', 'the new metadata group')
+    .option('--force', 'the current one is lost for good; changes that only it had are discarded')
+    .action((flags: MoveFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const { to } = flags
+        const forced =
+          flags.force === true ? await call(connection, to, clusterOperations.takeOverMetadata, {}) : undefined
+        if (forced === undefined) await call(connection, to, clusterOperations.moveMetadata, { to })
+        else if (forced.unreachable.length > 0)
+          printStatus(io, `warning: changes that only ${forced.unreachable.join(', ')} had are discarded`)
+        await reportChange(io, flags, `${to} is the metadata group`, {
+          command: 'cluster move-metadata',
+          to,
+          ...forced,
+        })
+      }),
+    )
+
+  clientCommand(
+    cluster,
+    'merge',
+    'make a broker group that has founded its own cluster join another, with its metadata',
+  )
+    .requiredOption('--broker <name>', 'the broker group that joins')
+    .requiredOption('--to <broker>', 'a broker group of the cluster to join')
+    .option('--force', 'where both have a user, ACL, quota or definition of the same name, keep that of --to')
+    .action(({ broker, to, force, ...flags }: MoveFlags & { readonly broker: string }) =>
+      withConnection(flags, io, async (connection) => {
+        const { isMerged, ...result } = await call(connection, broker, clusterOperations.mergeCluster, { to, force })
+        const { differing, differingCount } = result
+        const rows = `${pluralize(differingCount, 'row')} (${differing.join(', ')}${differingCount > differing.length ? ', …' : ''})`
+        if (!isMerged)
+          throw new Error(
+            `nothing was changed, because the clusters differ in ${rows}; with --force, those of ${to} are kept`,
+          )
+        const line = `${broker} has joined the cluster of ${to}${differingCount > 0 ? `, whose values were kept for ${rows}` : ''}`
+        await reportChange(io, flags, line, { command: 'cluster merge', broker, to, ...result })
+      }),
+    )
+}
+
+async function call<Request extends object, Result>(
+  connection: AdminConnection,
+  broker: string,
+  { name, result }: Operation<Request, Result>,
+  request: Request,
+): Promise<Result> {
+  const group = await connection.brokerOf(broker)
+  const value = await callOperation(connection, group, name, request, { timeoutMs: TIMEOUT_MS })
+  return checkedResult(result, name, value ?? undefined)
+}
+
+function formatCluster({
+  clusterName,
+  metadataGroup,
+  version,
+  groups,
+  nameServers,
+  conflicts,
+}: ClusterDescription): string {
+  const rows = groups.map(({ name, state, members, metadataVersion, isCurrent }) => [
+    name,
+    name === metadataGroup ? `${state}, metadata group` : state,
+    state === 'removed'
+      ? ''
+      : isCurrent
+        ? 'current'
+        : metadataVersion === undefined
+          ? 'no response'
+          : `behind (${metadataVersion})`,
+    members.map(({ id, address }) => `${id} ${address}`.trim()).join(', '),
+  ])
+  const warnings = [
+    ...groups.flatMap(({ problem }) => problem ?? []),
+    ...conflicts.map((name) => `${name} has founded a separate cluster; see raftmq cluster merge`),
+  ]
+  return [
+    `${clusterName}: metadata version ${version}, name servers ${nameServers.join(';')}\n`,
+    formatTable(['broker', 'state', 'metadata', 'members'], rows),
+    ...warnings.map((warning) => `warning: ${warning}\n`),
+  ].join('')
+}

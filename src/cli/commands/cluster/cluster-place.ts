@@ -1,0 +1,169 @@
+/** `raftmq cluster place`: shows or changes which broker group holds the MQTT and JMS state. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Argument, type Command } from 'commander'
+import {
+  PLACEMENT_NAMES,
+  type PlacementName,
+  type PlacementStatus,
+  type Shard,
+} from '../../../broker/extensions/protocol-state/shapes.ts'
+import { placementOperations } from '../../../broker/extensions/state-moves/operations.ts'
+import { callOperation, checkedResult, describeClusters } from '../../../client/admin/base/cluster.ts'
+import type { AdminConnection } from '../../../client/admin/base/connection.ts'
+import { present } from '../../../lib/assert.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  print,
+  printJson,
+  printStatus,
+  reportChange,
+  withConnection,
+} from '../../support/client-io.ts'
+
+interface PlaceFlags extends ClientFlags {
+  readonly to?: string
+  readonly spread?: readonly string[] | false
+  readonly wait: boolean
+}
+
+const POLL_MS = 200
+/** The command gives up after a problem has lasted this long. The move does not. */
+const PROBLEM_MS = 30_000
+
+export function addPlaceCommand(cluster: Command, io: ClientIo): void {
+  clientCommand(cluster, 'place', 'show or change the broker group that holds the MQTT or JMS state')
+    .addArgument(new Argument('[state]', 'the state to show or move').choices(PLACEMENT_NAMES))
+    .option('--to <broker>', 'move it to this broker group')
+    .option(
+      '--spread <brokers>',
+      'store MQTT messages in these groups too, separated by commas, and in no others',
+      (text) => text.split(','),
+    )
+    .option('--no-spread', 'store new MQTT messages only in the holder')
+    .option('--no-wait', 'return once the move is recorded; it continues without this command either way')
+    .action((name: PlacementName | undefined, flags: PlaceFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const { to, spread } = flags
+        if (spread !== undefined) {
+          if (name !== 'mqtt' || to !== undefined)
+            throw new Error(
+              'only mqtt can be spread, and not together with --to: raftmq cluster place mqtt --spread <brokers>',
+            )
+          return spreadMqtt(connection, io, flags, spread || [])
+        }
+        if (to === undefined) return show(connection, io, flags, name)
+        if (name === undefined) throw new Error(`name the state to move to ${to}: ${PLACEMENT_NAMES.join(' or ')}`)
+        await callOperation(connection, await connection.brokerOf(to), placementOperations.place.name, {
+          name,
+          brokerName: to,
+        })
+        if (flags.wait) await untilMoved(connection, io, name, to)
+        const line = flags.wait
+          ? `${to} holds the ${name.toUpperCase()} state`
+          : `the ${name.toUpperCase()} state will move to ${to}`
+        await reportChange(io, flags, line, { command: 'cluster place', name, to })
+      }),
+    )
+}
+
+async function spreadMqtt(
+  connection: AdminConnection,
+  io: ClientIo,
+  flags: ClientFlags,
+  brokerNames: readonly string[],
+): Promise<void> {
+  const members = brokerNames.length > 0 ? brokerNames.slice(0, 1) : (await describeClusters(connection)).map(memberOf)
+  if (members.length !== 1)
+    throw new Error(`${members.length} RaftMQ clusters have responded; name the holder of one: --spread <broker>`)
+  const broker = await connection.brokerOf(members[0] ?? '')
+  await callOperation(connection, broker, placementOperations.spreadMqtt.name, { brokerNames })
+  const { brokerName, shards = [] } = present(
+    (await placementsAt(connection, members[0] ?? '')).find(({ name }) => name === 'mqtt'),
+    'the placement mqtt',
+  )
+  const line = `MQTT messages are stored in ${[brokerName, ...shards.map(shardLabel)].join(', ')}`
+  await reportChange(io, flags, line, { command: 'cluster place', name: 'mqtt', brokerName, shards })
+}
+
+const shardLabel = ({ brokerName, state }: Shard): string => (state === 'open' ? brokerName : `${brokerName} (closing)`)
+
+/** A group that can answer for its cluster. */
+const memberOf = ({ groups }: Awaited<ReturnType<typeof describeClusters>>[number]): string =>
+  groups.find(({ isCurrent, state }) => isCurrent && state !== 'removed')?.name ?? ''
+
+async function placementsAt(connection: AdminConnection, broker: string): Promise<readonly PlacementStatus[]> {
+  const { name, result } = placementOperations.listPlacements
+  return checkedResult(result, name, await callOperation(connection, await connection.brokerOf(broker), name, {}))
+    .placements
+}
+
+/** Adds the view of the holder, which knows how far a move has come. */
+async function withProgress(connection: AdminConnection, listed: PlacementStatus) {
+  const { name, brokerName, target, shards = [] } = listed
+  const { state, problem } = await placementsAt(connection, brokerName).then(
+    (all) => all.find((one) => one.name === name) ?? listed,
+    (error: unknown) => ({ state: undefined, problem: `${brokerName} does not respond: ${errorMessage(error)}` }),
+  )
+  return { name, brokerName, movingTo: target === brokerName ? undefined : target, state, problem, shards }
+}
+
+async function show(
+  connection: AdminConnection,
+  io: ClientIo,
+  flags: ClientFlags,
+  only: string | undefined,
+): Promise<void> {
+  const rows = []
+  for (const cluster of await describeClusters(connection)) {
+    const { clusterName } = cluster
+    const listed = await placementsAt(connection, memberOf(cluster))
+    for (const one of listed)
+      if (one.name === (only ?? one.name)) rows.push({ clusterName, ...(await withProgress(connection, one)) })
+  }
+  if (rows.length === 0) throw new Error('no RaftMQ broker group that belongs to a cluster has responded')
+  if (flags.json === true) return printJson(io, rows)
+  const cells = rows.map(({ clusterName, name, brokerName, movingTo = '', state = '', problem = '', shards }) => [
+    clusterName,
+    name,
+    brokerName,
+    state,
+    movingTo,
+    shards.map(shardLabel).join(', '),
+    problem,
+  ])
+  await print(
+    io,
+    formatTable(['cluster', 'placement', 'holder', 'state', 'moving to', 'spread over', 'problem'], cells),
+  )
+}
+
+async function untilMoved(connection: AdminConnection, io: ClientIo, name: PlacementName, to: string): Promise<void> {
+  let [shown, healthyMs] = ['', performance.now()]
+  for (; ; await sleep(POLL_MS)) {
+    const listed = await placementsAt(connection, to).then(
+      (all) => all.find((one) => one.name === name) ?? `${to} does not know the placement`,
+      (error: unknown) => `${to} does not respond: ${errorMessage(error)}`,
+    )
+    let [line, problem]: [string, string | undefined] = ['waiting', typeof listed === 'string' ? listed : undefined]
+    if (typeof listed !== 'string') {
+      if (listed.brokerName === to && listed.state === 'held') return
+      if (listed.target !== to) problem = `the state is now placed in ${listed.target}`
+      else {
+        const progress = await withProgress(connection, listed)
+        line = `${listed.brokerName}: ${progress.state ?? 'unknown'}, ${to}: ${listed.state}`
+        problem = progress.problem ?? listed.problem
+      }
+    }
+    if (problem === undefined) healthyMs = performance.now()
+    else if (performance.now() - healthyMs > PROBLEM_MS)
+      throw new Error(
+        `the move is recorded, but has not completed: ${problem}; to cancel it, place the state in its current holder`,
+      )
+    const status = problem === undefined ? line : `${line} (${problem})`
+    if (status !== shown) printStatus(io, (shown = status))
+  }
+}

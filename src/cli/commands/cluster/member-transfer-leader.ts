@@ -1,0 +1,33 @@
+import type { Command } from 'commander'
+import { clientCommand, type ClientFlags, type ClientIo, reportChange, withAdmin } from '../../support/client-io.ts'
+
+interface TransferFlags extends ClientFlags {
+  readonly broker: string
+  readonly to: string
+}
+
+export function addTransferLeaderCommand(parent: Command, io: ClientIo): void {
+  clientCommand(
+    parent,
+    'transfer-leader',
+    'Transfer the leadership of a broker group to another node without failing client requests.',
+  )
+    .summary('transfer leadership to another node')
+    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+    .requiredOption('--to <node>', 'ID of the new leader, for example n1')
+    .action((flags: TransferFlags) => transfer(flags, io))
+}
+
+function transfer({ broker, to, ...flags }: TransferFlags, io: ClientIo): Promise<void> {
+  return withAdmin(flags, io, async (admin) => {
+    const startMs = io.clock.monotonicMs()
+    await admin.transferLeader({ broker, to })
+    const tookMs = Math.round(io.clock.monotonicMs() - startMs)
+    await reportChange(io, flags, `${broker}: leadership transferred to ${to} in ${tookMs} ms`, {
+      command: 'member transfer-leader',
+      broker,
+      to,
+      tookMs,
+    })
+  })
+}

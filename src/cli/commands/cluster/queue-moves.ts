@@ -1,0 +1,150 @@
+/** `raftmq topic move` and `raftmq cluster rebalance`. The groups' leaders do the work, so interrupting a command stops nothing. */
+
+import type { Command } from 'commander'
+import { Admin } from '../../../client/admin/admin.ts'
+import { planRebalance, type QueueMove, type StaticTopic } from '../../../client/admin/topics/static-topics.ts'
+import { sleep } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { integerArgument } from '../../support/arguments.ts'
+import {
+  type ClientFlags,
+  type ClientIo,
+  clientCommand,
+  formatTable,
+  pluralize,
+  print,
+  printStatus,
+  reportChange,
+  withAdmin,
+} from '../../support/client-io.ts'
+
+interface WaitFlags extends ClientFlags {
+  readonly wait: boolean
+  readonly cluster?: string
+}
+
+const POLL_MS = 250
+const REPORT_MS = 2_000
+/** The command gives up once the cluster has not responded for this long. */
+const SILENCE_MS = 60_000
+
+const withWaitOptions = (command: Command): Command =>
+  command
+    .option('--no-wait', 'return once the moves are recorded')
+    .option('--cluster <name>', 'the cluster, if the name servers know several')
+
+export function addMoveCommand(parent: Command, io: ClientIo): void {
+  withWaitOptions(clientCommand(parent, 'move <topic>', 'move a queue of a static topic to another broker group'))
+    .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
+    .requiredOption('--to <group>', 'the new home; the present one cancels a move')
+    .action((topic: string, flags: WaitFlags & { readonly queue: number; readonly to: string }) =>
+      withAdmin(flags, io, async (admin) => {
+        const move = { topic, queueId: flags.queue, brokerName: flags.to }
+        await admin.moveQueues([move], { cluster: flags.cluster })
+        if (flags.wait) await follow(admin, [move], flags, io)
+        const line = `queue ${move.queueId} of ${topic} is ${flags.wait ? 'in' : 'moving to'} ${move.brokerName}`
+        await reportChange(io, flags, line, { command: 'topic move', ...move, isFinished: flags.wait })
+      }),
+    )
+}
+
+export function addRebalanceCommand(parent: Command, io: ClientIo): void {
+  withWaitOptions(
+    clientCommand(parent, 'rebalance', 'show a plan that spreads the static queues evenly over the active groups'),
+  )
+    .option('-t, --topic <topic>', 'limit to this topic')
+    .option('--yes', 'carry out the plan')
+    .action((flags: RebalanceFlags) => withAdmin(flags, io, (admin) => rebalance(admin, flags, io)))
+}
+
+interface RebalanceFlags extends WaitFlags {
+  readonly topic?: string
+  readonly yes?: boolean
+}
+
+const movesOf = (topics: readonly StaticTopic[]): QueueMove[] =>
+  topics.flatMap(({ topic, queues }) =>
+    queues.flatMap(({ queueId, movingTo }) => (movingTo === undefined ? [] : { topic, queueId, brokerName: movingTo })),
+  )
+
+async function rebalance(admin: Admin, flags: RebalanceFlags, io: ClientIo): Promise<void> {
+  const { topic, cluster, yes = false, json = false } = flags
+  const topics = await admin.staticTopics({ topic, cluster })
+  if (topic !== undefined && topics.length === 0)
+    throw new Error(`${topic} is not a static topic; see raftmq topic create --static`)
+  const active = (await admin.describeCluster({ cluster }))?.groups.filter(({ state }) => state === 'active') ?? []
+  const down = active.filter(({ metadataVersion }) => metadataVersion === undefined).map(({ name }) => name)
+  if (down.length > 0)
+    throw new Error(`${down.join(' and ')} did not respond; start or remove every missing group first`)
+  const [underway, planned] = [
+    movesOf(topics),
+    planRebalance(
+      topics,
+      active.map(({ name }) => name),
+    ),
+  ]
+  const queuesOf = new Map(topics.map((one) => [one.topic, one.queues]))
+  const sizes = new Map<string, Map<number, number>>()
+  for (const name of new Set(planned.map((move) => move.topic))) {
+    const stats = await admin.topicStats(name)
+    sizes.set(name, new Map(stats.map(({ queue, minOffset, maxOffset }) => [queue.queueId, maxOffset - minOffset])))
+  }
+  const moves = planned.map(({ topic: name, queueId, brokerName: to }) => {
+    const [from, messages] = [queuesOf.get(name)?.[queueId]?.brokerName ?? '', sizes.get(name)?.get(queueId) ?? 0]
+    return { topic: name, queueId, from, to, messages }
+  })
+  if (!json && moves.length > 0)
+    await print(io, formatTable(['topic', 'queue', 'from', 'to', 'messages'], moves.map(Object.values)))
+  if (yes) await admin.moveQueues(planned, { cluster })
+  if (yes && flags.wait) await follow(admin, [...underway, ...planned], flags, io)
+
+  const what = pluralize(planned.length, 'queue')
+  const still =
+    underway.length > 0 && !(yes && flags.wait) ? `; ${pluralize(underway.length, 'queue')} already moving` : ''
+  const balanced =
+    topics.length === 0
+      ? 'there are no static topics, and only their queues can move'
+      : 'the static queues are balanced'
+  const outcome = yes ? `${flags.wait ? 'moved' : 'moving'} ${what}` : `${what} would move; repeat with --yes to start`
+  await reportChange(io, flags, (planned.length === 0 ? balanced : outcome) + still, {
+    command: 'cluster rebalance',
+    moves,
+    isStarted: yes,
+    isFinished: yes && flags.wait,
+  })
+}
+
+/** Reports progress until none of the queues is moving. Throws if one has ended up elsewhere. */
+async function follow(admin: Admin, moves: readonly QueueMove[], { cluster }: WaitFlags, io: ClientIo): Promise<void> {
+  const wanted = new Map(moves.map((move) => [`${move.topic}@${move.queueId}`, move]))
+  const names = new Set(moves.map(({ topic }) => topic))
+  const topic = names.size === 1 ? moves[0]?.topic : undefined
+  let [respondedMs, reportedMs] = [io.clock.monotonicMs(), io.clock.monotonicMs()]
+  // Listing many queues must not take the time that the groups need to move them.
+  for (; ; await sleep(io.clock, POLL_MS + wanted.size / 10)) {
+    // An election must not end the command.
+    const topics = await admin.staticTopics({ topic, cluster }).catch((error: unknown) => {
+      if (io.clock.monotonicMs() - respondedMs > SILENCE_MS)
+        throw new Error(`the moves continue, but their progress is unknown: ${errorMessage(error)}`)
+    })
+    if (topics === undefined) continue
+    respondedMs = io.clock.monotonicMs()
+    const queuesOf = new Map(topics.map((one) => [one.topic, one.queues]))
+    const queueOf = ({ topic: name, queueId }: QueueMove) => queuesOf.get(name)?.[queueId]
+    const left = [...wanted.values()].filter((move) => queueOf(move)?.movingTo !== undefined).length
+    if (left === 0) {
+      const stray = [...wanted.values()].find((move) => queueOf(move)?.brokerName !== move.brokerName)
+      if (stray === undefined) return
+      const where = queueOf(stray) === undefined ? 'was deleted' : `was redirected to ${queueOf(stray)?.brokerName}`
+      throw new Error(`queue ${stray.queueId} of ${stray.topic} ${where} meanwhile`)
+    }
+    if (respondedMs - reportedMs < REPORT_MS) continue
+    reportedMs = respondedMs
+    const details = (await admin.queueMoves({ cluster }).catch(() => [])).slice(0, 4).map((move) => {
+      const state =
+        move.problem === undefined ? `${move.copied ?? 0} of ${move.total} messages` : `retrying, ${move.problem}`
+      return `; ${move.topic}${move.queueId === undefined ? '' : `/${move.queueId}`}: ${state}`
+    })
+    printStatus(io, `${wanted.size - left} of ${pluralize(wanted.size, 'queue')} moved${details.join('')}`)
+  }
+}

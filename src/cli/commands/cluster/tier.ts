@@ -1,0 +1,82 @@
+import type { Command } from 'commander'
+import { tierOperations } from '../../../broker/extensions/tier/operations.ts'
+import { tierFindings, type TierMember, tierMembers } from '../../../tools/doctor/tier.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatBytes,
+  formatTable,
+  pluralize,
+  print,
+  printJson,
+  processIo,
+  reportChange,
+  withAdmin,
+} from '../../support/client-io.ts'
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  const tier = program
+    .command('tier')
+    .description(
+      'With tierUrl set, the topics whose maximum age exceeds fileReservedTime are kept in an object store ' +
+        '(docs/operations/retention.md).',
+    )
+
+  clientCommand(tier, 'status', 'show what each broker group has uploaded, and whether its nodes reach the store')
+    .option('--broker <name>', 'limit to this broker group')
+    .action((flags: ClientFlags & { readonly broker?: string }) =>
+      withAdmin(flags, io, async (admin) => {
+        const nodes = (await admin.nodes()).filter(({ brokerName }) => (flags.broker ?? brokerName) === brokerName)
+        if (nodes.length === 0) throw new Error(`${flags.broker ?? 'a broker group'} is not registered`)
+        const [members, findings] = [tierMembers(nodes), [...tierFindings(nodes, io.clock.nowMs())]]
+        const silent = nodes.filter(({ runtime }) => runtime === undefined).map(({ address }) => address)
+        const lines = findings.map(({ severity, problem, fix }) => `${severity}: ${problem}\n  fix: ${fix}\n`)
+        if (flags.json === true) await printJson(io, { members, findings })
+        else if (members.length > 0) await print(io, describe(members) + lines.join(''))
+        else if (silent.length === 0) await print(io, 'No node has tierUrl set.\n')
+        if (silent.length > 0) throw new Error(`no status from ${silent.join(', ')}`)
+        const errors = findings.filter(({ severity }) => severity === 'error')
+        if (errors.length > 0) throw new Error(`found ${pluralize(errors.length, 'error')}`)
+      }),
+    )
+
+  clientCommand(tier, 'release <writer>', 'stop keeping objects for a copy of a broker group that no longer exists')
+    .requiredOption('--broker <name>', 'the broker group that remains')
+    .option('--force', 'even if the copy was running within the last three hours')
+    .action((writer: string, flags: ClientFlags & { readonly broker: string; readonly force?: boolean }) =>
+      withAdmin(flags, io, async (admin) => {
+        const { broker, force } = flags
+        await admin.call(broker, tierOperations.releaseTierWriter.name, { writer, force })
+        const line = `${broker} will delete the objects that only writer ${writer} needed`
+        await reportChange(io, flags, line, { command: 'tier release', broker, writer })
+      }),
+    )
+}
+
+const time = (ms: number): string => new Date(ms).toISOString()
+
+function describe(members: readonly TierMember[]): string {
+  const rows = members.map((member) => [
+    member.broker,
+    member.isLeader ? `${member.id} (leader)` : member.id,
+    member.state,
+    member.topics,
+    member.objects,
+    formatBytes(member.storedBytes),
+    formatBytes(member.pendingBytes),
+    member.url === undefined ? '' : `${member.url}/${member.prefix ?? ''}`,
+  ])
+  const notes = members
+    .filter(({ isLeader }) => isLeader)
+    .flatMap(({ broker, heldUntilMs, otherWriters }) => [
+      ...(heldUntilMs === undefined ? [] : [`${broker} keeps the objects of its backups until ${time(heldUntilMs)}\n`]),
+      ...otherWriters.map(
+        ({ writer, publishedMs }) => `${broker} shares objects with writer ${writer}, last seen ${time(publishedMs)}\n`,
+      ),
+    ])
+  return (
+    formatTable(['broker', 'node', 'store', 'topics', 'objects', 'stored', 'pending', 'location'], rows) +
+    notes.join('')
+  )
+}

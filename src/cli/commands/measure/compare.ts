@@ -1,0 +1,228 @@
+import { join, resolve } from 'node:path'
+import { type Command, Option } from 'commander'
+import { FULL, parametersText, planSteps, QUICK, remaining, type Parameters } from '../../../tools/compare/plan.ts'
+import { type Comparison, FORMAT } from '../../../tools/compare/results.ts'
+import { runComparison, type Progress } from '../../../tools/compare/run.ts'
+import { conditionsText, DEFAULT_PROFILE, MAX_CONDITIONS, PROFILES } from '../../../tools/compare/profiles.ts'
+import { recommend } from '../../../tools/compare/recommendation.ts'
+import { findViolations, summaries } from '../../../tools/compare/summary.ts'
+import {
+  lossCaption,
+  lossRows,
+  medianCell,
+  NO_VIOLATIONS,
+  NOISE_NOTE,
+  speedRows,
+} from '../../../tools/compare/tables.ts'
+import type { Rows } from '../../../tools/report/text.ts'
+import { decimal } from '../../../lib/value-types.ts'
+import { argument, directoryArgument, integerArgument, positiveArgument } from '../../support/arguments.ts'
+import { MAX_NODES } from '../../../local-cluster/cluster-plan.ts'
+import { comparisonWriter, readComparison } from '../../support/compare-directory.ts'
+import { ComparedGroups } from '../../../tools/compare/compared-groups.ts'
+import { nodeFileSystem } from '../../../store/index.ts'
+import { machineFacts } from '../../../tools/compare/machine-facts.ts'
+import { printStatus, print, processIo, formatTable } from '../../support/client-io.ts'
+import type { ClientIo } from '../../support/client-io.ts'
+
+interface CompareFlags {
+  readonly quick?: boolean
+  readonly profile: keyof typeof PROFILES
+  readonly rttMs?: number
+  readonly fsyncMs?: number
+  readonly nodes?: number
+  readonly rounds?: number
+  readonly kills?: number
+  readonly seconds?: number
+  readonly rate?: number
+  readonly out: string
+  readonly fresh?: boolean
+  readonly json?: boolean
+}
+
+const INTERRUPTED_EXIT_CODE = 130
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  program
+    .command('compare')
+    .description(
+      'Benchmark every combination of flush and replication mode, and a single node, as local processes on ' +
+        '127.0.0.1 with injected network and disk delays. Measures throughput and latency, then counts the acknowledged messages lost by a ' +
+        'leader kill, by a leader kill while the followers lag, and by a simulated power loss. Prints ' +
+        'a recommendation and writes compare.html, compare.json and compare.md to --out. An interrupted run resumes when you repeat the command. ' +
+        'Takes about 15 minutes; keep the machine otherwise idle.',
+    )
+    .option('--quick', 'run one short round (about two minutes, less accurate)')
+    .addOption(
+      new Option('--profile <name>', 'network and disk delays to inject')
+        .choices(Object.keys(PROFILES))
+        .default(DEFAULT_PROFILE),
+    )
+    .option(
+      '--rtt-ms <ms>',
+      "delay per round trip between nodes; overrides the profile's",
+      argument(decimal(0, MAX_CONDITIONS.rttMs)),
+    )
+    .option('--fsync-ms <ms>', "delay per fsync; overrides the profile's", integerArgument(0, MAX_CONDITIONS.fsyncMs))
+    .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
+    .option('--rounds <n>', 'repetitions of each setup', integerArgument(1, 100))
+    .option('--kills <n>', 'faults of each kind per setup and round', integerArgument(1, 100))
+    .option('--seconds <s>', 'duration of each measurement', positiveArgument)
+    .option('--rate <n>', 'messages per second for the latency and fault tests', integerArgument(1, 100_000))
+    .option(
+      '--out <dir>',
+      'output directory; also holds the node data during the run',
+      directoryArgument,
+      'raftmq-compare',
+    )
+    .option('--fresh', 'discard previous results in the output directory')
+    .option('--json', 'print the results as JSON')
+    .addHelpText(
+      'after',
+      `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}\n\nProfiles:${profilesText()}`,
+    )
+    .action(async (flags: CompareFlags) => compare(flags, io, program.version() ?? ''))
+}
+
+const profilesText = (): string =>
+  Object.entries(PROFILES)
+    .map(([name, { rttMs, fsyncMs }]) => `\n  ${name.padEnd(14)}--rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`)
+    .join('')
+
+async function compare(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
+  const parameters = parametersOf(flags)
+  const dir = resolve(flags.out)
+  const lock = await nodeFileSystem.lock(dir)
+  try {
+    const existing = flags.fresh === true ? undefined : readComparison(dir, { parameters, version })
+    const total = planSteps(parameters).length
+    if (existing !== undefined) printStatus(io, resumeText(existing, flags.out))
+    const initial = existing ?? newComparison(dir, { parameters, version, clock: io.clock })
+    const write = comparisonWriter(dir)
+    write(initial)
+    const comparison = await run(initial, dir, write, io)
+    if (comparison.results.length < total) return exitInterrupted(comparison, flags.out, io)
+    const hasNoViolations = findViolations(summaries(comparison)).length === 0
+    await print(io, flags.json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
+    printStatus(io, `report: ${join(flags.out, 'compare.html')}`)
+    if (!hasNoViolations) process.exitCode = 1
+  } finally {
+    await lock.release()
+  }
+}
+
+function parametersOf(flags: CompareFlags): Parameters {
+  const { quick, profile, rttMs, fsyncMs, nodes, rounds, kills, seconds, rate } = flags
+  const preset = quick === true ? QUICK : FULL
+  return {
+    nodes: nodes ?? preset.nodes,
+    rounds: rounds ?? preset.rounds,
+    kills: kills ?? preset.kills,
+    seconds: seconds ?? preset.seconds,
+    ratePerSecond: rate ?? preset.ratePerSecond,
+    rttMs: rttMs ?? PROFILES[profile].rttMs,
+    fsyncMs: fsyncMs ?? PROFILES[profile].fsyncMs,
+  }
+}
+
+function newComparison(
+  dir: string,
+  { parameters, version, clock }: Pick<Comparison, 'parameters' | 'version'> & Pick<ClientIo, 'clock'>,
+): Comparison {
+  const begunAt = new Date(clock.nowMs()).toISOString()
+  return { format: FORMAT, version, parameters, machine: machineFacts(dir), begunAt, results: [] }
+}
+
+function resumeText({ parameters, results }: Comparison, out: string): string {
+  const [total, left] = [planSteps(parameters).length, remaining(parameters, results).length]
+  if (left === 0) return `${out} already contains all ${total} steps; use --fresh to measure again`
+  return `resuming from ${out}: ${total - left} of ${total} steps complete (use --fresh to start over)`
+}
+
+/** Resolves with all results, or with the completed ones if interrupted. All child processes have exited by then. */
+async function run(
+  initial: Comparison,
+  dir: string,
+  write: (comparison: Comparison) => void,
+  io: ClientIo,
+): Promise<Comparison> {
+  const { clock } = io
+  if (remaining(initial.parameters, initial.results).length === 0) return initial
+  const signal = io.interrupted()
+  const groups = new ComparedGroups({ dir: join(dir, 'groups'), conditions: initial.parameters, clock, signal })
+  const progress = progressDisplay(io)
+  let latest = initial
+  const save = (comparison: Comparison): void => {
+    latest = comparison
+    write(comparison)
+  }
+  const aborted = new Promise<undefined>((done) =>
+    signal.addEventListener('abort', () => done(undefined), { once: true }),
+  )
+  try {
+    const running = runComparison(initial, { clock, groups, signal, save, onProgress: progress.update })
+    // Ignore errors that occur after an interrupt.
+    running.catch(() => undefined)
+    await Promise.race([running, aborted])
+  } catch (error) {
+    if (!signal.aborted) throw error
+  } finally {
+    progress.end()
+    await groups.close()
+  }
+  return latest
+}
+
+function exitInterrupted({ parameters, results }: Comparison, out: string, io: ClientIo): void {
+  const done = `${results.length} of ${planSteps(parameters).length} steps`
+  printStatus(io, `interrupted after ${done}; results are saved in ${out}. Repeat the command to resume`)
+  // Pending requests to stopped nodes would keep the process alive.
+  process.exit(INTERRUPTED_EXIT_CODE)
+}
+
+const table = ([head, ...rows]: Rows): string => formatTable(head, rows)
+
+function report(comparison: Comparison): string {
+  const { parameters } = comparison
+  const all = summaries(comparison)
+  const { headline, details } = recommend(comparison)
+  return [
+    `${conditionsText(parameters)}\n`,
+    `${table(speedRows(all, parameters, medianCell))}${NOISE_NOTE}\n`,
+    `${lossCaption(parameters)}\n${table(lossRows(all, parameters))}${findViolations(all).length === 0 ? `${NO_VIOLATIONS}\n` : ''}`,
+    `${headline}\n${details.map((line) => `- ${line}\n`).join('')}`,
+  ].join('\n')
+}
+
+interface ProgressDisplay {
+  readonly update: (progress: Progress) => void
+  readonly end: () => void
+}
+
+/** Reports progress on one updating line on a TTY, and with one line per step otherwise. */
+function progressDisplay(io: ClientIo): ProgressDisplay {
+  const isTerminal = 'isTTY' in io.stderr && io.stderr.isTTY === true
+  // Truncate to the terminal width, because a wrapped line cannot be cleared.
+  const columns = ('columns' in io.stderr ? Number(io.stderr.columns) : 0) || 80
+  let last = 0
+  return {
+    update(progress) {
+      const { number, total, text, secondsLeft } = progress
+      const left = secondsLeft === undefined ? '' : `, ${durationText(secondsLeft)} left`
+      const line = `step ${number} of ${total}${left}: ${text}`
+      if (isTerminal) io.stderr.write(`${CLEAR_LINE}${line.slice(0, columns - 1)}`)
+      else if (number !== last) printStatus(io, line.replace(/: [^:]*$/, ''))
+      last = number
+    },
+    end() {
+      if (isTerminal) io.stderr.write(CLEAR_LINE)
+    },
+  }
+}
+
+/** Returns to column 0 and erases the line, including a `^C` echoed by the terminal. */
+const CLEAR_LINE = '\r\u001B[K'
+
+function durationText(seconds: number): string {
+  return seconds < 90 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
+}

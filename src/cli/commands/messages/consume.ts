@@ -1,0 +1,105 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from 'commander'
+import type { ConsumeFrom, GroupOptions } from '../../../client/consumer/group-options.ts'
+import { PushConsumer } from '../../../client/consumer/push-consumer.ts'
+import { silentLog } from '../../../lib/log.ts'
+import { integerArgument, parseTime } from '../../support/arguments.ts'
+import { bodyBytes, messageJson } from '../../support/message-json.ts'
+import {
+  type ClientFlags,
+  type ClientIo,
+  findTopic,
+  namesrvOption,
+  pluralize,
+  print,
+  printStatus,
+  processIo,
+  stderrLog,
+} from '../../support/client-io.ts'
+
+interface ConsumeFlags extends ClientFlags {
+  readonly topic: string
+  readonly group?: string
+  readonly from: ConsumeFrom
+  readonly filter: string
+  readonly count?: number
+}
+
+/** Brokers require a group name even if no offsets are committed. */
+const DEFAULT_GROUP = 'raftmq_consume'
+const LINE_END = Buffer.from('\n')
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  program
+    .command('consume')
+    .description(
+      'Print the messages of a topic, one per line, until Ctrl-C or --count is reached. With --group, the next run resumes from the committed offsets. Without it, no offsets are committed.',
+    )
+    .addOption(namesrvOption())
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .option('-g, --group <group>', 'consumer group to join and commit offsets for')
+    .option(
+      '--from <position>',
+      'start position if there are no committed offsets: first, last, or an ISO 8601 time',
+      startPositionArgument,
+      'first',
+    )
+    .option('--filter <tags>', "tag expression, e.g. 'A || B'", '*')
+    .option('--count <n>', 'exit after this many messages', integerArgument(1))
+    .option('--json', 'print one JSON object per message')
+    .action((flags: ConsumeFlags) => consume(flags, io))
+}
+
+function startPositionArgument(text: string): ConsumeFrom {
+  if (text === 'first' || text === 'last') return text
+  const time = parseTime(text)
+  if (time !== undefined) return time
+  throw new InvalidArgumentError('It must be first, last, or an ISO 8601 time such as 2026-01-31T12:00:00Z.')
+}
+
+async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
+  const { group } = flags
+  if (group !== undefined) {
+    const printed = await printMessages(flags, { group }, io)
+    return printStatus(io, `${pluralize(printed, 'message')} consumed by group ${group}`)
+  }
+  // A broadcast consumer reads every queue and stores its offsets in a local file, which is discarded here.
+  const dir = await mkdtemp(join(tmpdir(), 'raftmq-consume-'))
+  try {
+    const membership = { group: DEFAULT_GROUP, model: 'broadcast', offsetFile: join(dir, 'offsets.json') } as const
+    printStatus(io, `${pluralize(await printMessages(flags, membership, io), 'message')} consumed`)
+  } finally {
+    await rm(dir, { recursive: true, force: true })
+  }
+}
+
+/** Resolves with the number of messages printed. */
+async function printMessages(
+  flags: ConsumeFlags,
+  membership: Pick<GroupOptions, 'group' | 'model' | 'offsetFile'>,
+  io: ClientIo,
+): Promise<number> {
+  const { namesrv, topic, from, count = Number.POSITIVE_INFINITY, json = false } = flags
+  const topicExists = (await findTopic(flags, io)) !== undefined
+  if (!topicExists) printStatus(io, `topic ${topic} does not exist yet; waiting for it to be created`)
+  const log = topicExists ? stderrLog(io) : silentLog
+  const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connectionOptions })
+  consumer.subscribe(topic, flags.filter)
+  const interrupted = io.interrupted()
+  interrupted.addEventListener('abort', () => void consumer.close(), { once: true })
+  const messages = consumer[Symbol.asyncIterator]()
+  let printed = 0
+  while (printed < count) {
+    const { done, value } = await messages.next()
+    if (done === true) break
+    await print(io, json ? `${messageJson(value)}\n` : Buffer.concat([bodyBytes(value), LINE_END]))
+    printed += 1
+  }
+  // Requesting the next message acknowledges the last printed one. Any message it yields remains unacknowledged.
+  if (!interrupted.aborted) void messages.next()
+  await consumer.close()
+  return printed
+}

@@ -1,0 +1,438 @@
+import { InvalidArgumentError, Option } from 'commander'
+import type { Command } from 'commander'
+import { Admin } from '../../../client/admin/admin.ts'
+import { groupMembers } from '../../../client/admin/consumer-groups/group-members.ts'
+import type { AdminConnection } from '../../../client/admin/base/connection.ts'
+import { GroupOffsets } from '../../../client/admin/consumer-groups/group-offsets.ts'
+import type { ResetTo } from '../../../client/admin/consumer-groups/group-offsets.ts'
+import { GroupSettings } from '../../../client/admin/consumer-groups/group-settings.ts'
+import { integerArgument, parseTime, type Setting, settingsArgument, usageError } from '../../support/arguments.ts'
+import { brokerLags } from '../../../client/admin/consumer-groups/broker-lags.ts'
+import type { QueueLag } from '../../../client/admin/consumer-groups/broker-lags.ts'
+import { groupClients, haveSameSubscriptions } from '../../../client/admin/consumer-groups/group-clients.ts'
+import type { ClientState } from '../../../client/admin/consumer-groups/group-clients.ts'
+import { setRequestMode } from '../../../client/admin/consumer-groups/request-modes.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+  reportChange,
+  withAdmin,
+  withConnection,
+} from '../../support/client-io.ts'
+import {
+  LITE_MODES,
+  type LiteBinding,
+  liteBindingOf,
+  liteLag,
+} from '../../../client/admin/consumer-groups/lite-groups.ts'
+import { addKeysCommand, liteLagTable } from './group-keys.ts'
+import { addProducersCommand } from './group-producers.ts'
+import { addFilterCommands } from './group-filter.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { warnOfMissingGroups } from '../../support/missing-groups.ts'
+
+interface GroupFlags extends ClientFlags {
+  readonly all?: boolean
+}
+
+interface CreateFlags extends ClientFlags {
+  readonly lite?: string
+  readonly liteMode?: LiteBinding['mode']
+}
+
+interface ResetFlags extends ClientFlags {
+  readonly topic: string
+  readonly to: ResetTo
+  readonly broker?: string
+  readonly queue?: number
+}
+
+/** Built-in groups of the brokers and command-line tools. */
+const systemNames =
+  /^(?:TOOLS_CONSUMER|raftmq_dlq|raftmq_consume|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  const group = program
+    .command('group')
+    .description('Manage consumer groups, their offsets and filters, and list producer groups.')
+  clientCommand(group, 'list', 'list consumer groups')
+    .option('--all', 'include system groups')
+    .action((flags: GroupFlags) => withAdmin(flags, io, (admin) => list(admin, flags, io)))
+  clientCommand(group, 'show <group>', 'show the members of a group and its lag per queue').action(
+    (name: string, flags: GroupFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
+  )
+  clientCommand(group, 'create <group>', 'create a consumer group')
+    .option(
+      '--lite <topic>',
+      'bind the group, new or existing, to this LITE topic, so that it consumes its lite topics',
+    )
+    .addOption(
+      new Option(
+        '--lite-mode <mode>',
+        'whether members receive all lite topics, or subscribe to some that they share or take over (default: wildcard)',
+      ).choices(LITE_MODES),
+    )
+    .action((name: string, flags: CreateFlags, command: Command) => {
+      if (flags.liteMode !== undefined && flags.lite === undefined) usageError(command, '--lite-mode requires --lite')
+      return withConnection(flags, io, (connection) => create(connection, name, flags, io))
+    })
+  clientCommand(group, 'delete <group>', 'delete a consumer group and its offsets').action(
+    (name: string, flags: GroupFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)),
+  )
+  clientCommand(group, 'reset <group>', 'reset the offsets of a group for a topic; applies to running consumers too')
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .requiredOption(
+      '--to <position>',
+      'first, last (skips the backlog), an ISO 8601 time, or a queue offset (requires --broker and --queue)',
+      resetTargetArgument,
+    )
+    .option('--broker <name>', 'broker group of the queue to reset')
+    .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
+    .action((name: string, flags: ResetFlags, command: Command) => {
+      if ((flags.broker === undefined) !== (flags.queue === undefined)) {
+        usageError(command, '--broker and --queue must be used together')
+      }
+      if (typeof flags.to === 'number' && flags.queue === undefined) {
+        usageError(command, 'resetting to a queue offset requires --broker and --queue')
+      }
+      return withConnection(flags, io, (connection) => reset(new GroupOffsets(connection), name, flags, io))
+    })
+  clientCommand(group, 'clone <from> <to>', 'copy the offsets of one group to another')
+    .option('-t, --topic <topic>', 'limit to this topic')
+    .action((from: string, to: string, flags: GroupFlags & { readonly topic?: string }) =>
+      withConnection(flags, io, async (connection) => {
+        await requireGroup(new Admin(connection), from)
+        await new GroupOffsets(connection).clone(from, to, flags.topic)
+        const line = `copied the offsets of group ${from} to ${to}${flags.topic === undefined ? '' : ` for topic ${flags.topic}`}`
+        await reportChange(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
+      }),
+    )
+  addGroupInspection(group, io)
+  addKeysCommand(group, io)
+  addGroupSettings(group, io)
+  addFilterCommands(group, io)
+  addProducersCommand(group, io)
+}
+
+function resetTargetArgument(text: string): ResetTo {
+  if (text === 'first' || text === 'last') return text
+  const time = parseTime(text)
+  if (time !== undefined) return time
+  if (/^\d{1,15}$/.test(text)) return Number(text)
+  throw new InvalidArgumentError(
+    'It must be first, last, a queue offset, or an ISO 8601 time such as 2026-01-31T12:00:00Z.',
+  )
+}
+
+async function create(connection: AdminConnection, group: string, flags: CreateFlags, io: ClientIo): Promise<void> {
+  if (flags.lite !== undefined) {
+    const lite = { topic: flags.lite, mode: flags.liteMode ?? 'wildcard' }
+    await new GroupSettings(connection).bind(group, lite)
+    return reportChange(io, flags, `${group}: ${lite.mode} group of ${lite.topic}`, {
+      command: 'group create',
+      group,
+      lite,
+    })
+  }
+  const isCreated = await new GroupSettings(connection).create(group)
+  const line = `${group}: ${isCreated ? 'created' : 'already exists; settings unchanged'}`
+  await reportChange(io, flags, line, { command: 'group create', group })
+}
+
+async function remove(admin: Admin, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
+  await requireGroup(admin, group)
+  await admin.deleteGroup(group)
+  await reportChange(io, flags, `${group}: deleted`, { command: 'group delete', group })
+}
+
+async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io: ClientIo): Promise<void> {
+  const { topic, to, broker, queue, json = false } = flags
+  const queueFilter =
+    broker === undefined || queue === undefined ? {} : { queue: { brokerName: broker, queueId: queue } }
+  const positions = await offsets.reset({ group, topic, to, ...queueFilter })
+  if (json) {
+    const rows = positions.map(({ queue: messageQueue, queueOffset }) => ({ ...messageQueue, queueOffset }))
+    return printJson(io, rows)
+  }
+  const rows = positions.map(({ queue: messageQueue, queueOffset }) => [
+    messageQueue.brokerName,
+    messageQueue.queueId,
+    queueOffset,
+  ])
+  await print(io, formatTable(['broker', 'queue', 'offset'], rows))
+}
+
+async function requireGroup(admin: Admin, group: string): Promise<void> {
+  if (!(await admin.groups()).some((row) => row.group === group))
+    throw new Error(`consumer group ${group} does not exist`)
+}
+
+async function list(admin: Admin, { json = false, all = false }: GroupFlags, io: ClientIo): Promise<void> {
+  const groups = (await admin.groups()).filter(({ group }) => all || !systemNames.test(group))
+  await print(io, json ? `${JSON.stringify(groups)}\n` : groups.map(({ group }) => `${group}\n`).join(''))
+}
+
+async function show(
+  connection: AdminConnection,
+  group: string,
+  { json = false }: GroupFlags,
+  io: ClientIo,
+): Promise<void> {
+  const admin = new Admin(connection)
+  await requireGroup(admin, group)
+  const members = await groupMembers(connection, group)
+  const binding = liteBindingOf(await new GroupSettings(connection).get(group))
+  // The offsets of a lite group in the parent's queues say little about what it has consumed.
+  const lite = binding && { ...binding, ...(await liteLag(connection, { group, topic: binding.topic })) }
+  const stats = lite === undefined ? await admin.groupStats(group) : []
+  await warnOfMissingGroups(connection, io)
+  const lag = lite?.lag ?? stats.reduce((sum, row) => sum + row.lag, 0)
+  if (json) {
+    const queues = stats.map(({ queue, ...row }) => ({ ...queue, ...row }))
+    return printJson(io, { group, lag, members, queues, lite })
+  }
+  await print(io, `${group}: ${pluralize(members.length, 'member')}, lag ${lag}\n`)
+  for (const { clientId, address, language } of members) await print(io, `  ${clientId} at ${address} (${language})\n`)
+  if (lite !== undefined) await print(io, `${lite.mode} group of ${lite.topic}\n${liteLagTable(lite)}`)
+  if (stats.length === 0) return
+  const rows = stats.map(({ queue, consumerOffset, brokerOffset, lag }) => [
+    queue.topic,
+    queue.brokerName,
+    queue.queueId,
+    consumerOffset,
+    brokerOffset,
+    lag,
+  ])
+  await print(io, formatTable(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
+}
+
+interface ClientsFlags extends ClientFlags {
+  readonly client?: string
+  readonly stacks?: boolean
+}
+
+interface LagFlags extends ClientFlags {
+  readonly broker: string
+  readonly minLag: number
+  readonly ordered?: boolean
+}
+
+function addGroupInspection(group: Command, io: ClientIo): void {
+  clientCommand(
+    group,
+    'clients <group>',
+    'show the runtime state of each client: assigned queues, rates and subscriptions',
+  )
+    .option('--client <id>', 'limit to this client')
+    .option('--stacks', 'include thread stack traces if the client provides them')
+    .action((name: string, flags: ClientsFlags) => showClients(name, flags, io))
+  clientCommand(group, 'lag', 'show the per-queue lag of all consumer groups on a broker group')
+    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+    .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0), 0)
+    .option('--ordered', 'show only ordered topics')
+    .action((flags: LagFlags) => showLag(flags, io))
+}
+
+function showClients(
+  group: string,
+  { client: clientId, stacks: withStacks = false, json = false, ...flags }: ClientsFlags,
+  io: ClientIo,
+): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const results = await groupClients(connection, { group, clientId, withStacks })
+    if (json) await printJson(io, results.map(clientJson))
+    else await printClients(group, results, io)
+    const unresponsive = results.filter(({ error }) => error !== undefined).length
+    if (unresponsive > 0) throw new Error(`${unresponsive} of ${results.length} clients did not report their state`)
+  })
+}
+
+async function printClients(group: string, results: readonly ClientState[], io: ClientIo): Promise<void> {
+  if (results.length === 0) return printStatus(io, `group ${group} has no connected clients`)
+  for (const client of results) await print(io, clientText(client))
+  if (!haveSameSubscriptions(results)) {
+    printStatus(
+      io,
+      'warning: the clients have inconsistent subscriptions, so some messages may be assigned to a client that does not subscribe to them',
+    )
+  }
+}
+
+function clientJson({ member, properties, queues, ...state }: ClientState): object {
+  return {
+    ...member,
+    properties: Object.fromEntries(properties),
+    queues: queues.map(({ queue, ...queueState }) => ({ ...queue, ...queueState })),
+    ...state,
+  }
+}
+
+function clientText(client: ClientState): string {
+  const { member, properties, subscriptions, queues, rates, stacks, error } = client
+  const head = `${member.clientId} at ${member.address} (${member.language})`
+  if (error !== undefined) return `${head}: ${error}\n`
+  const parts = [`${head}\n`, ...[...properties].map(([name, value]) => `  ${name}=${value}\n`)]
+  for (const { topic, expression } of subscriptions) parts.push(`  subscribes to ${topic} (${expression})\n`)
+  if (queues.length > 0) parts.push(indented(queueTable(client)))
+  if (rates.length > 0) parts.push(indented(rateTable(client)))
+  if (stacks !== undefined && stacks !== '') parts.push(`${stacks}\n`)
+  return parts.join('')
+}
+
+function queueTable({ queues }: ClientState): string {
+  const rows = queues.map(
+    ({ queue, commitOffset, bufferedMessages, isLocked, isPopped, lastPullMs, lastConsumeMs }) => [
+      queue.topic,
+      queue.brokerName,
+      queue.queueId,
+      isPopped ? '–' : commitOffset,
+      bufferedMessages,
+      isPopped ? 'popped' : isLocked ? 'locked' : 'pulled',
+      timeText(lastPullMs),
+      timeText(lastConsumeMs),
+    ],
+  )
+  return formatTable(['topic', 'broker', 'queue', 'committed', 'buffered', 'mode', 'last pull', 'last consumed'], rows)
+}
+
+function rateTable({ rates }: ClientState): string {
+  const rows = rates.map((row) => [
+    row.topic,
+    row.pulledPerSecond.toFixed(1),
+    row.pullMs.toFixed(1),
+    row.consumedPerSecond.toFixed(1),
+    row.consumeMs.toFixed(1),
+    row.failedPerSecond.toFixed(1),
+    row.failed,
+  ])
+  return formatTable(['topic', 'pulled/s', 'pull ms', 'consumed/s', 'consume ms', 'failed/s', 'failed/h'], rows)
+}
+
+function showLag({ broker, minLag, ordered = false, json = false, ...flags }: LagFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const all = await brokerLags(connection, broker, ordered, (other, error) =>
+      printStatus(io, `warning: consumer groups with offsets only on ${other} are not listed: ${errorMessage(error)}`),
+    )
+    await warnOfMissingGroups(connection, io)
+    const results = all.filter(({ lag }) => lag >= minLag)
+    if (json)
+      return printJson(
+        io,
+        results.map(({ queue, ...row }) => ({ ...queue, ...row })),
+      )
+    if (results.length === 0)
+      return printStatus(
+        io,
+        `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`,
+      )
+    await print(
+      io,
+      formatTable(
+        ['group', 'topic', 'queue', 'consumer offset', 'broker offset', 'lag', 'last consumed'],
+        results.map(lagRow),
+      ),
+    )
+    const totalLag = results.reduce((sum, { lag }) => sum + lag, 0)
+    printStatus(io, `total lag: ${pluralize(totalLag, 'message')}`)
+  })
+}
+
+function lagRow({ group, queue, consumerOffset, brokerOffset, lag, lastConsumedMs }: QueueLag): (string | number)[] {
+  return [group, queue.topic, queue.queueId, consumerOffset, brokerOffset, lag, timeText(lastConsumedMs)]
+}
+
+function timeText(timestampMs: number): string {
+  return timestampMs > 0 ? new Date(timestampMs).toISOString() : '–'
+}
+
+function indented(text: string): string {
+  return text.replace(/^(?=.)/gm, '  ')
+}
+
+interface SettingsFlags extends ClientFlags {
+  readonly broker?: string
+}
+
+interface ModeFlags extends SettingsFlags {
+  readonly topic: string
+  readonly mode: 'pop' | 'pull'
+  readonly popShareQueueNum: number
+}
+
+function addGroupSettings(group: Command, io: ClientIo): void {
+  clientCommand(group, 'config <group>', 'show the settings of a group')
+    .option('--broker <name>', 'read from this broker group')
+    .action((name: string, flags: SettingsFlags) => showSettings(name, flags, io))
+  clientCommand(group, 'set', 'change the settings of a group, e.g. retryMaxTimes=3')
+    .argument('<group>', 'consumer group')
+    .argument('<key=value...>', 'settings to change', settingsArgument)
+    .option('--broker <name>', 'limit to this broker group')
+    .action((name: string, changes: readonly Setting[], flags: SettingsFlags) =>
+      set(name, Object.fromEntries(changes), flags, io),
+    )
+  clientCommand(group, 'mode <group>', 'switch a group between POP and PULL consumption for a topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .addOption(new Option('--mode <mode>', 'consumption mode').choices(['pop', 'pull']).makeOptionMandatory())
+    .option(
+      '--pop-share-queue-num <n>',
+      'in POP mode, the number of other clients whose queues each client also reads; 0 means all',
+      integerArgument(0, 1_024),
+      0,
+    )
+    .option('--broker <name>', 'limit to this broker group')
+    .action((name: string, flags: ModeFlags) => mode(name, flags, io))
+}
+
+type Changes = Readonly<Record<string, string>>
+
+function showSettings(group: string, { broker, json = false, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const config = await new GroupSettings(connection).get(group, { broker })
+    const rows = Object.entries(config).map(([key, value]): [string, unknown] => [
+      key,
+      value instanceof Map ? Object.fromEntries(value) : value,
+    ])
+    if (json) return printJson(io, Object.fromEntries(rows))
+    const lines = rows.flatMap(([key, value]) => (value === undefined ? [] : [`${key}=${formatValue(value)}\n`]))
+    await print(io, lines.join(''))
+  })
+}
+
+function formatValue(value: unknown): string {
+  return typeof value === 'string' ? value : JSON.stringify(value)
+}
+
+function set(group: string, changes: Changes, { broker, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    await new GroupSettings(connection).change(group, changes, { broker })
+    const pairs = Object.entries(changes).map(([key, value]) => `${key}=${value}`)
+    await reportChange(io, flags, `${group}: ${pairs.join(', ')}`, { command: 'group set', group, changes })
+  })
+}
+
+function mode(
+  group: string,
+  { topic, mode: modeName, popShareQueueNum, broker, ...flags }: ModeFlags,
+  io: ClientIo,
+): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const requestMode = modeName === 'pop' ? 'POP' : 'PULL'
+    const brokers = await setRequestMode(connection, { group, topic, mode: requestMode, popShareQueueNum, broker })
+    const line = `group ${group} now consumes ${topic} in ${requestMode} mode on ${brokers.join(', ')}`
+    await reportChange(io, flags, line, {
+      command: 'group mode',
+      group,
+      topic,
+      mode: modeName,
+      popShareQueueNum,
+      brokers,
+    })
+  })
+}

@@ -1,0 +1,189 @@
+import type { Command } from 'commander'
+import { traceOf } from '../../../client/admin/messages/message-traces.ts'
+import { Messages } from '../../../client/admin/messages/messages.ts'
+import type { ReceivedMessage } from '../../../client/core/received-message.ts'
+import { integerArgument, usageError, timeArgument } from '../../support/arguments.ts'
+import { bodyBytes, messageJson } from '../../support/message-json.ts'
+import {
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  jsonOption,
+  namesrvOption,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+  withConnection,
+} from '../../support/client-io.ts'
+
+interface TimeRangeFlags extends ClientFlags {
+  readonly topic: string
+  readonly from?: Date
+  readonly to?: Date
+  readonly count: number
+}
+
+interface FindFlags extends TimeRangeFlags {
+  readonly key?: string
+  readonly tag?: string
+}
+
+interface PositionFlags extends ClientFlags {
+  readonly topic: string
+  readonly broker: string
+  readonly queue: number
+  readonly offset: number
+}
+
+const offsetArgument = integerArgument(0)
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  const message = program.command('message').description('Look up stored messages without consuming them.')
+  const command = (usage: string, description: string): Command =>
+    message.command(usage).description(description).addOption(namesrvOption())
+  command('show <id>', 'show the properties and body of a message by ID')
+    .option('-t, --topic <topic>', 'topic of the message; required for a producer-generated message ID')
+    .addOption(jsonOption())
+    .action((id: string, flags: ClientFlags & { readonly topic?: string }) => showById(id, flags, io))
+  command('get', 'show the message at a queue offset')
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+    .requiredOption('--queue <n>', 'queue ID', offsetArgument)
+    .requiredOption('--offset <n>', 'queue offset', offsetArgument)
+    .addOption(jsonOption())
+    .action((flags: PositionFlags) => showByOffset(flags, io))
+  command('trace <id>', 'show the trace of a message; requires clients with trace: true')
+    .addOption(jsonOption())
+    .action((id: string, flags: ClientFlags) => trace(id, flags, io))
+  withTimeRange(command('find', 'find messages by key or tag'), 64)
+    .option('-k, --key <key>', 'message key')
+    .option('--tag <tag>', 'message tag')
+    .action((flags: FindFlags, self: Command) => find(flags, self, io))
+  withTimeRange(command('print', 'print the messages of a topic, one queue at a time'), 1_000).action(
+    (flags: TimeRangeFlags) => printAll(flags, io),
+  )
+}
+
+function withTimeRange(command: Command, count: number): Command {
+  return command
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .option('--from <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)
+    .option('--to <time>', 'latest store time, exclusive (ISO 8601)', timeArgument)
+    .option('--count <n>', 'maximum number of messages', integerArgument(1, 1_000_000), count)
+    .option('--json', 'print one JSON object per message')
+}
+
+function showById(
+  id: string,
+  { topic, ...flags }: ClientFlags & { readonly topic?: string },
+  io: ClientIo,
+): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const found = await new Messages(connection).byId(id, topic)
+    if (found === undefined) {
+      const hint = topic === undefined ? '; specify --topic to look up a producer-generated ID' : ` in topic ${topic}`
+      throw new Error(`message ${id} not found${hint}`)
+    }
+    await show(found, flags, io)
+  })
+}
+
+function showByOffset({ topic, broker, queue, offset, ...flags }: PositionFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const found = await new Messages(connection).byOffset({ topic, brokerName: broker, queueId: queue }, offset)
+    if (found === undefined) throw new Error(`no message at offset ${offset} of queue ${topic}/${queue} on ${broker}`)
+    await show(found, flags, io)
+  })
+}
+
+async function find(findFlags: FindFlags, command: Command, io: ClientIo): Promise<void> {
+  const { topic, key, tag, from, to, count, ...flags } = findFlags
+  if ((key === undefined) === (tag === undefined)) usageError(command, 'specify exactly one of --key and --tag')
+  return withConnection(flags, io, async (connection) => {
+    const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime(), max: count }
+    const messages = new Messages(connection)
+    const found = key === undefined ? messages.byTag({ ...query, tag: tag ?? '' }) : messages.byKey({ ...query, key })
+    if (flags.json !== true && (await found).length === 0) {
+      return printStatus(io, `no messages found with that ${key === undefined ? 'tag' : 'key'}`)
+    }
+    await list(await found, flags, io)
+  })
+}
+
+function printAll({ topic, from, to, count, ...flags }: TimeRangeFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    let printed = 0
+    const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime() }
+    for await (const message of new Messages(connection).range(query)) {
+      if (printed === count) return printStatus(io, `output limited to ${count} messages; use --count to see more`)
+      await print(
+        io,
+        flags.json === true ? `${messageJson(message)}\n` : `${formatPosition(message)}  ${escapedBody(message)}\n`,
+      )
+      printed += 1
+    }
+    printStatus(io, pluralize(printed, 'message'))
+  })
+}
+
+function trace(id: string, { json = false, ...flags }: ClientFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const events = await traceOf(connection, id)
+    if (json)
+      return printJson(
+        io,
+        events.map(({ type: event, ...details }) => ({ event, ...details })),
+      )
+    if (events.length === 0)
+      return printStatus(io, `no trace found for ${id}; only clients created with trace: true record traces`)
+    const rows = events.map(({ type, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
+      new Date(atMs).toISOString(),
+      type,
+      group,
+      isSuccess === undefined ? '–' : isSuccess ? 'success' : 'failure',
+      costMs === undefined ? '–' : `${costMs} ms`,
+      storeHost ?? (redeliveries === undefined ? '–' : `redeliveries: ${redeliveries}`),
+    ])
+    await print(io, formatTable(['time', 'event', 'group', 'result', 'duration', 'details'], rows))
+  })
+}
+
+async function list(messages: readonly ReceivedMessage[], { json = false }: ClientFlags, io: ClientIo): Promise<void> {
+  if (json) return print(io, messages.map((message) => `${messageJson(message)}\n`).join(''))
+  const rows = messages.map((message) => [
+    message.messageId,
+    message.brokerName,
+    message.queueId,
+    message.queueOffset,
+    message.tag ?? '–',
+    new Date(message.storeTimestampMs).toISOString(),
+    message.storedBodyBytes,
+  ])
+  await print(io, formatTable(['id', 'broker', 'queue', 'offset', 'tag', 'stored', 'bytes'], rows))
+}
+
+async function show(message: ReceivedMessage, { json = false }: ClientFlags, io: ClientIo): Promise<void> {
+  if (json) return print(io, `${messageJson(message)}\n`)
+  const rows = [
+    ['id', message.messageId],
+    ['position', `${message.storedTopic}/${message.queueId} on ${message.brokerName}, offset ${message.queueOffset}`],
+    ['offset id', message.offsetMessageId],
+    ['born', new Date(message.bornTimestampMs).toISOString()],
+    ['stored', new Date(message.storeTimestampMs).toISOString()],
+    ['redeliveries', `${message.reconsumeTimes}`],
+    ...[...message.properties].map(([name, value]) => [`property ${name}`, value]),
+  ]
+  await print(io, formatTable(['', ''], rows).trimStart())
+  await print(io, `\n${bodyBytes(message).toString()}\n`)
+}
+
+function formatPosition({ brokerName, queueId, queueOffset }: ReceivedMessage): string {
+  return `${brokerName}/${queueId}/${queueOffset}`
+}
+
+/** Escapes the body so that it prints on one line. */
+function escapedBody(message: ReceivedMessage): string {
+  return JSON.stringify(bodyBytes(message).toString()).slice(1, -1)
+}

@@ -1,0 +1,123 @@
+/** `raftmq backup list`, `verify` and `prune`. They need only the store, not a cluster. */
+import type { Command } from 'commander'
+import type { ObjectStore } from '../../../object-store/object-store.ts'
+import {
+  type Chain,
+  type ChainFilter,
+  coverageOf,
+  formatCoverage,
+  gapsOf,
+  isoTime,
+  listChains,
+  prunable,
+} from '../../../tools/backup/chain.ts'
+import { passphraseFrom } from '../../../tools/backup/encryption.ts'
+import { backupErrors } from '../../../tools/backup/errors.ts'
+import { bytesOf, verifyChain } from '../../../tools/backup/read-chain.ts'
+import { positiveArgument } from '../../support/arguments.ts'
+import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
+import { chainOption, isStore, STORE_HELP, withStore } from '../../support/backup-store.ts'
+import {
+  type ClientIo,
+  formatBytes,
+  formatTable,
+  jsonOption,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  reportChange,
+} from '../../support/client-io.ts'
+import { byteProgress } from '../../support/progress.ts'
+
+interface Flags extends ChainFilter, PassphraseFlags {
+  readonly json?: boolean
+  readonly keepDays: number
+}
+
+type Action = (store: ObjectStore, chains: readonly Chain[], flags: Flags, io: ClientIo) => Promise<void>
+
+const DAY_MS = 86_400_000
+
+export function addChainCommands(parent: Command, io: ClientIo): void {
+  const add = (name: string, summary: string, action: Action): Command =>
+    parent
+      .command(name)
+      .argument('<store>', STORE_HELP)
+      .description(summary)
+      .option('--broker <name>', 'limit to this broker group')
+      .addOption(jsonOption())
+      .action((url: string, flags: Flags) => {
+        if (!isStore(url)) throw new Error(`${url} is not ${STORE_HELP}; to verify a file, use backup restore --check`)
+        return withStore(url, async (store) => {
+          const chains = await listChains(store, flags)
+          if (chains.length === 0 && action !== list)
+            throw backupErrors.create('BACKUP_NOT_FOUND', `there are no such backups in ${store.url}`)
+          await action(store, chains, flags, io)
+        })
+      })
+  add('list', 'list the chains in a store, and the times that they can restore', list)
+  add('verify', 'read every object of the chains in a store, and check it', verify)
+    .addOption(chainOption())
+    .addOption(passphraseOption('file with the passphrase of encrypted backups'))
+  add('prune', 'delete the backups that only a restore to an earlier time needs', prune).requiredOption(
+    '--keep-days <days>',
+    'keep every time of this period restorable, and always the latest backup',
+    positiveArgument,
+  )
+}
+
+const summaryOf = (chain: Chain, problems = gapsOf(chain)) => ({
+  broker: chain.broker,
+  chain: chain.name,
+  objects: chain.objects.length,
+  bytes: bytesOf(chain.objects),
+  coverage: coverageOf(chain),
+  problems,
+})
+
+const list: Action = async (store, chains, { json }, io) => {
+  const summaries = chains.map((chain) => summaryOf(chain))
+  if (json === true) return printJson(io, summaries)
+  if (chains.length === 0) return printStatus(io, `there are no backups in ${store.url}`)
+  const rows = summaries.map(({ broker, chain, objects, bytes, coverage, problems }) => {
+    const times = [coverage.map(formatCoverage).join(', ') || 'none yet', ...problems].join('; ')
+    return [broker, chain, objects, formatBytes(bytes), times]
+  })
+  return print(io, formatTable(['BROKER', 'CHAIN', 'OBJECTS', 'SIZE', 'RESTORABLE TIMES'], rows))
+}
+
+const verify: Action = async (store, chains, flags, io) => {
+  const access = { store, passphrase: passphraseFrom(await passphraseOf(flags, io)), signal: io.interrupted() }
+  const restorable = new Set(chains.filter((chain) => coverageOf(chain).length > 0).map(({ broker }) => broker))
+  const summaries = []
+  for (const chain of chains) {
+    const problems = await verifyChain(access, chain, byteProgress(io)('verifying'))
+    if (!restorable.has(chain.broker)) problems.push('its first backup is not complete')
+    const summary = summaryOf(chain, problems)
+    summaries.push(summary)
+    const times = summary.coverage.map(formatCoverage).join(', ') || 'no time yet'
+    for (const line of problems.length > 0 ? problems : [`intact, covers ${times}`])
+      if (flags.json !== true) printStatus(io, `${chain.broker}, chain ${chain.name}: ${line}`)
+  }
+  if (flags.json === true) await printJson(io, summaries)
+  const failed = summaries.filter(({ problems }) => problems.length > 0).length
+  if (failed === 0) return
+  const message = `${pluralize(failed, 'chain')} failed verification; to start a new one, run backup create without --incremental`
+  throw backupErrors.create('BACKUP_DAMAGED', message)
+}
+
+const prune: Action = async (store, chains, flags, io) => {
+  const cutoffMs = Math.max(0, Math.floor(io.clock.nowMs() - flags.keepDays * DAY_MS))
+  const objects = prunable(chains, cutoffMs)
+  for (const { key } of objects) await store.delete(key)
+  const bytes = bytesOf(objects)
+  const line = `deleted ${pluralize(objects.length, 'object')} (${formatBytes(bytes)}) that no restore to ${isoTime(cutoffMs)} or later needs`
+  await reportChange(io, flags, line, {
+    command: 'backup prune',
+    store: store.url,
+    cutoffMs,
+    objects: objects.length,
+    bytes,
+  })
+}

@@ -1,0 +1,102 @@
+import type { Command } from 'commander'
+import type { BrokerOptions } from '../../../broker/foundation/config/options.ts'
+import { machineOverrides } from '../../../process/machine-overrides.ts'
+import { DISCARD, type ReadBackup, readBackupFile, type VerifiedBackup } from '../../../tools/backup/backup-file.ts'
+import { isoTime, listChains, planRestore } from '../../../tools/backup/chain.ts'
+import { passphraseFrom } from '../../../tools/backup/encryption.ts'
+import { readPlan } from '../../../tools/backup/read-chain.ts'
+import { backupErrors } from '../../../tools/backup/errors.ts'
+import { checkSupported, restoreFrom } from '../../../tools/backup/restore-backup.ts'
+import { loadBrokerConfiguration } from '../../../process/broker-configuration.ts'
+import { systemRandom } from '../../../lib/prng.ts'
+import { runningPeer } from '../../support/accepts-connections.ts'
+import { timeArgument } from '../../support/arguments.ts'
+import { chainOption, isStore, STORE_HELP, withStore } from '../../support/backup-store.ts'
+import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
+import { type ClientIo, jsonOption, reportChange, stderrLog } from '../../support/client-io.ts'
+import { byteProgress } from '../../support/progress.ts'
+
+interface RestoreFlags extends PassphraseFlags {
+  readonly configFile?: string
+  readonly time?: Date
+  readonly chain?: string
+  readonly check?: boolean
+  readonly json?: boolean
+}
+
+export function addRestoreCommand(parent: Command, io: ClientIo): void {
+  parent
+    .command('restore')
+    .argument('<source>', `a backup file, ${STORE_HELP}`)
+    .summary('restore a backup into an empty node, or verify it')
+    .description(
+      'Restore a backup into the empty data directory of a stopped node. Run it with the same source and time on every node of the new group, and then start them.',
+    )
+    .option('-c, --config-file <file>', "the node's broker.properties, as for raftmq broker")
+    .option('--time <time>', 'restore from a store as of this ISO 8601 time (default: the latest backup)', timeArgument)
+    .addOption(chainOption())
+    .option('--check', 'only verify the backup')
+    .addOption(passphraseOption('file with the passphrase of an encrypted backup'))
+    .addOption(jsonOption())
+    .action(async (source: string, flags: RestoreFlags) => {
+      const { time, chain } = flags
+      const use = flags.check === true ? check : restore
+      const passphrase = await passphraseOf(flags, io)
+      if (!isStore(source)) {
+        if (time !== undefined || chain !== undefined)
+          throw new Error(`--time and --chain need a store of incremental backups, but ${source} is not ${STORE_HELP}`)
+        return use({ path: source, read: readBackupFile({ path: source, passphrase }) }, flags, io)
+      }
+      const broker = (await optionsOf(flags)).brokerName
+      return withStore(source, async (store) => {
+        const what = `brokerName ${broker} in ${store.url}${chain === undefined ? '' : `, chain ${chain}`}`
+        const plan = planRestore(await listChains(store, { broker, chain }), what, time?.getTime())
+        const read = readPlan({ store, passphrase: passphraseFrom(passphrase) }, plan)
+        return use({ path: store.url, read }, flags, io)
+      })
+    })
+}
+
+interface Source {
+  readonly path: string
+  readonly read: ReadBackup
+}
+
+const optionsOf = async ({ configFile }: RestoreFlags): Promise<BrokerOptions> =>
+  (await loadBrokerConfiguration({ configFile })).options
+
+const describe = ({ broker, index, featureLevel, createdMs }: VerifiedBackup): string =>
+  `${broker} at commit index ${index} and feature level ${featureLevel}, as of ${isoTime(createdMs)}`
+
+const locationOf = (path: string, { chain }: VerifiedBackup) => (chain === undefined ? { file: path } : { store: path })
+
+async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
+  const backup = await read(DISCARD, byteProgress(io)('verifying'))
+  checkSupported(path, backup, machineOverrides())
+  const line = `${path} ${backup.chain === undefined ? 'is' : 'has'} a valid backup of ${describe(backup)}`
+  await reportChange(io, flags, line, { command: 'backup restore --check', ...locationOf(path, backup), ...backup })
+}
+
+async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
+  const options = await optionsOf(flags)
+  await checkPeersStopped(options, io)
+  const { moreFeatures } = machineOverrides()
+  const parts = { moreFeatures, log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
+  const backup = await restoreFrom(read, { path, options, parts, signal: io.interrupted(), progress: byteProgress(io) })
+  const { nodeId: node, storePathRootDir: dir, peers } = options
+  const same = backup.chain === undefined ? 'from the same file' : `with --time ${isoTime(backup.createdMs)}`
+  const next = peers.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
+  const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}`
+  await reportChange(io, flags, line, { command: 'backup restore', ...locationOf(path, backup), node, dir, ...backup })
+}
+
+/** A node restored into a running group would vote without entries that it has acknowledged. */
+async function checkPeersStopped(options: BrokerOptions, { clock }: ClientIo): Promise<void> {
+  const running = await runningPeer(options, clock)
+  if (running === undefined) return
+  throw backupErrors.create(
+    'BACKUP_REFUSED',
+    `${running}: stop all nodes before restoring the group. To replace only ` +
+      `${options.nodeId}, start it with an empty directory instead`,
+  )
+}

@@ -1,0 +1,40 @@
+import { chmod, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { PRIVATE_FILE } from '../../../lib/private-files.ts'
+import type { Command } from 'commander'
+import { directoryArgument } from '../../support/arguments.ts'
+import { exportTables } from '../../../client/admin/migration/table-export.ts'
+import { makeDirectory, syncDirectory } from '../../../lib/directories.ts'
+import { namesrvOption, printStatus, withConnection } from '../../support/client-io.ts'
+import type { ClientIo } from '../../support/client-io.ts'
+
+interface ExportFlags {
+  readonly namesrv: string
+  readonly broker: string
+  readonly dir: string
+}
+
+export function addExportCommand(parent: Command, io: ClientIo): void {
+  parent
+    .command('export')
+    .summary('write the files of a broker group')
+    .description(
+      "Export topics.json, subscriptionGroup.json and consumerOffset.json in the format of RocketMQ's store/config directory.",
+    )
+    .addOption(namesrvOption())
+    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+    .requiredOption('--dir <dir>', 'output directory; created if it does not exist', directoryArgument)
+    .action(({ broker, dir, ...flags }: ExportFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const files = await exportTables(connection, broker)
+        makeDirectory(dir)
+        for (const { name, text } of files) {
+          await writeFile(join(dir, name), text, { mode: PRIVATE_FILE, flush: true })
+          // `mode` does not apply to a file that already existed.
+          await chmod(join(dir, name), PRIVATE_FILE)
+        }
+        syncDirectory(dir)
+        printStatus(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
+      }),
+    )
+}

@@ -1,0 +1,139 @@
+import { type Command, Option } from 'commander'
+import type { Admin, BrokerNode } from '../../../client/admin/admin.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { usageError } from '../../support/arguments.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  printStatus,
+  processIo,
+  reportChange,
+  withAdmin,
+} from '../../support/client-io.ts'
+
+interface RecoverFlags extends ClientFlags {
+  readonly broker?: string
+  readonly forceSingleNode?: boolean
+  readonly configFile?: string
+  readonly unsafe?: boolean
+  readonly confirm?: boolean
+}
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  clientCommand(
+    program,
+    'recover',
+    '--broker: after a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this option lets ' +
+      'the remaining majority elect the node with the most complete log. Entries that only the lost voter had are lost ' +
+      '(docs/concepts/durability.md).\n\n--force-single-node: if a majority of the voters is permanently lost, this option makes one surviving node the only voter. ' +
+      "Run it on that node's machine while the node is stopped (docs/operations/membership.md).",
+  )
+    .option('--broker <name>', 'broker group to recover; a majority of its nodes must be running')
+    .addOption(new Option('--force-single-node', 'rebuild the group from one stopped node').conflicts('broker'))
+    .option('-c, --configFile <file>', "with --force-single-node: the node's .properties file")
+    .option(
+      '--unsafe',
+      'accept that acknowledged messages may be lost; always required with --broker, and with --force-single-node if the log is incomplete or other nodes are reachable',
+    )
+    .option('--confirm', 'perform the recovery (default: dry run)')
+    .action((flags: RecoverFlags, command: Command) => {
+      return flags.forceSingleNode === true ? forceSingleNode(flags, command, io) : recover(flags, command, io)
+    })
+}
+
+async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
+  if (configFile === undefined)
+    usageError(command, '--force-single-node requires -c with the .properties file of the node')
+  // Loaded lazily because it depends on the storage engine.
+  const { recoverSingleNode } = await import('./recover-single-node.ts')
+  await recoverSingleNode({ ...flags, configFile }, io)
+}
+
+async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
+  const { broker, unsafe = false, confirm = false } = flags
+  if (broker === undefined) usageError(command, 'specify --broker, or --force-single-node if only one node survives')
+  if (!unsafe) usageError(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
+  await withAdmin(flags, io, async (admin) => {
+    const nodes = (await admin.nodes()).filter(({ brokerName }) => brokerName === broker)
+    if (nodes.length === 0) command.error(`error: broker group ${broker} is not registered with any name server`)
+    const responding = nodes.filter(({ runtime }) => runtime !== undefined)
+    const leader = responding.find((node) => runtimeValue(node, 'role').startsWith('leader'))
+    if (responding.length === 0) command.error(`error: no node of ${broker} responded`)
+    if (leader !== undefined)
+      command.error(`error: ${broker} already has a leader (${runtimeValue(leader, 'nodeId')}); no recovery is needed`)
+    // A node with an empty disk cannot vote until it completes its initial sync.
+    const voting = responding.filter((node) => !isEmpty(node))
+    const voters = runtimeValue(voting[0] ?? responding[0], 'voters').split(',')
+    const missing = voters.filter((id) => !voting.some((node) => runtimeValue(node, 'nodeId') === id))
+    if (2 * missing.length >= voters.length) {
+      // The override stays active until a leader is elected. Without a majority now, the next node to return would help
+      // decide the election, however incomplete its log is.
+      const available = voters.filter((id) => !missing.includes(id)).join(', ')
+      const empty = responding.filter(isEmpty).map((node) => runtimeValue(node, 'nodeId'))
+      const emptyDisksHint =
+        empty.length === 0 ? '' : `. These nodes have empty disks and cannot vote: ${empty.join(', ')}`
+      command.error(
+        `error: the available voters (${available}) are not a majority of the voters (${voters.join(', ')}), so no leader can be elected. Nothing was ` +
+          `changed. Start more nodes and retry${emptyDisksHint}. If no other node can be restored, use --force-single-node`,
+      )
+    }
+    printStatus(io, describe(responding, voters, missing))
+    if (!confirm) return printStatus(io, 'Nothing was changed. To recover and accept the data loss, add --confirm')
+    const failures = await overrideAll(admin, voting)
+    const ids = voting.map((node) => runtimeValue(node, 'nodeId')).filter((id) => !failures.has(id))
+    const line =
+      failures.size === 0
+        ? `${ids.join(', ')} will now elect the node with the most complete log`
+        : `recovery enabled on: ${ids.length === 0 ? 'no nodes' : ids.join(', ')}`
+    await reportChange(io, flags, line, { command: 'recover', broker, nodes: ids })
+    if (failures.size === 0) return
+    const reasons = [...failures].map(([id, reason]) => `the request to ${id} failed (${reason})`)
+    command.error(`error: ${reasons.join('; ')}. If ${broker} does not elect a leader soon, repeat the command`)
+  })
+}
+
+/** Sends the override to every node, even if some fail. Resolves with the error messages by node ID. */
+async function overrideAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<ReadonlyMap<string, string>> {
+  const failures = new Map<string, string>()
+  const voters = nodes.map((node) => runtimeValue(node, 'nodeId'))
+  const overrideOne = async (node: BrokerNode): Promise<void> => {
+    try {
+      await admin.acceptUntrustedVotes(node.address, voters)
+    } catch (error) {
+      failures.set(runtimeValue(node, 'nodeId'), errorMessage(error))
+    }
+  }
+  await Promise.all(nodes.map(overrideOne))
+  return failures
+}
+
+function describe(responding: readonly BrokerNode[], voters: readonly string[], missing: readonly string[]): string {
+  const rows = responding.map((node) => [
+    runtimeValue(node, 'nodeId'),
+    isEmpty(node) ? 'empty' : runtimeValue(node, 'trusted') === 'true' ? 'complete' : 'possibly incomplete',
+    runtimeValue(node, 'term'),
+    runtimeValue(node, 'lastIndex'),
+  ])
+  const text = formatTable(['node', 'log', 'term', 'last index'], rows)
+  if (missing.length === 0) {
+    return (
+      `${text}All voters (${voters.join(', ')}) are available. The group elects a leader automatically unless the tail of a log is corrupt.\n` +
+      'DATA LOSS if you continue: entries that exist only in the corrupt log.'
+    )
+  }
+  return (
+    `${text}Missing voters: ${missing.join(', ')} (of ${voters.join(', ')}).\n` +
+    'DATA LOSS if you continue: acknowledged messages that are in none of the logs above, bounded by maxUnflushedBytes and ' +
+    'maxUnflushedMs for each incomplete log. Consumers may already have received those messages.'
+  )
+}
+
+function isEmpty(node: BrokerNode): boolean {
+  return runtimeValue(node, 'isSynced') === 'false'
+}
+
+function runtimeValue(node: BrokerNode | undefined, key: string): string {
+  return node?.runtime?.get(`raftmq.${key}`) ?? ''
+}

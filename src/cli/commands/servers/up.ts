@@ -1,0 +1,136 @@
+import { Option, type Command } from 'commander'
+import { systemClock } from '../../../lib/clock.ts'
+import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../../support/cluster-report.ts'
+import { startLocalCluster, type LocalCluster } from '../../../local-cluster/local-cluster.ts'
+import { directoryArgument, integerArgument } from '../../support/arguments.ts'
+import { MAX_BROKERS, MAX_NODES } from '../../../local-cluster/cluster-plan.ts'
+import type { RunningConsole } from '../../../http-api/index.ts'
+import { CONSOLE_PORT, startLocalConsole } from '../../support/local-console.ts'
+import { defaultGrpcPort } from '../../../local-cluster/free-ports.ts'
+import { stopSignal } from '../../../process/stop-signal.ts'
+import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../../process/safe-output.ts'
+
+interface UpFlags {
+  readonly nodes?: number
+  readonly brokers?: number
+  readonly dir: string
+  readonly namesrvPort: number
+  readonly port: number
+  readonly flush?: 'sync' | 'async'
+  readonly replication?: 'sync' | 'async'
+  readonly restart: boolean
+  readonly grpc: boolean
+  readonly grpcPort?: number
+  readonly mqtt?: boolean
+  readonly mqttPort?: number
+  readonly amqp?: boolean
+  readonly amqpPort?: number
+  readonly console: boolean
+  readonly consolePort?: number
+  readonly stableAddress: boolean
+  readonly scriptFilters?: boolean
+  readonly tierDir?: string
+  readonly json?: boolean
+}
+
+export function register(program: Command): void {
+  program
+    .command('up')
+    .description(
+      'Start a local cluster on 127.0.0.1, with a name server in this process and each broker node in a child process. ' +
+        'Ctrl-C stops the cluster; data is kept in --dir across restarts. Client ports start at ' +
+        '--port and increase by 10 per node and by 100 per group. The peer port of a node is its client port + 1, and its metrics port + 3.',
+    )
+    .option('--nodes <n>', 'nodes per broker group (default: the existing size, or 3)', integerArgument(1, MAX_NODES))
+    .option(
+      '--brokers <n>',
+      'number of broker groups (default: the existing number, or 1)',
+      integerArgument(1, MAX_BROKERS),
+    )
+    .option('--dir <dir>', 'data directory', directoryArgument, '.raftmq')
+    .option('--namesrv-port <port>', 'name server port', integerArgument(1, 65_535), 9876)
+    .option('--port <port>', 'first client port', integerArgument(1, 65_535), 10_911)
+    .addOption(
+      new Option('--flush <mode>', 'flush mode of new groups: sync, the default, acknowledges after fsync').choices([
+        'sync',
+        'async',
+      ]),
+    )
+    .addOption(
+      new Option(
+        '--replication <mode>',
+        'replication mode of new groups: sync, the default, waits for a majority',
+      ).choices(['sync', 'async']),
+    )
+    .option(
+      '--grpc-port <port>',
+      'first gRPC port, advancing like the client ports (default: 8081 if free and --port is not changed, else --port + 2)',
+      integerArgument(1, 65_535),
+    )
+    .option('--no-grpc', 'do not serve RocketMQ 5 gRPC clients')
+    .option('--mqtt', 'serve MQTT 3.1.1 and 5 clients over TCP, TLS and WebSocket')
+    .option(
+      '--mqtt-port <port>',
+      'first MQTT port, advancing like the client ports; implies --mqtt (default: 1883 if free and --port is not changed, else a free port from --port + 9)',
+      integerArgument(1, 65_535),
+    )
+    .option('--amqp', 'serve AMQP 1.0 and JMS clients')
+    .option(
+      '--amqp-port <port>',
+      'first AMQP port, advancing like the client ports; implies --amqp (default: 5672 if free and --port is not changed, else a free port from --port + 9)',
+      integerArgument(1, 65_535),
+    )
+    .option(
+      '--console-port <port>',
+      `port of the web console (default: ${CONSOLE_PORT}, or a free port)`,
+      integerArgument(0, 65_535),
+    )
+    .option('--no-console', 'do not serve the web console')
+    .option('--script-filters', 'let consumer groups register JavaScript filters; stays enabled for this --dir')
+    .option(
+      '--tier-dir <dir>',
+      'keep the topics whose maximum age exceeds that of the log in this directory, and use segments of 16 MiB; stays enabled for this --dir',
+      directoryArgument,
+    )
+    .option('--no-restart', 'do not restart nodes that exit')
+    .option(
+      '--no-stable-address',
+      "route stock clients to the leader instead of each group's load balancer (first client port + 6)",
+    )
+    .option('--json', 'print one line of JSON when the cluster is ready')
+    .action(async (flags: UpFlags) => run(flags, program.opts()['verbose'] === true, program.version() ?? ''))
+}
+
+async function run(flags: UpFlags, verbose: boolean, version: string): Promise<void> {
+  const { json = false } = flags
+  const printLine = (line: string): void => writeOut(json ? STANDARD_ERROR : STANDARD_OUTPUT, `${line}\n`)
+  let cluster: LocalCluster | undefined
+  const signal = stopSignal({ onForce: () => cluster?.kill() })
+  cluster = await startLocalCluster(
+    {
+      ...flags,
+      grpcPort: flags.grpc ? (flags.grpcPort ?? (await defaultGrpcPort(flags.port))) : undefined,
+      protocols: { mqtt: flags.mqttPort ?? flags.mqtt, amqp: flags.amqpPort ?? flags.amqp },
+      nodes: flags.nodes,
+      brokers: flags.brokers,
+      flush: flags.flush,
+      replication: flags.replication,
+      verbose,
+    },
+    { clock: systemClock, print: printLine },
+  )
+  let web: RunningConsole | undefined
+  try {
+    if (flags.console) web = await startLocalConsole(cluster, { port: flags.consolePort, version })
+    const stopped = await Promise.race([cluster.ready, signal.requested])
+    if (stopped === undefined) {
+      for (const warning of modeMismatchWarnings(cluster, flags)) process.stderr.write(`warning: ${warning}\n`)
+      process.stdout.write(json ? `${describeClusterJson(cluster, web?.url)}\n` : describeCluster(cluster, web?.url))
+      await signal.requested
+    }
+    if (!json) printLine('Stopping (Ctrl-C again to force)')
+  } finally {
+    await web?.close()
+    await cluster.stop()
+  }
+}

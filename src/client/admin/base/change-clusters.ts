@@ -1,0 +1,135 @@
+/** Applies a change once to each cluster of RaftMQ groups, and to every other broker group on its own. */
+import { errorCode } from '../../../lib/errors.ts'
+import { arrayOf, isString, shape, tupleOf } from '../../../lib/guards.ts'
+import { ResponseCode } from '../../../remoting/codes.ts'
+import type { RemotingCommand } from '../../../remoting/command.ts'
+import type { InvokeOptions, Request } from '../../core/broker-client.ts'
+import { clientErrors, responseCodeOf, shouldReroute } from '../../core/errors.ts'
+import { compareText } from '../../core/message-queue.ts'
+import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
+import { applyToEach, type Target } from './apply-to-each.ts'
+import { callOperation, checkedResult } from './cluster.ts'
+import type { AdminConnection } from './connection.ts'
+
+/** Where a cluster-wide change has taken effect. */
+export interface ClusterChange {
+  /** The broker groups that have the change. */
+  readonly applied: readonly string[]
+  /** The groups that were unreachable. The change is stored, and they apply it when they return. */
+  readonly pending: readonly string[]
+}
+
+interface Reach extends ClusterChange {
+  /** The groups that need no request of their own. */
+  readonly members: readonly string[]
+  /** With their reasons. */
+  readonly refused: readonly (readonly [string, string])[]
+}
+
+const names = arrayOf(isString)
+const isReach = shape({ members: names, applied: names, pending: names, refused: arrayOf(tupleOf(isString, isString)) })
+
+/** The metadata group waits for the others, and for longer if one of them has just stopped responding. */
+const TIMEOUT_MS = 10_000
+
+export const isUnsupported = (error: unknown): boolean =>
+  responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED
+
+/** Those that have a leader, unless none has. Any of them can speak for its cluster. */
+export function withLeaders(groups: readonly BrokerGroup[]): readonly BrokerGroup[] {
+  const led = groups.filter((group) => leaderOf(group) !== undefined)
+  return led.length === 0 ? groups : led
+}
+
+async function changeClusters(
+  connection: AdminConnection,
+  groups: readonly BrokerGroup[],
+  through: (group: BrokerGroup) => Promise<Reach>,
+): Promise<ClusterChange> {
+  const reaches: Reach[] = []
+  const failures = new Map<string, unknown>()
+  const isReached = (name: string): boolean => reaches.some(({ members }) => members.includes(name))
+  const refusingClusters = new Set<string>()
+  for (const group of groups) {
+    if (isReached(group.brokerName) || refusingClusters.has(group.cluster)) continue
+    try {
+      reaches.push(await through(group))
+    } catch (error) {
+      failures.set(group.brokerName, error)
+      if (!shouldReroute(error) && errorCode(error) !== 'CLIENT_NO_LEADER') refusingClusters.add(group.cluster)
+    }
+  }
+  for (const name of failures.keys()) if (isReached(name)) failures.delete(name)
+  for (const [name, reason] of reaches.flatMap(({ refused }) => refused))
+    failures.set(name, clientErrors.create('CLIENT_REJECTED', reason))
+  const change = {
+    applied: reaches.flatMap(({ applied }) => applied).sort(compareText),
+    pending: reaches.flatMap(({ pending }) => pending).sort(compareText),
+  }
+  if (change.pending.length > 0) connection.onPending(change)
+  const failed = [...failures].map(([name, error]): Target<never> => [name, () => Promise.reject(error)])
+  await applyToEach(failed, change.applied)
+  return change
+}
+
+const alone = ({ brokerName }: BrokerGroup): Reach => ({
+  members: [brokerName],
+  applied: [brokerName],
+  pending: [],
+  refused: [],
+})
+
+/**
+ * Sends a request that changes users, ACLs or quotas. A RaftMQ group applies it to its whole cluster.
+ * @throws Like `applyToEach`.
+ */
+export function sendToClusters(
+  connection: AdminConnection,
+  groups: readonly BrokerGroup[],
+  request: Request,
+  onResponse?: (response: RemotingCommand, applied: readonly string[]) => void,
+): Promise<ClusterChange> {
+  return changeClusters(connection, groups, async (group) => {
+    const response = await connection.leader(group, request)
+    const [applied = [], pending = []] = ['raftmqApplied', 'raftmqPending'].map((name) =>
+      response.fields.get(name)?.split(',').filter(Boolean),
+    )
+    const reach =
+      applied.length === 0 ? alone(group) : { members: [...applied, ...pending], applied, pending, refused: [] }
+    onResponse?.(response, reach.applied)
+    return reach
+  })
+}
+
+export interface Definition {
+  readonly operation: string
+  readonly request: object
+  readonly options?: InvokeOptions
+  /** Makes the same change in a stock broker group. */
+  readonly inStockGroup: (group: BrokerGroup) => Promise<unknown>
+}
+
+/**
+ * Changes the definition of a topic or consumer group.
+ * @throws Like `applyToEach`.
+ */
+export function define(
+  connection: AdminConnection,
+  groups: readonly BrokerGroup[],
+  { operation, request, options, inStockGroup }: Definition,
+): Promise<ClusterChange> {
+  const timeoutMs = Math.max(connection.options.requestTimeoutMs, TIMEOUT_MS)
+  return changeClusters(connection, groups, async (group) => {
+    try {
+      return checkedResult(
+        isReach,
+        operation,
+        await callOperation(connection, group, operation, request, options ?? { timeoutMs }),
+      )
+    } catch (error) {
+      if (!isUnsupported(error)) throw error
+      await inStockGroup(group)
+      return alone(group)
+    }
+  })
+}

@@ -1,0 +1,91 @@
+/** Applies a change to the broker groups of a cluster, including those that the name servers no longer list. */
+import { arrayOf, isCount, isString, shape } from '../../../lib/guards.ts'
+import { clientErrors, noRoute } from '../../core/errors.ts'
+import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
+import { applyToEach, type Target } from './apply-to-each.ts'
+import { askAnyNode } from './cluster.ts'
+import type { AdminConnection, BrokerSelector } from './connection.ts'
+
+type Change<Result> = (group: BrokerGroup) => Promise<Result>
+type Changed<Result> = { readonly broker: string; readonly result: Result }
+
+const ExpectedGroups = shape({ clusterId: isString, epoch: isCount, version: isCount, names: arrayOf(isString) })
+
+/**
+ * Changes every selected group. One that is missing counts as a failure.
+ * @throws Like `applyToEach`; `CLIENT_OPTION` if no group matches.
+ */
+export async function changeGroups<Result>(
+  connection: AdminConnection,
+  selector: BrokerSelector,
+  change: Change<Result>,
+): Promise<Changed<Result>[]> {
+  const groups = await connection.brokersOf(selector)
+  const expected = selector.broker === undefined ? await expectedGroups(connection, groups) : []
+  return applyToEach(targetsOf(groups, expected, change))
+}
+
+/**
+ * Changes every group that has the topic. One that is missing counts as a failure.
+ * @throws Like `applyToEach`; `CLIENT_NO_ROUTE` if no group has the topic.
+ */
+export async function changeGroupsOfTopic<Result>(
+  connection: AdminConnection,
+  topic: string,
+  change: Change<Result>,
+): Promise<Changed<Result>[]> {
+  const groups = [...((await connection.route(topic))?.brokers.values() ?? [])]
+  const registered = await connection.brokers()
+  // A registered group that has just deleted the topic is still reported to have it.
+  const missing = absent(await expectedGroups(connection, registered, topic), registered.filter(hasLeader))
+  if (groups.length + missing.length === 0) throw noRoute(topic)
+  return applyToEach(targetsOf(groups, missing, change))
+}
+
+/** The groups that should be serving, but that the name server does not list. With `topic`, only those that may have it. */
+export async function missingGroups(
+  connection: AdminConnection,
+  { cluster, topic }: { readonly cluster?: string | undefined; readonly topic?: string | undefined } = {},
+): Promise<string[]> {
+  const registered = (await connection.brokers()).filter((group) => group.cluster === (cluster ?? group.cluster))
+  return absent(await expectedGroups(connection, registered, topic), registered)
+}
+
+/** Stands for a missing group in `applyToEach`. */
+export const missingTarget = (name: string): Target<never> => [
+  name,
+  () =>
+    Promise.reject(
+      clientErrors.create('CLIENT_NO_LEADER', `${name} is missing from the name server; see raftmq status`),
+    ),
+]
+
+const hasLeader = (group: BrokerGroup): boolean => leaderOf(group) !== undefined
+
+const absent = (names: readonly string[], groups: readonly BrokerGroup[]): string[] =>
+  names.filter((name) => !groups.some(({ brokerName }) => brokerName === name))
+
+/** According to the newest metadata of each cluster that `groups` belong to. Stock brokers expect none. */
+async function expectedGroups(connection: AdminConnection, groups: readonly BrokerGroup[], topic?: string) {
+  const outcomes = await Promise.allSettled(
+    groups.map((group) => askAnyNode(connection, group, 'listExpectedGroups', { topic }, ExpectedGroups)),
+  )
+  const views = outcomes
+    .flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : []))
+    .sort((a, b) => a.epoch - b.epoch || a.version - b.version)
+  return [...new Set([...new Map(views.map(({ clusterId, names }) => [clusterId, names])).values()].flat())].sort()
+}
+
+function targetsOf<Result>(
+  groups: readonly BrokerGroup[],
+  expected: readonly string[],
+  change: Change<Result>,
+): Target<Changed<Result>>[] {
+  type Each = Target<Changed<Result>>
+  return [
+    ...groups.map(
+      (group): Each => [group.brokerName, async () => ({ broker: group.brokerName, result: await change(group) })],
+    ),
+    ...absent(expected, groups).map(missingTarget),
+  ]
+}

@@ -1,0 +1,150 @@
+/** The cluster-wide metadata of RaftMQ broker groups (docs/operations/scaling.md). */
+import { arrayOf, type Guard, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { RaftmqCode, ResponseCode } from '../../../remoting/codes.ts'
+import { type InvokeOptions, type Request, succeeded } from '../../core/broker-client.ts'
+import { clientErrors, responseCodeOf } from '../../core/errors.ts'
+import { compareText } from '../../core/message-queue.ts'
+import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
+import type { AdminConnection } from './connection.ts'
+
+/** A broker group that belongs, or has belonged, to a cluster. */
+export interface ClusterGroup {
+  /** The name of the broker group. */
+  readonly name: string
+  /** A group takes traffic while it is `active`, and serves what it still holds while it is `draining`. */
+  readonly state: 'joining' | 'active' | 'draining' | 'removed'
+  /** The node IDs and client addresses (`host:port`). An address is empty until its node has been reachable. */
+  readonly members: readonly { readonly id: string; readonly address: string }[]
+  /** The version of the cluster-wide metadata that the group has; undefined if none of its nodes has responded. */
+  readonly metadataVersion: number | undefined
+  /** Whether the group has the newest metadata. */
+  readonly isCurrent: boolean
+  /** Why the group takes no traffic, or accepts no changes although it is the metadata group. */
+  readonly problem: string | undefined
+}
+
+/** A cluster, according to the newest metadata that any of its groups has. */
+export interface ClusterDescription {
+  /** The `brokerClusterName` of its groups. */
+  readonly clusterName: string
+  /** Distinguishes clusters of the same name that were founded separately. */
+  readonly clusterId: string
+  /** The broker group whose log defines the metadata. */
+  readonly metadataGroup: string
+  /** Increases whenever the metadata group changes. */
+  readonly epoch: number
+  /** Increases with every cluster-wide change. */
+  readonly version: number
+  /** Sorted by name. */
+  readonly groups: readonly ClusterGroup[]
+  /** The name servers that the groups are configured with. */
+  readonly nameServers: readonly string[]
+  /** Broker groups with the same cluster name that have founded a separate cluster. */
+  readonly conflicts: readonly string[]
+}
+
+const strings = arrayOf(isString)
+const NodeView = shape({
+  clusterName: isString,
+  clusterId: isString,
+  brokerName: isString,
+  metadataGroup: isString,
+  epoch: isCount,
+  version: isCount,
+  groups: arrayOf(
+    shape({
+      name: isString,
+      state: literal('joining', 'active', 'draining', 'removed'),
+      members: arrayOf(shape({ id: isString, address: isString })),
+    }),
+  ),
+  nameServers: strings,
+  conflicts: strings,
+  problem: maybe(isString),
+})
+export type NodeView = Guarded<typeof NodeView>
+
+/** A node responds from memory, so a longer wait only delays the report of one that hangs. */
+const DESCRIBE_TIMEOUT_MS = 1_500
+
+const callOf = (operation: string, request: object): Request => ({
+  code: RaftmqCode.CALL_OPERATION,
+  header: { operation },
+  body: Buffer.from(JSON.stringify(request)),
+})
+
+/** Calls a public operation on the leader of `group`, and returns its JSON result. */
+export async function callOperation(
+  connection: AdminConnection,
+  group: BrokerGroup,
+  operation: string,
+  request: object,
+  options?: InvokeOptions,
+): Promise<unknown> {
+  return JSON.parse((await connection.leader(group, callOf(operation, request), options)).body.toString())
+}
+
+/** @throws `CLIENT_PROTOCOL` */
+export function checkedResult<Result>(guard: Guard<Result>, operation: string, result: unknown): Result {
+  if (guard(result)) return result
+  throw clientErrors.create('CLIENT_PROTOCOL', `malformed result of ${operation}`)
+}
+
+/** Calls an operation that every node serves, on the first node of `group` that responds. */
+export async function askAnyNode<Result>(
+  connection: AdminConnection,
+  group: BrokerGroup,
+  operation: string,
+  request: object,
+  guard: Guard<Result>,
+): Promise<Result> {
+  const timeoutMs = Math.min(connection.options.requestTimeoutMs, DESCRIBE_TIMEOUT_MS)
+  const ask = async (address: string): Promise<Result> => {
+    const { body } = succeeded(await connection.invoke(address, callOf(operation, request), { timeoutMs }))
+    return checkedResult(guard, operation, JSON.parse(body.toString()))
+  }
+  const [first = '', ...others] = addressesOf(group)
+  return ask(first).catch((error: unknown) => {
+    if (responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) throw error
+    return Promise.any(others.map(ask)).catch(() => Promise.reject(error))
+  })
+}
+
+/** The leader's first, because it has the newest metadata. */
+const addressesOf = (group: BrokerGroup): string[] => [
+  ...new Set([leaderOf(group) ?? [], ...group.addresses.values()].flat()),
+]
+
+export const viewOf = (connection: AdminConnection, group: BrokerGroup): Promise<NodeView> =>
+  askAnyNode(connection, group, 'describeCluster', {}, NodeView)
+
+/** @throws `CLIENT_REJECTED` if no group responds and one denies the request. */
+export async function describeClusters(connection: AdminConnection, name?: string): Promise<ClusterDescription[]> {
+  const registered = (await connection.brokers()).filter(({ cluster }) => cluster === (name ?? cluster))
+  const outcomes = await Promise.allSettled(registered.map((group) => viewOf(connection, group)))
+  const clusters = clustersOf(outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : [])))
+  for (const outcome of clusters.length === 0 ? outcomes : [])
+    if (outcome.status === 'rejected' && responseCodeOf(outcome.reason) === ResponseCode.NO_PERMISSION)
+      throw outcome.reason
+  return clusters
+}
+
+/** Sorted by name, and the largest first. */
+export function clustersOf(all: readonly NodeView[]): ClusterDescription[] {
+  const views = all
+    .filter(({ clusterId }) => clusterId !== '')
+    .sort((a, b) => b.epoch - a.epoch || b.version - a.version)
+  return views
+    .filter((view) => view === views.find(({ clusterId }) => clusterId === view.clusterId))
+    .map(({ clusterName, clusterId, metadataGroup, epoch, version, groups, nameServers }) => {
+      const viewIn = (group: string) => views.find((view) => view.clusterId === clusterId && view.brokerName === group)
+      const described = groups.map((group): ClusterGroup => {
+        const view = viewIn(group.name)
+        const isCurrent = view?.epoch === epoch && view.version === version
+        return { ...group, metadataVersion: view?.version, isCurrent, problem: view?.problem }
+      })
+      const conflicts = viewIn(metadataGroup)?.conflicts ?? []
+      return { clusterName, clusterId, metadataGroup, epoch, version, groups: described, nameServers, conflicts }
+    })
+    .sort((a, b) => compareText(a.clusterName, b.clusterName) || b.groups.length - a.groups.length)
+}

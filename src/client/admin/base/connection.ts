@@ -1,0 +1,262 @@
+/** The connection to name servers and brokers that the administration classes share. */
+import * as z from 'zod/mini'
+import { string } from '../../../lib/value-types.ts'
+import { STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
+import { ResponseCode } from '../../../remoting/codes.ts'
+import type { RemotingCommand } from '../../../remoting/command.ts'
+import {
+  clusterInfoRequest,
+  queryRoute,
+  rejection,
+  succeeded,
+  type Invoke,
+  type InvokeOptions,
+  type Request,
+} from '../../core/broker-client.ts'
+import { ClientCore } from '../../core/client-core.ts'
+import { clientErrors, noNamesrv, noRoute, responseCodeOf } from '../../core/errors.ts'
+import { compareText, type MessageQueue } from '../../core/message-queue.ts'
+import { checkTopicName } from '../../core/names.ts'
+import { resolveAdminOptions, type ClientOptions, type ResolvedClientOptions } from '../../core/options.ts'
+import {
+  type BrokerGroup,
+  homeOf,
+  LEADER_ID,
+  leaderOf,
+  parseBrokerGroups,
+  readerOf,
+  type TopicRoute,
+} from '../../core/topic-route.ts'
+import { checkString, parseOptions, type Fields } from '../../core/validation.ts'
+import { applyToEach } from './apply-to-each.ts'
+import type { ClusterChange } from './change-clusters.ts'
+
+/** Selects broker groups by name or by cluster. An empty selector matches all groups. */
+export interface BrokerSelector {
+  /** Matches only this broker group. */
+  readonly broker?: string | undefined
+  /** Matches only the broker groups of this cluster. */
+  readonly cluster?: string | undefined
+}
+
+/** @internal */
+export const selectorFields = {
+  broker: z.optional(string),
+  cluster: z.optional(string),
+} satisfies Fields<BrokerSelector>
+
+const schema = z.strictObject(selectorFields)
+
+/** @throws `CLIENT_OPTION` if the selector is invalid. */
+export function checkSelector(owner: string, selector: BrokerSelector): void {
+  parseOptions(schema, selector, owner)
+}
+
+/**
+ * Connection to name servers and brokers, shared by the administration classes and functions.
+ *
+ * Every method can throw `CLIENT_NO_NAMESRV`, `CLIENT_NO_LEADER` and `CLIENT_REJECTED`.
+ */
+export class AdminConnection {
+  /** Called when a cluster-wide change is stored but some broker groups have yet to apply it. By default it logs a warning. */
+  onPending = (change: ClusterChange): void =>
+    this.options.log.warn(change, 'some broker groups have yet to apply a change')
+  readonly #core: ClientCore
+
+  /**
+   * Connections are opened on first use. Given another `AdminConnection`, this one shares them, but has its own `onPending`.
+   * @throws `CLIENT_OPTION` if an option is invalid.
+   */
+  constructor(options: ClientOptions | AdminConnection) {
+    this.#core =
+      options instanceof AdminConnection ? options.#core : new ClientCore({ options: resolveAdminOptions(options) })
+  }
+
+  /** The client options, with defaults applied. */
+  get options(): ResolvedClientOptions {
+    return this.#core.options
+  }
+
+  /** Sends one request to one address and resolves with the response, whatever its code. */
+  get invoke(): Invoke {
+    return this.#core.invoke
+  }
+
+  /** Closes all connections. Pending requests fail. */
+  close(): void {
+    this.#core.close()
+  }
+
+  /** Calls {@link close}, for `using` declarations. */
+  [Symbol.dispose](): void {
+    this.close()
+  }
+
+  /** Sends a request to the first reachable name server and returns its successful response. */
+  async namesrv(request: Request): Promise<RemotingCommand> {
+    const response = await this.#core.invokeNamesrv(request)
+    if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+      throw noNamesrv(this.options.namesrv, rejection(response))
+    return succeeded(response)
+  }
+
+  /**
+   * Sends a request to one name server and returns its response, whatever its code.
+   * @throws `CLIENT_NO_NAMESRV` if it does not respond.
+   */
+  async namesrvAt(address: string, request: Request): Promise<RemotingCommand> {
+    try {
+      return await this.invoke(address, request)
+    } catch (error) {
+      throw noNamesrv([address], error)
+    }
+  }
+
+  /**
+   * Sends a request to every name server, since they do not replicate, and returns their successful responses.
+   * @throws A {@link PartialChangeError} if only some of them succeed.
+   */
+  allNamesrvs(request: Request): Promise<RemotingCommand[]> {
+    return applyToEach(
+      this.options.namesrv.map((address) => [address, async () => succeeded(await this.namesrvAt(address, request))]),
+    )
+  }
+
+  /**
+   * Returns a list that name servers build from registrations. If it is empty, all of them are asked, because one that has just started
+   * or that no broker uses yet knows nothing.
+   * @internal
+   */
+  async registered<Item>(request: Request, parse: (body: Buffer) => readonly Item[]): Promise<readonly Item[]> {
+    const { namesrv } = this.options
+    const first = parse((await this.namesrv(request)).body)
+    if (first.length > 0 || namesrv.length < 2) return first
+    const lists = await Promise.allSettled(
+      namesrv.map(async (address) => parse(succeeded(await this.invoke(address, request)).body)),
+    )
+    return lists.reduce(
+      (longest, list) => (list.status === 'fulfilled' && list.value.length > longest.length ? list.value : longest),
+      first,
+    )
+  }
+
+  /** Lists the broker groups, sorted by name. */
+  async brokers(): Promise<BrokerGroup[]> {
+    const groups = await this.registered(clusterInfoRequest, parseBrokerGroups)
+    return groups.toSorted((a, b) => compareText(a.brokerName, b.brokerName))
+  }
+
+  /**
+   * Lists the broker groups that match a selector.
+   * @throws `CLIENT_OPTION` if no group matches.
+   */
+  async brokersOf({ broker, cluster }: BrokerSelector): Promise<BrokerGroup[]> {
+    const groups = (await this.brokers()).filter(
+      (group) =>
+        (broker === undefined || group.brokerName === broker) && (cluster === undefined || group.cluster === cluster),
+    )
+    if (groups.length > 0) return groups
+    const description =
+      broker === undefined ? (cluster === undefined ? 'broker group' : `cluster ${cluster}`) : `broker group ${broker}`
+    throw clientErrors.create('CLIENT_OPTION', `no ${description} is registered`)
+  }
+
+  /**
+   * Returns the broker group with the given name.
+   * @throws `CLIENT_OPTION` if it is not registered.
+   */
+  async brokerOf(broker: string): Promise<BrokerGroup> {
+    checkString('broker', broker)
+    const [group] = await this.brokersOf({ broker })
+    if (group === undefined) throw clientErrors.create('CLIENT_OPTION', `no broker group ${broker} is registered`)
+    return group
+  }
+
+  /**
+   * Returns the topic's route, or undefined if no reachable name server has one. Queries each server in turn because
+   * one that has just started has no routes yet.
+   * @throws `CLIENT_MESSAGE_ILLEGAL` if the topic name is invalid.
+   */
+  async route(topic: string): Promise<TopicRoute | undefined> {
+    checkTopicName(topic)
+    const { namesrv } = this.options
+    let failure: unknown
+    let failures = 0
+    for (const address of namesrv) {
+      try {
+        const route = await queryRoute(this.invoke, address, topic)
+        if (route !== undefined) return route
+      } catch (error) {
+        failure = error
+        failures += 1
+      }
+    }
+    if (failures === namesrv.length) throw noNamesrv(namesrv, failure)
+    return undefined
+  }
+
+  /**
+   * Returns the topic's route.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
+  async requireRoute(topic: string): Promise<TopicRoute> {
+    const route = await this.route(topic)
+    if (route === undefined) throw noRoute(topic)
+    return route
+  }
+
+  /**
+   * Returns the broker group that serves a queue.
+   * @throws `CLIENT_OPTION` if it is not registered.
+   */
+  async groupOfQueue({ topic, brokerName, queueId }: MessageQueue): Promise<BrokerGroup> {
+    const home = brokerName === STATIC_BROKER_NAME ? homeOf(await this.route(topic), queueId) : undefined
+    return this.brokerOf(home?.brokerName ?? brokerName)
+  }
+
+  /** Sends a request to the leader of a broker group and returns its successful response. */
+  async leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
+    const { remoting } = this.#core
+    const address = leaderAddress(group)
+    // If the leader is unreachable, use a separate connection to the stable address. The connection for the leader's address
+    // also carries requests about that particular node, so it must never go through the balancer.
+    const reachable =
+      group.stableAddress === undefined
+        ? address
+        : await remoting.connect(address).then(
+            () => address,
+            () => group.stableAddress ?? address,
+          )
+    return succeeded(await this.invoke(reachable, request, options))
+  }
+
+  /** Sends a request to each group's leader and returns the response bodies, skipping TOPIC_NOT_EXIST responses. */
+  async bodies(groups: readonly BrokerGroup[], request: Request): Promise<Buffer[]> {
+    const bodies = await Promise.all(
+      groups.map(async (group) => {
+        try {
+          return [(await this.leader(group, request)).body]
+        } catch (error) {
+          if (responseCodeOf(error) === ResponseCode.TOPIC_NOT_EXIST) return []
+          throw error
+        }
+      }),
+    )
+    return bodies.flat()
+  }
+}
+
+/** @throws `CLIENT_NO_LEADER` */
+export function leaderAddress(group: BrokerGroup): string {
+  const address = leaderOf(group)
+  if (address !== undefined) return address
+  throw clientErrors.create('CLIENT_NO_LEADER', `${group.brokerName} has no leader (brokerId ${LEADER_ID})`)
+}
+
+/**
+ * The address to read stored messages from (see `readerOf`).
+ * @throws `CLIENT_NO_LEADER`
+ */
+export function readAddress(group: BrokerGroup): string {
+  return readerOf(group) ?? leaderAddress(group)
+}

@@ -1,0 +1,156 @@
+/** Draining and removing a broker group (docs/operations/scaling.md). */
+import * as z from 'zod/mini'
+import { errorMessage } from '../../../lib/errors.ts'
+import { arrayOf, type Guard, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import { boolean } from '../../../lib/value-types.ts'
+import { clientErrors } from '../../core/errors.ts'
+import { checkString, type Fields, parseOptions, withDefault } from '../../core/validation.ts'
+import { callOperation, checkedResult, type ClusterDescription, describeClusters } from '../base/cluster.ts'
+import { allTopicConfigs } from '../base/config-tables.ts'
+import type { AdminConnection } from '../base/connection.ts'
+import { OrderedTopics } from '../topics/ordered-topics.ts'
+
+/** Something that a broker group still holds, and that its removal would lose. */
+export interface Remainder {
+  /** Such as `unread messages`, `scheduled messages` or `static queues`. */
+  readonly kind: string
+  /** Which of them, such as a topic and a consumer group. */
+  readonly name: string
+  /** How many. */
+  readonly count: number
+  /** What an operator must do. Absent if it leaves a draining group by itself. */
+  readonly remedy?: string | undefined
+}
+
+/** The progress of a drain. */
+export interface DrainStatus {
+  /** `active`, `draining` or `removed`. */
+  readonly state: string
+  /** A draining group can be removed once this is empty. */
+  readonly remains: readonly Remainder[]
+  /** What the group cannot know, such as the offsets of broadcasting consumers. */
+  readonly notes: readonly string[]
+}
+
+/** Options of {@link Admin.removeBrokerGroup}. */
+export interface RemoveOptions {
+  /** Proceeds even if sends will fail or data will be lost. Default false. */
+  readonly force?: boolean | undefined
+}
+
+/** Options of {@link Admin.drainBrokerGroup}. */
+export interface DrainOptions extends RemoveOptions {
+  /** First creates the topics that only this group has in another group. Default false. */
+  readonly createTopics?: boolean | undefined
+}
+
+const removeFields = { force: withDefault(boolean, false) } satisfies Fields<RemoveOptions>
+const removeSchema = z.strictObject(removeFields)
+const drainSchema = z.strictObject({
+  ...removeFields,
+  createTopics: withDefault(boolean, false),
+} satisfies Fields<DrainOptions>)
+
+const strings = arrayOf(isString)
+const Remainders = arrayOf(shape({ kind: isString, name: isString, count: isCount, remedy: maybe(isString) }))
+const anything = (_value: unknown): _value is unknown => true
+
+/** The group counts everything that it holds, and may wait for other groups. */
+const TIMEOUT_MS = 30_000
+
+export class Drains {
+  readonly #connection: AdminConnection
+
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
+  }
+
+  async drain(brokerName: string, options: DrainOptions): Promise<{ warnings: string[] }> {
+    const { force, createTopics } = parseOptions(drainSchema, options, 'drainBrokerGroup')
+    const cluster = await this.#clusterOf(brokerName)
+    const created = createTopics ? await this.#createSoleTopics(cluster, brokerName) : []
+    const request = { brokerName, force }
+    const { warnings } = await this.#call(
+      cluster.metadataGroup,
+      'drainBrokerGroup',
+      request,
+      shape({ warnings: strings }),
+    )
+    await this.#leaveQueueLists(brokerName, 'draining')
+    return { warnings: [...created, ...warnings] }
+  }
+
+  async undrain(brokerName: string): Promise<void> {
+    const { metadataGroup } = await this.#clusterOf(brokerName)
+    await this.#call(metadataGroup, 'undrainBrokerGroup', { brokerName }, anything)
+  }
+
+  async remove(brokerName: string, options: RemoveOptions): Promise<{ lost: readonly Remainder[] }> {
+    const { force } = parseOptions(removeSchema, options, 'removeBrokerGroup')
+    const { metadataGroup } = await this.#clusterOf(brokerName)
+    const result = await this.#call(
+      metadataGroup,
+      'removeBrokerGroup',
+      { brokerName, force },
+      shape({ lost: Remainders }),
+    )
+    await this.#leaveQueueLists(brokerName, 'removed')
+    return result
+  }
+
+  async status(brokerName: string): Promise<DrainStatus> {
+    checkString('brokerName', brokerName)
+    return this.#call(brokerName, 'describeDrain', {}, shape({ state: isString, remains: Remainders, notes: strings }))
+  }
+
+  async #call<Result>(brokerName: string, operation: string, request: object, guard: Guard<Result>): Promise<Result> {
+    const group = await this.#connection.brokerOf(brokerName)
+    const result = await callOperation(this.#connection, group, operation, request, { timeoutMs: TIMEOUT_MS })
+    return checkedResult(guard, operation, result)
+  }
+
+  async #clusterOf(brokerName: string): Promise<ClusterDescription> {
+    checkString('brokerName', brokerName)
+    const clusters = await describeClusters(this.#connection)
+    const cluster = clusters.find(({ groups }) => groups.some(({ name }) => name === brokerName))
+    if (cluster !== undefined) return cluster
+    if (clusters.length === 0) throw clientErrors.create('CLIENT_NO_LEADER', 'no RaftMQ broker group has responded')
+    const known = clusters.flatMap(({ groups }) => groups.map(({ name }) => name)).join(', ')
+    throw clientErrors.create('CLIENT_OPTION', `${brokerName} is not a RaftMQ broker group; the groups are ${known}`)
+  }
+
+  /** Producers follow the fixed queue list of an ordered topic even to a read-only group. */
+  async #leaveQueueLists(brokerName: string, state: string): Promise<void> {
+    try {
+      await new OrderedTopics(this.#connection).removeGroup(brokerName)
+    } catch (error) {
+      const message = `${brokerName} is ${state}, but may still be in the queue lists of ordered topics; repeat the command: ${errorMessage(error)}`
+      throw clientErrors.create('CLIENT_OUTCOME_UNKNOWN', message, error)
+    }
+  }
+
+  /** All in one group, so that a JMS transaction can still span them. Returns a warning if there were any. */
+  async #createSoleTopics({ groups, metadataGroup }: ClusterDescription, brokerName: string): Promise<string[]> {
+    const connection = this.#connection
+    const target = groups.find(
+      ({ name, state, metadataVersion }) => name !== brokerName && state === 'active' && metadataVersion !== undefined,
+    )
+    if (target === undefined) return []
+    const { soleTopics } = await this.#call(brokerName, 'planDrain', {}, shape({ soleTopics: strings }))
+    const { topicConfigTable } = await allTopicConfigs(connection, await connection.brokerOf(brokerName))
+    const configs = soleTopics.flatMap((topic) => topicConfigTable.get(topic) ?? [])
+    for (const config of configs) {
+      const attributes = Object.fromEntries([...config.attributes].map(([key, value]) => [`+${key}`, value]))
+      await this.#call(
+        metadataGroup,
+        'defineTopic',
+        { topic: { ...config, attributes }, brokers: [target.name] },
+        anything,
+      )
+    }
+    if (configs.length === 0) return []
+    return [
+      `created ${configs.length === 1 ? `topic ${configs[0]?.topicName}` : `${configs.length} topics`} on ${target.name}; stock producers may fail for up to 30 s, until they refresh their routes`,
+    ]
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * Updates the configuration of running brokers (UPDATE_BROKER_CONFIG). Configuration is per node, so followers are
+ * updated too.
+ */
+import { sleep, withKeepAlive } from '../../../lib/clock.ts'
+import { KvTable } from '../../../remoting/bodies/broker.ts'
+import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
+import { succeeded, type Request } from '../../core/broker-client.ts'
+import { clientErrors } from '../../core/errors.ts'
+import { decodeResponse } from '../../core/responses.ts'
+import type { BrokerGroup } from '../../core/topic-route.ts'
+import { applyToEach, type Target } from '../base/apply-to-each.ts'
+import { leaderAddress, type AdminConnection } from '../base/connection.ts'
+
+/** Keys replicated through the Raft log, which only need to be sent to the leader. */
+const replicatedKeys: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'])
+
+/** A member that has just started registers within a second. */
+const [REGISTRATION_WAITS, REGISTRATION_WAIT_MS] = [8, 250]
+
+/**
+ * Updates the leader first, which validates the settings, then every other member.
+ * @throws The leader's error; a `PartialChangeError` if another member fails or is not registered; or `CLIENT_REJECTED` if
+ * nodes applied the change but could not persist it.
+ */
+export async function changeSettings(
+  connection: AdminConnection,
+  broker: string,
+  settings: Readonly<Record<string, string>>,
+): Promise<void> {
+  const perNode = Object.entries(settings).filter(([key]) => !replicatedKeys.has(key))
+  let group = await connection.brokerOf(broker)
+  let unregistered = perNode.length === 0 ? [] : await unregisteredMembers(connection, group)
+  for (let waits = 0; unregistered.length > 0 && waits < REGISTRATION_WAITS; waits++) {
+    const { clock } = connection.options
+    await withKeepAlive(clock, () => sleep(clock, REGISTRATION_WAIT_MS))
+    group = await connection.brokerOf(broker)
+    unregistered = await unregisteredMembers(connection, group)
+  }
+  const leader = leaderAddress(group)
+  const unsaved: string[] = []
+  const update = async (address: string, request: Request): Promise<void> => {
+    const response = await connection.invoke(address, request)
+    if (response.fields.get('applied') === 'true') unsaved.push(`${address}: ${response.remark}`)
+    else succeeded(response)
+  }
+  await update(leader, requestOf(Object.entries(settings)))
+  const followers = perNode.length === 0 ? [] : [...group.addresses.values()].filter((address) => address !== leader)
+  const targets = [
+    ...followers.map((address): Target<void> => [address, () => update(address, requestOf(perNode))]),
+    ...unregistered.map((id): Target<void> => [id, isAbsent]),
+  ]
+  await applyToEach(targets, [leader]).catch((error: Error) => {
+    throw Object.assign(error, { message: [error.message, ...unsaved].join('; ') })
+  })
+  if (unsaved.length > 0) throw clientErrors.create('CLIENT_REJECTED', unsaved.join('; '))
+}
+
+/** Empty for stock RocketMQ brokers, and for a user who may change the configuration but not read the status. */
+async function unregisteredMembers(connection: AdminConnection, group: BrokerGroup): Promise<readonly string[]> {
+  const response = await connection.invoke(leaderAddress(group), { code: RequestCode.GET_BROKER_RUNTIME_INFO })
+  if (response.code === ResponseCode.NO_PERMISSION) return []
+  const { table } = decodeResponse(KvTable, succeeded(response).body)
+  const members = ['voters', 'learners'].flatMap((key) => table.get(`raftmq.${key}`)?.split(',') ?? []).filter(Boolean)
+  // A follower's brokerId is the numeric part of its node ID plus one.
+  return members.filter((id) => id !== table.get('raftmq.nodeId') && !group.addresses.has(Number(id.slice(1)) + 1))
+}
+
+const isAbsent = () => Promise.reject(clientErrors.create('CLIENT_CONNECT', 'not registered with the name server'))
+
+function requestOf(settings: readonly (readonly [string, string])[]): Request {
+  const text = settings.map(([key, value]) => `${key}=${value}\n`).join('')
+  return { code: RequestCode.UPDATE_BROKER_CONFIG, body: Buffer.from(text) }
+}

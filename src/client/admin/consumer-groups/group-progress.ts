@@ -1,0 +1,54 @@
+/** The progress of a consumer group (GET_CONSUME_STATS). */
+import { ConsumeStats } from '../../../remoting/bodies/queue.ts'
+import { RequestCode } from '../../../remoting/codes.ts'
+import { decodeResponse } from '../../core/responses.ts'
+import type { BrokerGroup } from '../../core/topic-route.ts'
+import type { AdminConnection } from '../base/connection.ts'
+
+export type ProgressRow = ReturnType<typeof ConsumeStats.decode>['offsetTable'][number]
+
+const TOPICS_PER_REQUEST = 100
+
+/**
+ * The queues of all topics in which the group has an offset on any broker group. By itself, a broker reports only the topics in
+ * which the group has an offset there, although the group has yet to read its other queues too.
+ */
+export async function groupProgress(connection: AdminConnection, group: string): Promise<ProgressRow[]> {
+  const reports = await Promise.all(
+    (await connection.brokers()).map(async (broker) => ({ broker, rows: await ask(connection, broker, group) })),
+  )
+  const topics = [...new Set(reports.flatMap(({ rows }) => rows.map(([{ topic }]) => topic)))]
+  const completed = reports.map(async ({ broker, rows }) => {
+    const reported = new Set(rows.map(([{ topic }]) => topic))
+    const omitted = topics.filter((topic) => !reported.has(topic))
+    return [...rows, ...(await progressInTopics(connection, broker, group, omitted))]
+  })
+  return (await Promise.all(completed)).flat()
+}
+
+/** The queues that `broker` has of `topics`. Those in which the group has no offset count from their start. */
+export async function progressInTopics(
+  connection: AdminConnection,
+  broker: BrokerGroup,
+  group: string,
+  topics: readonly string[],
+): Promise<ProgressRow[]> {
+  const parts: ProgressRow[][] = []
+  for (let at = 0; at < topics.length; at += TOPICS_PER_REQUEST) {
+    const part = topics.slice(at, at + TOPICS_PER_REQUEST)
+    // Older RocketMQ brokers ignore `topicList`, and answer for other topics.
+    const rows = await ask(
+      connection,
+      broker,
+      group,
+      part.length === 1 ? { topic: part[0] } : { topicList: part.join(';') },
+    )
+    parts.push(rows.filter(([{ topic }]) => part.includes(topic)))
+  }
+  return parts.flat()
+}
+
+async function ask(connection: AdminConnection, broker: BrokerGroup, consumerGroup: string, topics = {}) {
+  const request = { code: RequestCode.GET_CONSUME_STATS, header: { consumerGroup, ...topics } }
+  return (await connection.bodies([broker], request)).flatMap((body) => decodeResponse(ConsumeStats, body).offsetTable)
+}

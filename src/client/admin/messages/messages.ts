@@ -1,0 +1,264 @@
+/** Looks up stored messages by ID, key, tag or position (RocketMQ MQAdminImpl). */
+import * as z from 'zod/mini'
+import { integer, string } from '../../../lib/value-types.ts'
+import { decodeOffsetMessageId } from '../../../message/message-id.ts'
+import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
+import { maxOffset, minOffset, pull, rejection, searchOffset, succeeded } from '../../core/broker-client.ts'
+import { clientErrors } from '../../core/errors.ts'
+import { compareQueues, type MessageQueue } from '../../core/message-queue.ts'
+import { pulledMessages, receivedMessages, type ReceivedMessage } from '../../core/received-message.ts'
+import { subscriptionOf } from '../../core/subscription.ts'
+import type { BrokerGroup } from '../../core/topic-route.ts'
+import {
+  checkArgument,
+  checkQueue,
+  checkString,
+  messageQueue,
+  parseOptions,
+  unchecked,
+  type Fields,
+} from '../../core/validation.ts'
+import { readAddress, type AdminConnection } from '../base/connection.ts'
+
+/** Fields common to index queries. */
+interface Query {
+  /** The topic name. */
+  readonly topic: string
+  /** Earliest store time (inclusive), in Unix milliseconds. Default: unbounded. */
+  readonly fromMs?: number | undefined
+  /** Latest store time, in Unix milliseconds. Default: unbounded. */
+  readonly toMs?: number | undefined
+  /** Maximum number of messages per broker group. Default 64. */
+  readonly max?: number | undefined
+}
+
+/** Arguments of {@link Messages.byKey}. */
+export interface KeyQuery extends Query {
+  /** One of the message's keys. */
+  readonly key: string
+}
+
+/** Arguments of {@link Messages.byTag}. */
+export interface TagQuery extends Query {
+  /** The message's tag. */
+  readonly tag: string
+}
+
+/** Arguments of {@link Messages.range}. */
+export interface RangeQuery {
+  /** The topic name. */
+  readonly topic: string
+  /** Reads only this queue. Default: all queues of the topic. */
+  readonly queue?: MessageQueue | undefined
+  /** Earliest store time (inclusive), in Unix milliseconds. Default: unbounded. */
+  readonly fromMs?: number | undefined
+  /** Latest store time (exclusive), in Unix milliseconds. Default: unbounded. */
+  readonly toMs?: number | undefined
+}
+
+const timeFields = { topic: unchecked, fromMs: z.optional(integer(0)), toMs: z.optional(integer(0)) }
+const queryFields = { ...timeFields, max: z.optional(integer(1)) }
+const keyQuerySchema = z.strictObject({
+  ...queryFields,
+  key: string,
+} satisfies Fields<KeyQuery>)
+const tagQuerySchema = z.strictObject({
+  ...queryFields,
+  tag: string,
+} satisfies Fields<TagQuery>)
+const rangeSchema = z.strictObject({
+  ...timeFields,
+  queue: z.optional(messageQueue),
+} satisfies Fields<RangeQuery>)
+
+/** The built-in consumer group that RocketMQ's tools read with. */
+const TOOLS_GROUP = 'TOOLS_CONSUMER'
+const READ_BATCH = 32
+const LATEST_MS = Number.MAX_SAFE_INTEGER
+const MAX_DEFAULT = 64
+
+/** Request fields per index, and a predicate that filters out hash collisions. */
+const indexes = {
+  key: { fields: {}, matches: (message: ReceivedMessage, key: string) => message.keys.includes(key) },
+  tag: { fields: { indexType: 'T' }, matches: (message: ReceivedMessage, tag: string) => message.tag === tag },
+  unique: {
+    fields: { _UNIQUE_KEY_QUERY: 'true' },
+    matches: (message: ReceivedMessage, id: string) => message.messageId === id,
+  },
+} as const
+
+/** Looks up stored messages without consuming them. Methods throw the errors of {@link AdminConnection}. */
+export class Messages {
+  readonly #connection: AdminConnection
+
+  /** Uses the given connection, which the caller remains responsible for closing. */
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
+  }
+
+  /**
+   * Looks up a message by its offset message ID or, if `topic` is given, also by its producer-assigned ID. Returns
+   * undefined if it is not found.
+   */
+  async byId(id: string, topic?: string): Promise<ReceivedMessage | undefined> {
+    checkString('id', id)
+    if (topic !== undefined) {
+      const [first] = await this.#query({ topic, max: 1 }, id, 'unique')
+      if (first !== undefined) return first
+    }
+    const location = locationOf(id)
+    const group = location === undefined ? undefined : await this.#groupAt(location.address)
+    // If no node has that address, the ID is producer-assigned or belongs to another cluster.
+    if (location === undefined || group === undefined) return undefined
+    const header = { topic, offset: location.offset }
+    const response = await this.#connection.invoke(location.address, { code: RequestCode.VIEW_MESSAGE_BY_ID, header })
+    // A message that is in tiered storage and cannot be read now must not look as if it did not exist.
+    const isUnavailable = response.remark?.startsWith('BROKER_TIER_UNAVAILABLE') === true
+    if (response.code === ResponseCode.SYSTEM_ERROR && !isUnavailable) return undefined
+    return receivedMessages(succeeded(response).body, group, true)[0]
+  }
+
+  /**
+   * Returns the messages with a key, oldest first.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
+  async byKey(query: KeyQuery): Promise<ReceivedMessage[]> {
+    parseOptions(keyQuerySchema, query, 'byKey')
+    return this.#query(query, query.key, 'key')
+  }
+
+  /**
+   * Returns the messages with a tag, oldest first. Requires a broker that indexes tags (RaftMQ, RocketMQ 5.5).
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
+  async byTag(query: TagQuery): Promise<ReceivedMessage[]> {
+    parseOptions(tagQuerySchema, query, 'byTag')
+    return this.#query(query, query.tag, 'tag')
+  }
+
+  /** Returns the message at a queue offset, or undefined if it does not exist. */
+  async byOffset(queue: MessageQueue, queueOffset: number): Promise<ReceivedMessage | undefined> {
+    checkQueue(queue)
+    checkArgument('queueOffset', integer(0), queueOffset)
+    const address = readAddress(await this.#connection.groupOfQueue(queue))
+    const [message] = await pullStored(this.#connection, address, queue, queueOffset, 1)
+    return message?.queueOffset === queueOffset ? message : undefined
+  }
+
+  /**
+   * Yields a topic's messages queue by queue, up to the end offset that each queue has when reading it starts.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
+  async *range(query: RangeQuery): AsyncGenerator<ReceivedMessage, undefined> {
+    parseOptions(rangeSchema, query, 'range')
+    const { topic, queue, fromMs, toMs } = query
+    const route = await this.#connection.requireRoute(topic)
+    const queues = queue === undefined ? [...route.readQueues].sort(compareQueues) : [queue]
+    for (const current of queues) {
+      const group = route.brokers.get(current.brokerName)
+      if (group === undefined) {
+        throw clientErrors.create('CLIENT_OPTION', `topic ${topic} has no queue on ${current.brokerName}`)
+      }
+      yield* this.#queueRange(group, current, { fromMs, toMs })
+    }
+    return undefined
+  }
+
+  async *#queueRange(
+    group: BrokerGroup,
+    queue: MessageQueue,
+    { fromMs, toMs = LATEST_MS }: Pick<RangeQuery, 'fromMs' | 'toMs'>,
+  ): AsyncGenerator<ReceivedMessage, undefined> {
+    const address = readAddress(group)
+    const { invoke } = this.#connection
+    const end = await maxOffset(invoke, address, queue)
+    let next =
+      fromMs === undefined
+        ? await minOffset(invoke, address, queue)
+        : await searchOffset(invoke, address, { queue, timestampMs: fromMs })
+    while (next < end) {
+      const messages = await pullStored(this.#connection, address, queue, next, READ_BATCH)
+      const last = messages.at(-1)
+      if (last === undefined) return undefined
+      for (const message of messages) {
+        if (message.queueOffset >= end || message.storeTimestampMs >= toMs) return undefined
+        if (message.queueOffset >= next) yield message
+      }
+      next = last.queueOffset + 1
+    }
+    return undefined
+  }
+
+  async #groupAt(address: string): Promise<BrokerGroup | undefined> {
+    return (await this.#connection.brokers()).find(({ addresses }) => [...addresses.values()].includes(address))
+  }
+
+  async #query(query: Query, key: string, index: keyof typeof indexes): Promise<ReceivedMessage[]> {
+    const { topic, fromMs = 0, toMs = LATEST_MS, max = MAX_DEFAULT } = query
+    const route = await this.#connection.requireRoute(topic)
+    const { fields, matches } = indexes[index]
+    const header = { topic, key, maxNum: max, beginTimestamp: fromMs, endTimestamp: toMs, ...fields }
+    const request = { code: RequestCode.QUERY_MESSAGE, header }
+    const found = await Promise.all(
+      [...route.brokers.values()].map(async (group) => {
+        const response = await this.#connection.invoke(readAddress(group), request)
+        if (response.code === ResponseCode.QUERY_NOT_FOUND) return []
+        if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
+        return receivedMessages(response.body, group, true)
+      }),
+    )
+    return found
+      .flat()
+      .filter((message) => message.storedTopic === topic && matches(message, key))
+      .sort((a, b) => a.storeTimestampMs - b.storeTimestampMs || a.queueOffset - b.queueOffset)
+  }
+}
+
+/** Reads up to `max` messages from queue offset `from`, or from the oldest if that one was deleted. */
+export async function pullStored(
+  connection: AdminConnection,
+  address: string,
+  queue: MessageQueue,
+  from: number,
+  max: number,
+): Promise<ReceivedMessage[]> {
+  return (await pullPage(connection, address, queue, from, max)).messages
+}
+
+/** Like `pullStored`. Without messages, `next` tells a gap from a broker that has nothing to give now. */
+export async function pullPage(
+  connection: AdminConnection,
+  address: string,
+  queue: MessageQueue,
+  from: number,
+  max: number,
+): Promise<{ messages: ReceivedMessage[]; next: number }> {
+  const request = {
+    group: TOOLS_GROUP,
+    queue,
+    queueOffset: from,
+    maxMessages: max,
+    suspendTimeoutMs: 0,
+    subscription: subscriptionOf(queue.topic, '*', 0),
+  }
+  const response = await pull(connection.invoke, address, request)
+  // Below the minimum of a topic with limits, the status is `noneMatched`.
+  if ((response.status === 'offsetMoved' || response.minOffset > from) && response.nextOffset > from) {
+    return pullPage(connection, address, queue, response.nextOffset, max)
+  }
+  const pulled = response.status === 'found' ? pulledMessages(response.body, queue, true) : []
+  const messages = pulled.filter(({ queueOffset }) => queueOffset >= from).slice(0, max)
+  const last = messages.at(-1)
+  return { messages, next: last === undefined ? response.nextOffset : last.queueOffset + 1 }
+}
+
+/** Decodes an offset message ID; returns undefined if it is malformed. */
+function locationOf(id: string): { readonly address: string; readonly offset: number } | undefined {
+  try {
+    const { storeHost, offset } = decodeOffsetMessageId(id)
+    if (storeHost.ip.length !== 4) return undefined
+    return { address: `${storeHost.ip.join('.')}:${storeHost.port}`, offset }
+  } catch {
+    return undefined
+  }
+}

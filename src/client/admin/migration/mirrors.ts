@@ -1,0 +1,209 @@
+/** Mirrors of another cluster's topics (docs/operations/mirroring.md). Each broker group runs its own part of a mirror. */
+import { present } from '../../../lib/assert.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { arrayOf, type Guard, type Guarded, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import { MirrorState, type SourceAccess } from '../../../lib/mirrors.ts'
+import { ResponseCode } from '../../../remoting/codes.ts'
+import { clientErrors, responseCodeOf } from '../../core/errors.ts'
+import { compareText } from '../../core/message-queue.ts'
+import type { BrokerGroup } from '../../core/topic-route.ts'
+import { applyToEach } from '../base/apply-to-each.ts'
+import { changeGroups, missingGroups } from '../base/change-groups.ts'
+import { callOperation, checkedResult } from '../base/cluster.ts'
+import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
+
+export interface MirrorOptions {
+  readonly name: string
+  readonly source: SourceAccess
+  /** Names, or prefixes followed by `*`. */
+  readonly topics: readonly string[]
+  /** By a broker of the source, the group that copies it. The default is the group of the same name. */
+  readonly groups?: Readonly<Record<string, string>> | undefined
+  /** Whether topics that already have messages here become read-only and are continued. */
+  readonly adopts?: boolean | undefined
+}
+
+export type GroupMirror = MirrorState & { readonly broker: string }
+
+export interface MirrorListing {
+  /** Sorted by name, then by broker group. */
+  readonly mirrors: readonly GroupMirror[]
+  /** The topics that the promotion of a standby has closed here. `topics` are the first of them. */
+  readonly fences: readonly (Guarded<typeof Fence> & { readonly broker: string })[]
+  /** The groups that could not be asked. */
+  readonly unavailable: readonly { readonly broker: string; readonly error: unknown }[]
+}
+
+const strings = arrayOf(isString)
+const Fence = shape({ name: isString, topicCount: isCount, topics: strings })
+const Listed = shape({ mirrors: arrayOf(MirrorState), fences: arrayOf(Fence) })
+const Inspected = arrayOf(shape({ brokerName: isString, topics: strings, error: maybe(isString), obstacles: strings }))
+const Resynced = shape({ queues: isCount, messages: isCount })
+const anything = (_value: unknown): _value is unknown => true
+/** The group may have to read the tables of the source. */
+const TIMEOUT_MS = 60_000
+
+const rejected = (message: string): Error => clientErrors.create('CLIENT_REJECTED', message)
+
+export class MirrorAdmin {
+  readonly #connection: AdminConnection
+  readonly #selector: BrokerSelector
+
+  constructor(connection: AdminConnection, selector: BrokerSelector = {}) {
+    this.#connection = connection
+    this.#selector = selector
+  }
+
+  /**
+   * Creates a mirror or replaces its definition, and returns the groups that run it. It is safe to repeat.
+   * @throws `CLIENT_REJECTED`, with nothing changed, unless every selected topic can be copied from every broker that has it.
+   */
+  async create({ name, source, topics, groups: named = {}, adopts = false }: MirrorOptions) {
+    const groups = await this.#connection.brokersOf(this.#selector)
+    const inspect = (group: BrokerGroup) =>
+      this.#call(group, 'inspectMirrorSource', { name, source, topics, adopts }, Inspected)
+    const brokers = await inspect(present(groups[0], 'a broker group'))
+    const names = brokers.map(({ brokerName }) => brokerName)
+    const targets = new Map<string, BrokerGroup>()
+    const obstacles = Object.keys(named).flatMap((one) =>
+      names.includes(one) ? [] : `the source has no broker ${one}`,
+    )
+    for (const { brokerName, topics: matched, error } of brokers) {
+      const wanted = Object.hasOwn(named, brokerName) ? named[brokerName] : undefined
+      const isTaken = wanted === undefined && Object.values(named).includes(brokerName)
+      const group = isTaken ? undefined : groups.find((one) => one.brokerName === (wanted ?? brokerName))
+      if (error !== undefined) obstacles.push(`broker ${brokerName} of the source cannot be read: ${error}`)
+      else if (group !== undefined && [...targets.values()].includes(group))
+        obstacles.push(`${group.brokerName} can copy only one broker of the source`)
+      else if (group !== undefined) targets.set(brokerName, group)
+      else if (matched.length > 0 || wanted !== undefined)
+        obstacles.push(
+          `no group copies broker ${brokerName} of the source; start a group named ${wanted ?? brokerName}, or choose one with --map ${brokerName}=GROUP`,
+        )
+    }
+    const unmatched = topics.filter((pattern) => !brokers.some((broker) => broker.topics.includes(pattern)))
+    if (obstacles.length === 0)
+      for (const topic of unmatched)
+        if (!topic.endsWith('*')) obstacles.push(`the source has no topic ${topic} that can be mirrored`)
+    if (obstacles.length === 0 && targets.size === 0)
+      obstacles.push(
+        `no group has the name of a broker of the source (${names.join(', ') || 'none is registered'}); use --map`,
+      )
+    for (const [brokerName, group] of obstacles.length === 0 ? targets : [])
+      obstacles.push(...((await inspect(group)).find((one) => one.brokerName === brokerName)?.obstacles ?? []))
+    if (obstacles.length > 0) throw rejected(`cannot create mirror ${name}: ${[...new Set(obstacles)].join('; ')}`)
+    const copies = await applyToEach(
+      Array.from(targets, ([sourceBroker, group]) => {
+        const otherBrokers = [...targets.keys()].filter((other) => other !== sourceBroker)
+        const request = { name, source, sourceBroker, otherBrokers, topics, adopts }
+        const set = () =>
+          this.#call(group, 'setMirror', request, anything).then(() => ({ broker: group.brokerName, sourceBroker }))
+        return [group.brokerName, set] as const
+      }),
+    )
+    return { copies, unmatched }
+  }
+
+  /** Stock brokers are left out. */
+  async list(name?: string): Promise<MirrorListing> {
+    const connection = this.#connection
+    const groups = await connection.brokersOf(this.#selector)
+    const missing = this.#selector.broker === undefined ? await missingGroups(connection, this.#selector) : []
+    const unavailable = missing.map((broker): MirrorListing['unavailable'][number] => ({
+      broker,
+      error: new Error('it is missing from the name server'),
+    }))
+    const listings = await Promise.all(
+      groups.map(async (group) => {
+        const broker = group.brokerName
+        try {
+          return [
+            {
+              broker,
+              ...checkedResult(Listed, 'listMirrors', await callOperation(connection, group, 'listMirrors', {})),
+            },
+          ]
+        } catch (error) {
+          if (responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error
+          if (responseCodeOf(error) !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) unavailable.push({ broker, error })
+          return []
+        }
+      }),
+    )
+    const named = <Row extends { readonly name: string }>(
+      rowsOf: (listing: Guarded<typeof Listed>) => readonly Row[],
+    ) =>
+      listings
+        .flat()
+        .flatMap((listing) => rowsOf(listing).map((row) => ({ broker: listing.broker, ...row })))
+        .filter((row) => row.name === (name ?? row.name))
+        .sort((a, b) => compareText(a.name, b.name))
+    return { mirrors: named(({ mirrors }) => mirrors), fences: named(({ fences }) => fences), unavailable }
+  }
+
+  /** What would block a promotion, each with the name of its group. */
+  async obstacles(name: string): Promise<string[]> {
+    const found = await this.#inEach(name, 'checkMirrorPromotion', {}, strings)
+    return found.flatMap(({ broker, result }) => result.map((obstacle) => `${broker}: ${obstacle}`))
+  }
+
+  /** Begins the promotion in every group, and returns their names. `list` shows how it goes on. */
+  async promote(name: string, force: boolean): Promise<string[]> {
+    return (await this.#inEach(name, 'promoteMirror', { force }, anything)).map(({ broker }) => broker)
+  }
+
+  async cancel(name: string): Promise<string[]> {
+    return (await this.#inEach(name, 'cancelMirrorPromotion', {}, anything)).map(({ broker }) => broker)
+  }
+
+  /** Returns the number of stopped queues, and of the messages that they have here. */
+  async resync(name: string, options: { readonly topic?: string | undefined; readonly isDryRun: boolean }) {
+    const results = await this.#inEach(name, 'resyncMirror', options, Resynced)
+    const sum = (key: 'queues' | 'messages'): number => results.reduce((total, { result }) => total + result[key], 0)
+    return { queues: sum('queues'), messages: sum('messages') }
+  }
+
+  /** Returns the mirror as it was. */
+  async delete(name: string): Promise<readonly GroupMirror[]> {
+    const { mirrors } = await this.list(name)
+    await this.#inEach(name, 'deleteMirror', {}, isBoolean)
+    return mirrors
+  }
+
+  /** In a source: opens the topics that the mirror `name` has fenced. Returns their number, counted in each group. */
+  async unfence(name: string): Promise<number> {
+    const opened = await changeGroups(this.#connection, this.#selector, (group) =>
+      this.#call(group, 'unfenceTopics', { name }, isCount),
+    )
+    return opened.reduce((sum, { result }) => sum + result, 0)
+  }
+
+  /** Calls nothing unless every group responds, because one that does not may run a part of the mirror. */
+  async #inEach<Result>(name: string, operation: string, request: object, guard: Guard<Result>) {
+    const { mirrors, unavailable } = await this.list(name)
+    const [first] = unavailable
+    if (first !== undefined)
+      throw clientErrors.create(
+        'CLIENT_NO_LEADER',
+        `${first.broker} cannot be asked about mirror ${name}: ${errorMessage(first.error)}; to go on without it, name another group with --broker`,
+      )
+    if (mirrors.length === 0) throw rejected(`there is no mirror ${name}; see raftmq mirror status`)
+    return applyToEach(
+      mirrors.map(({ broker }) => {
+        const call = async () => ({
+          broker,
+          result: await this.#call(await this.#connection.brokerOf(broker), operation, { name, ...request }, guard),
+        })
+        return [broker, call] as const
+      }),
+    )
+  }
+
+  async #call<Result>(group: BrokerGroup, operation: string, request: object, guard: Guard<Result>): Promise<Result> {
+    return checkedResult(
+      guard,
+      operation,
+      await callOperation(this.#connection, group, operation, request, { timeoutMs: TIMEOUT_MS }),
+    )
+  }
+}

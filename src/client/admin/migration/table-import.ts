@@ -1,0 +1,262 @@
+/**
+ * Imports topics.json, subscriptionGroup.json and consumerOffset.json (or their `.bak` copies) from the `config/`
+ * directory of a RocketMQ 4.x or 5.x broker. Importing is idempotent, and every skipped item is reported with a reason.
+ */
+import { isObject } from '../../../lib/guards.ts'
+import { parseJson } from '../../../net/json-dialect.ts'
+import { allGroupConfigs, allTopicConfigs } from '../base/config-tables.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import { groupNameError, isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../../message/topic-name.ts'
+import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../../remoting/bodies/group.ts'
+import { ConsumerOffsetSerializeWrapper } from '../../../remoting/bodies/queue.ts'
+import { CreateTopicListRequestBody, TopicConfigWrapper, type TopicConfig } from '../../../remoting/bodies/topic.ts'
+import { RequestCode } from '../../../remoting/codes.ts'
+import { maxOffset, minOffset } from '../../core/broker-client.ts'
+import { clientErrors } from '../../core/errors.ts'
+import { compareText } from '../../core/message-queue.ts'
+import type { BrokerGroup } from '../../core/topic-route.ts'
+import { leaderAddress, type AdminConnection } from '../base/connection.ts'
+import { GroupOffsets } from '../consumer-groups/group-offsets.ts'
+
+export type ImportKind = 'topic' | 'group' | 'offset'
+
+/** The result of importing one topic, group or offset. */
+export interface ImportResult {
+  /** The kind of item. */
+  readonly kind: ImportKind
+  /** The topic or group name; for an offset, `group topic/queueId`. */
+  readonly name: string
+  /** `skipped`: intentionally not imported. `failed`: the broker rejected the request or did not respond. */
+  readonly result: 'created' | 'changed' | 'unchanged' | 'skipped' | 'failed'
+  /** The imported values, or the reason for skipping or failing. */
+  readonly detail: string
+}
+
+/** The name and contents of a RocketMQ metadata file. */
+export interface ImportFile {
+  /** The file name, used in error messages. */
+  readonly name: string
+  /** The JSON contents. */
+  readonly text: Buffer
+}
+
+type Importer = (broker: BrokerGroup, text: Buffer) => AsyncGenerator<ImportResult, undefined>
+
+/** Imports a RocketMQ broker's topics, consumer groups and offsets. Importing is idempotent. */
+export class TableImport {
+  readonly #connection: AdminConnection
+  readonly #offsets: GroupOffsets
+  /** Topics created by this import. Their queues cannot contain migrated messages. */
+  readonly #newTopics = new Set<string>()
+
+  /** Uses the given connection, which the caller remains responsible for closing. */
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
+    this.#offsets = new GroupOffsets(connection)
+  }
+
+  /**
+   * Imports files into a broker group and yields one result per item. Topics and groups are imported before offsets.
+   * @throws `CLIENT_OPTION`, before changing anything, if a file is malformed or of an unknown kind.
+   */
+  async *into(broker: string, files: readonly ImportFile[]): AsyncGenerator<ImportResult, undefined> {
+    const group = await this.#connection.brokerOf(broker)
+    const steps = files.map((file) => ({ ...kindOf(file), text: file.text }))
+    for (const { name, text } of [...steps].sort((a, b) => a.order - b.order)) {
+      yield* this.#importers[name](group, text)
+    }
+    return undefined
+  }
+
+  readonly #importers: Readonly<Record<'topics' | 'groups' | 'offsets', Importer>> = {
+    topics: (broker, text) => this.#topics(broker, text),
+    groups: (broker, text) => this.#groups(broker, text),
+    offsets: (broker, text) => this.#consumerOffsets(broker, text),
+  }
+
+  async *#topics(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
+    const source = plainAttributes(TopicConfigWrapper.decode(text).topicConfigTable)
+    const existing = (await allTopicConfigs(this.#connection, broker)).topicConfigTable
+    const kind = 'topic'
+    for (const [name, config] of sorted(source)) {
+      const reason = topicSkipReason(name, broker)
+      const current = existing.get(name)
+      if (reason !== undefined) yield { kind, name, result: 'skipped', detail: reason }
+      else if (current !== undefined && topicText(current) === topicText(config)) {
+        yield { kind, name, result: 'unchanged', detail: topicText(config) }
+      } else {
+        // Brokers reject an unchangeable attribute even if its value stays the same.
+        const changed = [...config.attributes].filter(([key, value]) => current?.attributes.get(key) !== value)
+        const attributes = new Map(changed.map(([key, value]) => [`+${key}`, value]))
+        const body = CreateTopicListRequestBody.encode({ topicConfigList: [{ ...config, attributes }] })
+        const request = { code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, body }
+        const result = current === undefined ? 'created' : 'changed'
+        if (current === undefined) this.#newTopics.add(name)
+        yield await this.#attempt({ kind, name, result, detail: topicText(config) }, () =>
+          this.#connection.leader(broker, request),
+        )
+      }
+    }
+    return undefined
+  }
+
+  async *#groups(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
+    const source = SubscriptionGroupWrapper.decode(text).subscriptionGroupTable
+    const existing = (await allGroupConfigs(this.#connection, broker)).subscriptionGroupTable
+    const kind = 'group'
+    for (const [name, config] of sorted(source)) {
+      const skipReason = isSystemGroup(name) ? 'system group' : groupNameError(name)
+      const current = existing.get(name)
+      const detail = `${config.retryMaxTimes} redeliveries${config.consumeEnable ? '' : ', consumption disabled'}`
+      if (skipReason !== undefined) yield { kind, name, result: 'skipped', detail: skipReason }
+      else if (current !== undefined && groupBytes(current).equals(groupBytes(config))) {
+        yield { kind, name, result: 'unchanged', detail }
+      } else {
+        const request = { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body: groupBytes(config) }
+        const result = current === undefined ? 'created' : 'changed'
+        yield await this.#attempt({ kind, name, result, detail }, () => this.#connection.leader(broker, request))
+      }
+    }
+    return undefined
+  }
+
+  /**
+   * An existing offset is kept, because overwriting it could skip messages sent since. Otherwise the source offset is
+   * used if the messages were copied, and the start of the queue if not; without an offset the group would start at the
+   * end.
+   */
+  async *#consumerOffsets(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
+    const existing = await this.#offsets.table(broker.brokerName)
+    const topics = (await allTopicConfigs(this.#connection, broker)).topicConfigTable
+    for (const [key, queues] of sorted(ConsumerOffsetSerializeWrapper.decode(text).offsetTable)) {
+      const [topic = '', group = ''] = key.split('@')
+      for (const [queueId, queueOffset] of [...queues].sort(([a], [b]) => a - b)) {
+        const row = { topic, group, queueId, queueOffset, current: existing.get(key)?.get(queueId) }
+        yield await this.#consumerOffset(broker, row, topics.get(topic)?.readQueueNums)
+      }
+    }
+    return undefined
+  }
+
+  async #consumerOffset(broker: BrokerGroup, row: OffsetRow, queues: number | undefined): Promise<ImportResult> {
+    const { topic, group, queueId, queueOffset, current } = row
+    const item = { kind: 'offset', name: `${group} ${topic}/${queueId}`, detail: `${queueOffset}` } as const
+    const reason = offsetSkipReason(row, queues)
+    if (reason !== undefined) return { ...item, result: 'skipped', detail: reason }
+    if (current === queueOffset) return { ...item, result: 'unchanged' }
+    const queue = { topic, brokerName: broker.brokerName, queueId }
+    const { low, high } = await this.#bounds(broker, queue)
+    const isCopied = !this.#newTopics.has(topic) && queueOffset >= low && queueOffset <= high
+    const targetOffset = isCopied ? queueOffset : low
+    const detail =
+      targetOffset === queueOffset ? item.detail : `${low}: messages up to offset ${queueOffset} were not migrated`
+    return this.#attempt({ ...item, detail, result: 'created' }, () =>
+      this.#offsets.commit(group, { queue, queueOffset: targetOffset }),
+    )
+  }
+
+  async #bounds(
+    broker: BrokerGroup,
+    queue: { readonly topic: string; readonly brokerName: string; readonly queueId: number },
+  ): Promise<{ readonly low: number; readonly high: number }> {
+    const address = leaderAddress(broker)
+    const { invoke } = this.#connection
+    const [low, high] = await Promise.all([minOffset(invoke, address, queue), maxOffset(invoke, address, queue)])
+    return { low, high }
+  }
+
+  /** Reports a failure in the item's result, so that the import continues. */
+  async #attempt(row: ImportResult, work: () => Promise<unknown>): Promise<ImportResult> {
+    try {
+      await work()
+      return row
+    } catch (error) {
+      return { ...row, result: 'failed', detail: errorMessage(error) }
+    }
+  }
+}
+
+interface OffsetRow {
+  readonly topic: string
+  readonly group: string
+  readonly queueId: number
+  readonly queueOffset: number
+  /** The group's current offset on the destination. */
+  readonly current: number | undefined
+}
+
+function offsetSkipReason({ topic, group, queueId, queueOffset, current }: OffsetRow, queues = 0): string | undefined {
+  if (group === '' || groupNameError(group) !== undefined) return 'invalid topic@group key'
+  if (isSystemGroup(group) || isSystemTopic(topic)) return 'system topic or group'
+  if (queues === 0) return 'topic does not exist'
+  if (queueId >= queues) return `topic has only ${queues} queues`
+  if (current !== undefined && current !== queueOffset) return `group already has offset ${current}`
+  return undefined
+}
+
+/** Identifies a file by the table that it contains. */
+function kindOf({ name, text }: ImportFile): {
+  readonly order: number
+  readonly name: 'topics' | 'groups' | 'offsets'
+} {
+  let content: unknown
+  try {
+    content = parseJson(text.toString())
+  } catch (error) {
+    throw clientErrors.create('CLIENT_OPTION', `${name} is not valid JSON`, error)
+  }
+  for (const [order, [table, kind]] of tables.entries()) {
+    if (isObject(content) && table in content) return { order, name: kind }
+  }
+  const expected = tables.map(([table]) => table).join(', ')
+  throw clientErrors.create('CLIENT_OPTION', `${name} is not a RocketMQ metadata file: expected one of ${expected}`)
+}
+
+const tables = [
+  ['topicConfigTable', 'topics'],
+  ['subscriptionGroupTable', 'groups'],
+  ['offsetTable', 'offsets'],
+] as const
+
+/** Prefix of system topics, some of which exist only in newer RocketMQ versions. */
+const STOCK_TOPIC_PREFIX = 'RMQ_SYS_'
+
+function topicSkipReason(name: string, { brokerName, cluster }: BrokerGroup): string | undefined {
+  if (
+    name.startsWith(STOCK_TOPIC_PREFIX) ||
+    isSystemTopic(name) ||
+    name === brokerName ||
+    name === cluster ||
+    name.endsWith('_REPLY_TOPIC')
+  ) {
+    return 'system topic'
+  }
+  if (isRetryTopic(name) || isDlqTopic(name)) return 'created on demand for its group'
+  return undefined
+}
+
+/** Strips the leading `+` that some RocketMQ versions persist in attribute names. */
+function plainAttributes(topics: ReadonlyMap<string, TopicConfig>): ReadonlyMap<string, TopicConfig> {
+  const plain = [...topics].map(([name, config]): [string, TopicConfig] => {
+    const attributes = [...config.attributes].map(([key, value]): [string, string] => [key.replace(/^\+/, ''), value])
+    return [name, { ...config, attributes: new Map(attributes) }]
+  })
+  return new Map(plain)
+}
+
+function topicText({ readQueueNums, writeQueueNums, perm, order, attributes }: TopicConfig): string {
+  const queues =
+    readQueueNums === writeQueueNums ? `${readQueueNums}` : `${readQueueNums} read, ${writeQueueNums} write`
+  const more = sorted(attributes).map(([key, value]) => `, ${key}=${value}`)
+  return `${queues} queues, perm ${perm}${order ? ', ordered' : ''}${more.join('')}`
+}
+
+/** The request that sets `config`. Brokers take attributes as changes, with a leading `+`. */
+function groupBytes(config: SubscriptionGroupConfig): Buffer {
+  const attributes = new Map(sorted(config.attributes).map(([key, value]) => [key.replace(/^\+?/, '+'), value]))
+  return SubscriptionGroupConfig.encode({ ...config, attributes })
+}
+
+function sorted<Value>(rows: ReadonlyMap<string, Value>): [string, Value][] {
+  return [...rows].sort(([a], [b]) => compareText(a, b))
+}

@@ -1,0 +1,135 @@
+/** Reads topic configuration with GET_ALL_TOPIC_CONFIG, which every RocketMQ version supports. */
+import { CLEANUP_POLICY, DEDUPLICATION_WINDOW, QUEUE_TYPE } from '../../../lib/topic-flags.ts'
+import { TopicConfigWrapper } from '../../../remoting/bodies/topic.ts'
+import { RequestCode } from '../../../remoting/codes.ts'
+import { checkTopicName } from '../../core/names.ts'
+import { decodeResponse } from '../../core/responses.ts'
+import { arrayOf, isBoolean, isInteger, isString, recordOf, shape, tupleOf } from '../../../lib/guards.ts'
+import { compareText } from '../../core/message-queue.ts'
+import type { BrokerGroup } from '../../core/topic-route.ts'
+import { isUnsupported } from '../base/change-clusters.ts'
+import { callOperation, checkedResult } from '../base/cluster.ts'
+import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
+
+export interface TopicSettings {
+  readonly readQueues: number
+  readonly writeQueues: number
+  /** Undefined if the topic is neither readable nor writable. */
+  readonly permission: 'r' | 'w' | 'rw' | undefined
+  readonly ordered: boolean
+  readonly messageType: string | undefined
+  readonly queueType: string
+  readonly cleanupPolicy: string
+  /** 0 if the topic has no deduplication window. */
+  readonly deduplicationWindowMs: number
+}
+
+const permissions = [undefined, 'w', 'r', 'rw'] as const
+
+interface Config {
+  readonly readQueueNums: number
+  readonly writeQueueNums: number
+  readonly perm: number
+  readonly order: boolean
+}
+
+function settingsOf(config: Config, attribute: (name: string) => string | undefined): TopicSettings {
+  return {
+    readQueues: config.readQueueNums,
+    writeQueues: config.writeQueueNums,
+    permission: permissions[(config.perm >> 1) & 3],
+    ordered: config.order,
+    messageType: attribute('message.type'),
+    queueType: attribute(QUEUE_TYPE) ?? 'SimpleCQ',
+    cleanupPolicy: attribute(CLEANUP_POLICY) ?? 'DELETE',
+    deduplicationWindowMs: Number(attribute(DEDUPLICATION_WINDOW) ?? 0),
+  }
+}
+
+async function settingsIn(
+  connection: AdminConnection,
+  topic: string,
+  group: BrokerGroup,
+): Promise<TopicSettings | undefined> {
+  const response = await connection.leader(group, { code: RequestCode.GET_ALL_TOPIC_CONFIG, header: { topic } })
+  const config = decodeResponse(TopicConfigWrapper, response.body).topicConfigTable.get(topic)
+  return config && settingsOf(config, (name) => config.attributes.get(name))
+}
+
+/**
+ * Returns the topic's configuration on each matching broker group that has it.
+ * @throws `CLIENT_MESSAGE_ILLEGAL` if the topic name is invalid.
+ */
+export async function topicSettings(
+  connection: AdminConnection,
+  topic: string,
+  selector: BrokerSelector,
+): Promise<TopicSettings[]> {
+  checkTopicName(topic)
+  const groups = await connection.brokersOf(selector)
+  return (await Promise.all(groups.map((group) => settingsIn(connection, topic, group)))).flatMap((one) => one ?? [])
+}
+
+const isDefinition = arrayOf(
+  tupleOf(
+    isString,
+    shape({
+      readQueueNums: isInteger,
+      writeQueueNums: isInteger,
+      perm: isInteger,
+      order: isBoolean,
+      attributes: recordOf(isString),
+    }),
+  ),
+)
+
+/** Those of `groups` that know a cluster-wide definition of the topic, even if only groups that are down have it. */
+export async function groupsThatDefine(
+  connection: AdminConnection,
+  groups: readonly BrokerGroup[],
+  topic: string,
+): Promise<BrokerGroup[]> {
+  const ask = (group: BrokerGroup) => callOperation(connection, group, 'getTopicDefinition', { topic }).catch(() => [])
+  const definitions = await Promise.all(groups.map(ask))
+  return definitions.flatMap((one, at) => (isDefinition(one) && one.length > 0 ? (groups[at] ?? []) : []))
+}
+
+/**
+ * Like `topicSettings`, by broker group, before a change. A group that is down has the configuration that is defined for it, so that
+ * the change does not mistake the topic for a new one.
+ */
+export async function settingsByGroup(
+  connection: AdminConnection,
+  topic: string,
+  selector: BrokerSelector,
+): Promise<Map<string, TopicSettings>> {
+  checkTopicName(topic)
+  const groups = await connection.brokersOf(selector)
+  const outcomes = await Promise.allSettled(groups.map((group) => settingsIn(connection, topic, group)))
+  const responding = groups.filter((_group, at) => outcomes[at]?.status === 'fulfilled')
+  const settings = new Map<string, TopicSettings>()
+  const [first] = responding
+  if (first !== undefined && selector.broker === undefined) {
+    const defined = await callOperation(connection, first, 'getTopicDefinition', { topic }).catch((error: unknown) => {
+      if (isUnsupported(error)) return []
+      throw error
+    })
+    for (const [name, config] of checkedResult(isDefinition, 'getTopicDefinition', defined))
+      settings.set(
+        name,
+        settingsOf(config, (attribute) => config.attributes[`+${attribute}`]),
+      )
+  }
+  for (const [at, outcome] of outcomes.entries()) {
+    const name = groups[at]?.brokerName ?? ''
+    if (outcome.status === 'fulfilled') {
+      if (outcome.value === undefined) settings.delete(name)
+      else settings.set(name, outcome.value)
+    } else if (
+      first === undefined ||
+      (!settings.has(name) && (await connection.route(topic))?.brokers.has(name) === true)
+    )
+      throw outcome.reason
+  }
+  return new Map([...settings].sort(([a], [b]) => compareText(a, b)))
+}

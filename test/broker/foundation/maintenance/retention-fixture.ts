@@ -1,0 +1,219 @@
+import { RetentionService } from '../../../../src/broker/foundation/maintenance/retention-service.ts'
+import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
+import type { SegmentInfo } from '../../../../src/store/commitlog/commit-log.ts'
+import type { DiskSpace } from '../../../../src/store/fs/file-system.ts'
+import { DEFAULT_RETENTION_OPTIONS } from '../../../../src/store/commitlog/retention.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
+import { RecordedLog } from '../../../support/recorded-log.ts'
+
+const PERIOD_MS = 10_000
+const position = (offset: number) => ({ offset, index: offset / 10, term: 1, crc: 0, timestampMs: 0 })
+export const used = (percent: number): DiskSpace => ({ totalBytes: 100, freeBytes: 100 - percent })
+
+const follower = {
+  next: 41,
+  state: 'replicate',
+  isSynced: true,
+  lastContactMs: 10,
+  isDisconnected: false,
+  isHealthy: false,
+} as const
+
+interface FakeState {
+  /** The error with which the store's `moveLogStart` fails. */
+  failure: Error | undefined
+  isInstallingSnapshot: boolean
+  /** Runs during the store's `moveLogStart`. */
+  duringMove: () => void
+  /** What the last deletion was given to decide whether to free space gradually. */
+  hasTime?: (() => boolean) | undefined
+  /** The start offsets of the log and of the store. */
+  log: number
+  store: number
+  /** The applied and flushed offsets, capped at the end of the log. */
+  applied: number
+  flushed: number
+  /** The follower's match index and disk usage. */
+  followerMatch: number
+  followerUsed: number
+  isDiskFull: boolean
+  /** The state of the space reserve. */
+  reserve: 'none' | 'reserved' | 'released'
+  /** The error with which growing the reserve fails. */
+  reserveFailure: Error | undefined
+  /** Reusable space in the queue files. */
+  reusableBytes: number
+  /** The group's log start as reported by the leader. */
+  leaderLogStart: number
+  /** Rewrites the pending messages before an offset. */
+  rewrite: (offset: number) => number
+  rewrittenBytes: number
+  /** Whether the first segment has pending messages. */
+  hasPending: boolean
+  /** Bytes written after the last segment. */
+  written: number
+  /** Whether the leader reports that the group can write without this node. */
+  isSpared: boolean
+}
+
+/** A leader whose log has four segments, each of 100 bytes and ten entries. The first `expired` have expired. */
+export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], maxSegments = 10 } = {}) {
+  const clock = new ManualClock()
+  const log = new RecordedLog()
+  const table = { offset: 0 }
+  const leadership = { isReady: true }
+  const proposed: Command[] = []
+  const fatals: Error[] = []
+  const disks = { data: used(10), log: used(10) }
+  const state: FakeState = {
+    failure: undefined,
+    isInstallingSnapshot: false,
+    duringMove: () => undefined,
+    log: 0,
+    store: 0,
+    applied: Infinity,
+    flushed: Infinity,
+    followerMatch,
+    followerUsed: 0.1,
+    reusableBytes: 0,
+    isDiskFull: false,
+    reserve: 'none',
+    reserveFailure: undefined,
+    leaderLogStart: 0,
+    rewrite: () => Infinity,
+    rewrittenBytes: 0,
+    hasPending: false,
+    written: 0,
+    isSpared: false,
+  }
+  const segments: SegmentInfo[] = []
+  const grow = (count: number): void => {
+    for (let i = 0; i < count; i++) {
+      const startOffset = segments.at(-1)?.endOffset ?? 0
+      const at = startOffset / 100 + 1
+      const lastTimestampMs = clock.nowMs() - (at <= expired ? 100 * 3_600_000 : 0)
+      segments.push({ startOffset, endOffset: at * 100, lastIndex: at * 10, lastTimestampMs })
+    }
+  }
+  grow(4)
+  const end = (): number => segments.at(-1)?.endOffset ?? 0
+  const service = new RetentionService({
+    state: {
+      log: {
+        get start() {
+          return position(state.log)
+        },
+        get end() {
+          return position(end() + state.written)
+        },
+        get isDiskFull() {
+          return state.isDiskFull
+        },
+        get flushed() {
+          return position(Math.min(end(), state.flushed))
+        },
+        segments: () => segments,
+        dropBefore: (offset, hasTime) => Promise.resolve(void Object.assign(state, { log: offset, hasTime })),
+      },
+      store: {
+        clockSteps: [],
+        get logStart() {
+          return state.store
+        },
+        get reusableBytes() {
+          return state.reusableBytes
+        },
+        get endOffset() {
+          return Math.min(end(), state.applied)
+        },
+        moveLogStart(offset) {
+          state.duringMove()
+          return state.failure === undefined
+            ? Promise.resolve(void (state.store = offset))
+            : Promise.reject(state.failure)
+        },
+      },
+      directory: { space: () => Promise.resolve(disks) },
+      reserve: {
+        get isReleased() {
+          return state.reserve === 'released'
+        },
+        grow: () =>
+          state.reserveFailure === undefined
+            ? Promise.resolve(void (state.reserve = 'reserved'))
+            : Promise.reject(state.reserveFailure),
+        release: () => Promise.resolve((state.reserve = 'released') === 'released'),
+        releaseHalf: () => Promise.resolve(false),
+        whileReclaiming: (work) => work(),
+      },
+    },
+    isInstallingSnapshot: () => state.isInstallingSnapshot,
+    table,
+    proposals: {
+      command(command) {
+        proposed.push(command)
+        return Promise.resolve()
+      },
+    },
+    leadership,
+    peers: {
+      handle: () => undefined,
+      sendRequest: (peer, { method }) => {
+        const space = used(peer === 'n1' ? 100 * state.followerUsed : 10)
+        const disks = { data: space, log: space, startOffset: state.log }
+        const meta = method === 'logStart' ? { offset: state.leaderLogStart, isSpared: state.isSpared } : disks
+        return Promise.resolve({ meta, payload: Buffer.alloc(0) })
+      },
+    },
+    pinnedOffset: () => Promise.resolve(Infinity),
+    scheduleServices: {
+      rewriteBefore: (offset) => Promise.resolve(state.rewrite(offset)),
+      hasPendingBefore: () => Promise.resolve(state.hasPending),
+      get rewrittenBytes() {
+        return state.rewrittenBytes
+      },
+    },
+    status: () => ({
+      leader: leadership.isReady ? 'n0' : 'n1',
+      members: { voters, outgoing: [], learners: [] },
+      progress: {
+        n1: { ...follower, match: state.followerMatch, lagEntries: 40 - state.followerMatch },
+        ...(voters.includes('n2') && { n2: { ...follower, match: 40, lagEntries: 0 } }),
+      },
+    }),
+    startMoved: () => undefined,
+    clock,
+    logger: log,
+    fatal: (error) => fatals.push(error),
+    options: () => ({ ...DEFAULT_RETENTION_OPTIONS, deleteHours: [], maxSegments }),
+  })
+  const advance = async (periodMs = PERIOD_MS): Promise<void> => {
+    clock.advance(periodMs)
+    for (let i = 0; i < 100; i++) await Promise.resolve()
+  }
+  return { clock, state, leadership, segments, grow, table, disks, proposed, fatals, log, service, advance }
+}
+
+/** Applies the last proposed log start, as a node would. */
+export function drop({ segments, table, proposed, state }: ReturnType<typeof setup>): void {
+  const [offset] = proposed.splice(0).at(-1)?.args ?? []
+  if (typeof offset !== 'number') return
+  table.offset = offset
+  state.store = offset
+  state.log = offset
+  while ((segments[0]?.endOffset ?? Infinity) <= offset) segments.shift()
+}
+
+/** Like `setup`, with a log that consists entirely of pending timer messages. */
+export function setupWithTimers(): ReturnType<typeof setup> {
+  const fixture = setup({ followerMatch: Infinity })
+  let rewrittenOffset = 0
+  fixture.state.rewrite = (offset) => {
+    const count = Math.max(0, offset - rewrittenOffset) / 100
+    rewrittenOffset = Math.max(rewrittenOffset, offset)
+    fixture.grow(count)
+    fixture.state.rewrittenBytes += count * 100
+    return Infinity
+  }
+  return fixture
+}

@@ -1,0 +1,148 @@
+import { beforeEach, describe, expect, test } from 'vitest'
+import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
+import { withOffsetFlush } from '../../../../src/broker/foundation/group/leadership-transfer.ts'
+import { OffsetCommits } from '../../../../src/broker/messaging/consume/offset-commits.ts'
+import { deferred, type Deferred } from '../../../../src/lib/deferred.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
+
+let clock: ManualClock
+let commits: OffsetCommits
+let leadership: { isReady: boolean; term: number; onChange: (listener: () => void) => void }
+let roleChanged: () => void
+let proposed: Deferred<unknown>[]
+/** Events, in order. */
+let events: string[]
+
+beforeEach(() => {
+  clock = new ManualClock()
+  proposed = []
+  events = []
+  leadership = { isReady: true, term: 1, onChange: (listener) => (roleChanged = listener) }
+  commits = new OffsetCommits({
+    offsets: { get: () => -1 },
+    proposals: {
+      command: (command) => {
+        events.push(`proposed ${JSON.stringify(command.args)}`)
+        const outcome = deferred<unknown>()
+        proposed.push(outcome)
+        return outcome.promise
+      },
+    },
+    leadership,
+    clock,
+    options: { periodMs: 200, maxPending: 100 },
+  })
+})
+
+const offsetOf = (queueId: number, queueOffset: number) => ({ topic: 't', group: 'g', queueId, queueOffset })
+
+const settle = async (): Promise<void> => {
+  for (let turn = 0; turn < 10; turn++) await Promise.resolve()
+}
+
+const transfer = (): Promise<void> =>
+  withOffsetFlush(
+    {
+      status: () => {
+        throw new Error('unexpected call')
+      },
+      transferLeadership: (to) => {
+        events.push(`transfer to ${to}`)
+        return Promise.resolve()
+      },
+    },
+    commits,
+  ).transferLeadership('n1')
+
+describe('before a leadership transfer', () => {
+  test('flushes pending offsets immediately and delays the transfer until they commit', async () => {
+    commits.offer(offsetOf(0, 5))
+    clock.advance(1)
+    expect(events).toHaveLength(1)
+    proposed[0]?.resolve(undefined)
+    await settle()
+    commits.offer(offsetOf(0, 6))
+    const transferred = transfer()
+    await settle()
+    expect(events).toHaveLength(2)
+    expect(events[1]).toContain('6')
+    proposed[1]?.resolve(undefined)
+    await transferred
+    expect(events[2]).toBe('transfer to n1')
+  })
+
+  test('waits for an in-flight command, then flushes later offsets in a second one', async () => {
+    commits.offer(offsetOf(0, 5))
+    clock.advance(1)
+    commits.offer(offsetOf(0, 6))
+    const transferred = transfer()
+    await settle()
+    expect(proposed).toHaveLength(1)
+    proposed[0]?.resolve(undefined)
+    await settle()
+    expect(proposed).toHaveLength(2)
+    proposed[1]?.resolve(undefined)
+    await transferred
+    expect(events.at(-1)).toBe('transfer to n1')
+  })
+
+  test('rejects new commits during the transfer', async () => {
+    const transferred = transfer()
+    expect(() => commits.offer(offsetOf(0, 7))).toThrow('leadership transfer')
+    expect(() => commits.commit(offsetOf(0, 7))).toThrow('leadership transfer')
+    await transferred
+    commits.offer(offsetOf(0, 7))
+    expect(commits.pending('t', 'g', 0)).toBe(7)
+  })
+
+  test('delays the transfer by at most 200 ms if the commit stalls', async () => {
+    commits.offer(offsetOf(0, 5))
+    const transferred = transfer()
+    await settle()
+    clock.advance(199)
+    await settle()
+    expect(events).toHaveLength(1)
+    clock.advance(1)
+    await transferred
+    expect(events[1]).toBe('transfer to n1')
+  })
+
+  test('resumes committing after a failed transfer', async () => {
+    commits.offer(offsetOf(0, 5))
+    const prepared = commits.prepareTransfer(200)
+    await settle()
+    proposed[0]?.reject(brokerError('BROKER_BUSY', 'busy'))
+    await prepared
+    commits.resume()
+    clock.advance(200)
+    expect(proposed).toHaveLength(2)
+    expect(commits.pending('t', 'g', 0)).toBe(5)
+  })
+})
+
+function setLeadership(isReady: boolean, term: number): void {
+  Object.assign(leadership, { isReady, term })
+  roleChanged()
+}
+
+describe('after a leadership change', () => {
+  test('discards pending offsets, because another leader may have newer ones', async () => {
+    commits.offer(offsetOf(0, 5))
+    clock.advance(1)
+    const errors: (string | undefined)[] = []
+    commits.commit(offsetOf(1, 7), (error) => errors.push(error?.message))
+    setLeadership(false, 2)
+    expect(errors).toEqual(['leadership changed before the offset was committed'])
+    // The in-flight command has an unknown outcome.
+    proposed[0]?.reject(brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum'))
+    await settle()
+    clock.advance(1_000)
+    await settle()
+    expect(events).toHaveLength(1)
+    setLeadership(true, 3)
+    expect(commits.pending('t', 'g', 0)).toBeUndefined()
+    commits.offer(offsetOf(0, 9))
+    clock.advance(1_000)
+    expect(events).toHaveLength(2)
+  })
+})

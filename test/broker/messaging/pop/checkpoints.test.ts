@@ -1,0 +1,47 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { PopCheckpoints, popChanges } from '../../../../src/broker/messaging/pop/checkpoints.ts'
+
+const queue = { topic: 'T', group: 'CG', queueId: 3 }
+
+test('finds a moved message without scanning the checkpoints of other queues', () => {
+  const table = new PopCheckpoints({
+    isQueueClosed: () => false,
+    offsetGrowth: () => 0,
+    offsetOf: () => undefined,
+    commit: () => {},
+  })
+  const pop = (queueId: number, start: number): unknown =>
+    popChanges.pop(
+      { ...queue, queueId },
+      { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] },
+    )
+  for (let at = 0; at < 200; at++) table.apply('apply', [[pop(3, 2 * at), pop(4, 2 * at)]])
+  table.apply('apply', [[popChanges.move('T@CG@3@6@1000', 6, 2_000, 50, true)]])
+  const has = vi.spyOn(Set.prototype, 'has')
+  onTestFinished(() => has.mockRestore())
+  const moved = table.movedTo(queue, 6, 1_000)
+  const none = [table.movedTo(queue, 7, 999), table.movedTo(queue, 6, 2_000)]
+  const lookups = has.mock.calls.length
+  has.mockRestore()
+  expect([moved?.popTimeMs, moved?.invisibleMs, none]).toEqual([2_000, 50, [undefined, undefined]])
+  expect(lookups).toBeLessThan(10)
+  expect([table.inFlight(queue), table.inFlight({ ...queue, queueId: 5 })]).toEqual([400, 0])
+})
+
+test('reports the first in-flight offset, from which consumer lag is computed', () => {
+  const table = new PopCheckpoints({
+    isQueueClosed: () => false,
+    offsetGrowth: () => 0,
+    offsetOf: () => undefined,
+    commit: () => {},
+  })
+  const pop = (start: number): unknown => {
+    const taken = { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] }
+    return popChanges.pop(queue, taken)
+  }
+  expect(table.firstInFlight(queue)).toBeUndefined()
+  table.apply('apply', [[pop(6), pop(4), pop(8)]])
+  expect(table.firstInFlight(queue)).toBe(4)
+  table.apply('apply', [[popChanges.ack('T@CG@3@4@1000', [4])]])
+  expect(table.firstInFlight(queue)).toBe(5)
+})

@@ -1,0 +1,23 @@
+import { expect, test } from 'vitest'
+import { OrderedPops, orderChanges } from '../../../../src/broker/messaging/pop/ordered-pops.ts'
+
+test("rejects a deposed leader's ordered pop while the next leader's pop blocks the queue", () => {
+  const ordered = new OrderedPops({
+    isQueueClosed: () => false,
+    offsetGrowth: () => 0,
+    offsetOf: () => 6,
+    commit: () => undefined,
+  })
+  const queue = { topic: 'T', group: 'G', queueId: 0 }
+  const apply = (popTimeMs: number, attemptId?: string): unknown => {
+    const taken = { popTimeMs, invisibleMs: 1_500, from: 6, offsets: [6, 7], attemptId }
+    const [kind, ...rest] = orderChanges.pop(queue, taken)
+    return ordered.change(String(kind), rest)
+  }
+  expect(apply(1_000)).toEqual([0, 0])
+  expect(apply(1_001)).toBe(false)
+  // Once the messages are visible again, any consumer can pop them.
+  expect(apply(2_500, 'x')).toEqual([1, 1])
+  // A retry of the same attempt does not count as another delivery.
+  expect(apply(2_501, 'x')).toEqual([1, 1])
+})

@@ -1,0 +1,247 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { afterEach, expect, onTestFinished, test } from 'vitest'
+import { Access, Admin, AdminConnection, Producer, PushConsumer } from '../../../../src/client/index.ts'
+import { GroupSettings } from '../../../../src/client/admin/consumer-groups/group-settings.ts'
+import { topicSettings } from '../../../../src/client/admin/topics/topic-configs.ts'
+import { startCluster, type Cluster } from '../../../../src/index.ts'
+import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
+import { sendHeader } from '../../../gateway/remoting/bindings/request-headers.ts'
+import { withRemoting } from '../../support/admin-calls.ts'
+import { leaderOf, nextLeader } from '../../support/cluster-state.ts'
+
+const root = { accessKey: 'root', secretKey: 'root-secret' }
+const app = { accessKey: 'app', secretKey: 'app-secret' }
+
+let cluster: Cluster
+afterEach(() => cluster.close())
+
+const accessControl = {
+  authenticationEnabled: 'true',
+  authorizationEnabled: 'true',
+  initAuthenticationUser: '{"username":"root","password":"root-secret"}',
+}
+
+async function start(nodes: number): Promise<Cluster> {
+  cluster = await startCluster({ nodes, properties: accessControl })
+  return cluster
+}
+
+/** Sends one message. Resolves with `stored` or the error text. */
+async function send(
+  namesrv: string,
+  credentials: { readonly accessKey?: string; readonly secretKey?: string },
+  topic: string,
+) {
+  const producer = new Producer({ namesrv, group: 'senders', retries: 0, ...credentials })
+  try {
+    await producer.start()
+    await producer.send({ topic, body: Buffer.from('x') })
+    return 'stored'
+  } catch (error) {
+    return String(error)
+  } finally {
+    await producer.close()
+  }
+}
+
+test('enforces user permissions before and after a failover', {
+  timeout: 90_000,
+}, async () => {
+  const { namesrv } = await start(3)
+  const admin = new Admin({ namesrv, ...root })
+  await admin.createTopic({ topic: 'orders' })
+  await admin.createTopic({ topic: 'others' })
+  const connection = new AdminConnection({ namesrv, ...root })
+  const access = new Access(connection)
+  await access.createUser('app', { password: app.secretKey })
+
+  expect(await send(namesrv, {}, 'orders')).toMatch(/username cannot be null.*accessKey and secretKey/)
+  expect(await send(namesrv, { ...app, secretKey: 'wrong' }, 'orders')).toContain('check signature failed.')
+  expect(await send(namesrv, app, 'orders')).toMatch(
+    /User:app has no permission to access Topic:orders from 127.0.0.1, no matched policies./,
+  )
+
+  const anywhere = { sourceIps: [], decision: 'Allow' } as const
+  await access.setAcl('app', [
+    { resource: 'Topic:ord*', actions: ['Pub', 'Sub'], ...anywhere },
+    { resource: 'Group:readers', actions: ['Sub'], ...anywhere },
+  ])
+  expect(await send(namesrv, app, 'orders')).toBe('stored')
+  expect(await send(namesrv, app, 'others')).toContain('no matched policies')
+
+  const leader = leaderOf(cluster)
+  cluster.kill(leader)
+  await nextLeader(cluster, leader)
+  expect(await send(namesrv, app, 'orders')).toBe('stored')
+  expect(await send(namesrv, { ...app, secretKey: 'wrong' }, 'orders')).toContain('check signature failed.')
+
+  const consumer = new PushConsumer({ namesrv, group: 'readers', from: 'first', ...app }).subscribe('orders')
+  let received = 0
+  for await (const _ of consumer) if (++received === 2) break
+  await consumer.close()
+
+  await access.deleteAcl('app', undefined)
+  expect(await send(namesrv, app, 'orders')).toContain('no matched policies')
+  await access.deleteUser('app')
+  expect(await send(namesrv, app, 'orders')).toContain('check signature failed.')
+  admin.close()
+  connection.close()
+})
+
+test('scopes send ids and reply addresses by user, also through a follower and a failover', {
+  timeout: 90_000,
+}, async () => {
+  const { namesrv } = await start(3)
+  const [asRoot, asApp] = [new AdminConnection({ namesrv, ...root }), new AdminConnection({ namesrv, ...app })]
+  const [requester, replier] = [
+    new Producer({ namesrv, group: 'p', ...root }),
+    new Producer({ namesrv, group: 'p', ...app }),
+  ]
+  const consumer = new PushConsumer({ namesrv, group: 'readers', from: 'first', ...app })
+  try {
+    await new Admin(asRoot).createTopic({ topic: 'orders' })
+    const access = new Access(asRoot)
+    await access.createUser('app', { password: app.secretKey })
+    const entry = { actions: ['Pub', 'Sub'], sourceIps: [], decision: 'Allow' } as const
+    await access.setAcl(
+      'app',
+      ['Topic:orders', 'Group:readers'].map((resource) => ({ resource, ...entry })),
+    )
+
+    const header = { ...sendHeader('orders'), sendId: 'shared:0:0' }
+    const first = leaderOf(cluster)
+    const sendAs = async (connection: AdminConnection): Promise<string | undefined> => {
+      const follower = cluster.nodes.find((node) => node !== first && node !== cluster.leader())
+      const request = { code: RequestCode.SEND_MESSAGE, header, body: Buffer.from('x') }
+      return (await connection.invoke(follower?.address ?? '', request)).fields.get('queueOffset')
+    }
+    expect([await sendAs(asApp), await sendAs(asRoot)]).toEqual(['0', '1'])
+
+    await Promise.all([requester.start(), replier.start()])
+    void consumer.subscribe('orders', 'question').run((message) => replier.reply(message, { body: 'answer' }))
+    const reply = await requester.request({ topic: 'orders', tag: 'question', body: '?' }, { timeoutMs: 60_000 })
+    expect(String(reply.body)).toBe('answer')
+
+    cluster.kill(first)
+    await nextLeader(cluster, first)
+    await expect.poll(() => sendAs(asRoot).catch(String), { timeout: 30_000 }).toBe('1')
+  } finally {
+    await Promise.all([consumer.close(), requester.close(), replier.close()])
+    for (const connection of [asRoot, asApp]) connection.close()
+  }
+})
+
+test('no response contains a password, and none can be enabled remotely', { timeout: 60_000 }, async () => {
+  const { namesrv } = await start(1)
+  const connection = new AdminConnection({ namesrv, ...root })
+  const address = cluster.nodes[0]?.address ?? ''
+  await expect(new Admin(connection).updateConfig('broker-a', { exposeUserPasswords: 'true' })).rejects.toThrow(
+    'cannot be changed',
+  )
+  for (const code of [RequestCode.AUTH_LIST_USER, RequestCode.AUTH_GET_USER, RequestCode.GET_BROKER_CONFIG]) {
+    const text = (await connection.invoke(address, { code, header: { username: 'root' } })).body.toString()
+    expect(text).toMatch(/root|initAuthenticationUser/)
+    expect(text).not.toContain(root.secretKey)
+  }
+  connection.close()
+})
+
+test('every node enforces ACL 1.0, also on requests forwarded by a node that has it disabled', {
+  timeout: 90_000,
+}, async () => {
+  const aclFile = join(mkdtempSync(join(tmpdir(), 'raftmq-acl-')), 'plain_acl.yml')
+  onTestFinished(() => rmSync(dirname(aclFile), { recursive: true }))
+  const properties: Record<string, string> = { aclEnable: 'true', aclFile }
+  await expect(startCluster({ nodes: 1, properties })).rejects.toThrow(/no ACL file at .*plain_acl.yml/)
+  writeFileSync(aclFile, 'accounts:\n- {accessKey: shop-app, secretKey: 12345678, topicPerms: [orders=PUB]}')
+  cluster = await startCluster({ nodes: 3, properties })
+  const shop = { accessKey: 'shop-app', secretKey: '12345678' }
+  expect(await send(cluster.namesrv, shop, 'orders')).toBe('stored')
+  expect(await send(cluster.namesrv, shop, 'others')).toContain('No default permission for topic others')
+
+  const [unprotected] = cluster.nodes.filter((node) => node !== cluster.leader())
+  if (unprotected === undefined) throw new Error('no follower')
+  await cluster.stop(unprotected)
+  properties['aclEnable'] = 'false'
+  await cluster.restart(unprotected)
+  await cluster.ready()
+  const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'orders' } }
+  for (const { address } of cluster.nodes) {
+    const response = await withRemoting((client) => client.invoke(address, request, 10_000))
+    expect(response).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: 'No accessKey is configured' })
+  }
+})
+
+test('a follower authenticates requests itself, and the leader does not check them again', {
+  timeout: 60_000,
+}, async () => {
+  const { namesrv } = await start(3)
+  const follower = cluster.nodes.find((node) => node !== cluster.leader())?.address ?? ''
+  const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'TBW102' } }
+  const unsigned = await withRemoting((client) => client.invoke(follower, request, 5_000))
+  expect(unsigned).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: 'username cannot be null.' })
+  const connection = new AdminConnection({ namesrv, ...root })
+  expect((await connection.invoke(follower, request)).code).toBe(ResponseCode.SUCCESS)
+  connection.close()
+})
+
+test('a rolling restart enables access control without interrupting sends', {
+  timeout: 120_000,
+}, async () => {
+  const properties: Record<string, string> = {}
+  cluster = await startCluster({ nodes: 3, properties })
+  const { namesrv } = cluster
+  const before = new AdminConnection({ namesrv })
+  const access = new Access(before)
+  await access.createUser('app', { password: app.secretKey })
+  const anywhere = { sourceIps: [], decision: 'Allow' } as const
+  await access.setAcl('app', [{ resource: 'Topic:*', actions: ['Pub'], ...anywhere }])
+  before.close()
+  const producer = new Producer({ namesrv, group: 'senders', ...app })
+  await producer.start()
+  Object.assign(properties, accessControl)
+  for (const node of cluster.nodes) {
+    await producer.send({ topic: 'orders', body: 'before' })
+    await cluster.stop(node)
+    await producer.send({ topic: 'orders', body: 'meanwhile' })
+    await cluster.restart(node)
+    await producer.send({ topic: 'orders', body: 'after' })
+    await cluster.ready()
+  }
+  await producer.close()
+  expect(await send(namesrv, {}, 'orders')).toContain('username cannot be null.')
+  expect(await send(namesrv, root, 'others')).toBe('stored')
+})
+
+test('the Create permission is enough to update a topic or a group', {
+  timeout: 60_000,
+}, async () => {
+  const { namesrv } = await start(1)
+  const [rootConnection, connection] = [
+    new AdminConnection({ namesrv, ...root }),
+    new AdminConnection({ namesrv, ...app }),
+  ]
+  const access = new Access(rootConnection)
+  await access.createUser('app', { password: app.secretKey })
+  await access.setAcl('app', [
+    { resource: 'Topic:app-*', actions: ['Create'], sourceIps: [], decision: 'Allow' },
+    { resource: 'Group:app-*', actions: ['Create'], sourceIps: [], decision: 'Allow' },
+  ])
+  expect(await topicSettings(connection, 'app-orders', {})).toEqual([])
+  await new Admin(connection).createTopic({ topic: 'app-orders', queues: 3, permission: 'r' })
+  expect(await topicSettings(connection, 'app-orders', {})).toMatchObject([
+    { readQueues: 3, writeQueues: 3, permission: 'r' },
+  ])
+  const settings = new GroupSettings(connection)
+  expect([await settings.create('app-readers'), await settings.create('app-readers')]).toEqual([true, false])
+  await settings.change('app-readers', { retryMaxTimes: '3' })
+  expect(await settings.get('app-readers')).toMatchObject({ retryMaxTimes: 3 })
+
+  await expect(topicSettings(connection, 'others', {})).rejects.toThrow('no permission to access Topic:others')
+  await expect(settings.get('others')).rejects.toThrow('no permission to access Group:others')
+  await expect(new Admin(connection).groups()).rejects.toThrow('no permission to access Cluster:')
+  rootConnection.close()
+  connection.close()
+})

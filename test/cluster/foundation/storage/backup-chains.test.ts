@@ -1,0 +1,440 @@
+/** Incremental backups in a store, and restores to a chosen time. */
+import { createHash } from 'node:crypto'
+import { readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { pendingMessages } from '../../../../src/client/admin/messages/pending-messages.ts'
+import { Access, Admin, AdminConnection, Producer, TransactionProducer } from '../../../../src/client/index.ts'
+import { startCluster } from '../../../../src/index.ts'
+import { present } from '../../../../src/lib/assert.ts'
+import { systemClock } from '../../../../src/lib/clock.ts'
+import { arrayOf, isCount, isString, shape } from '../../../../src/lib/guards.ts'
+import { RaftmqCode, RequestCode } from '../../../../src/remoting/codes.ts'
+import { DISCARD } from '../../../../src/tools/backup/backup-file.ts'
+import { type Chain, coverageOf, isSnapshot, listChains, planRestore } from '../../../../src/tools/backup/chain.ts'
+import { type ChainBackup, extendChain, type ExtendChainDeps } from '../../../../src/tools/backup/extend-chain.ts'
+import { readPlan, verifyChain } from '../../../../src/tools/backup/read-chain.ts'
+import { MemoryStore } from '../../../../testkit/object-store/memory-store.ts'
+import { hasS3, startS3 } from '../../../../testkit/object-store/s3-server.ts'
+import { opened } from '../../../support/open.ts'
+import { temporaryDirectory } from '../../../support/temporary-directory.ts'
+import { terminal } from '../../../support/terminal.ts'
+import {
+  alone,
+  consume,
+  newGroup,
+  PATIENT,
+  raftmq,
+  restore,
+  startNode,
+  startRestored,
+} from '../../support/restored-groups.ts'
+
+const SLOW = { timeout: 240_000 }
+/** Segments expire at once, but are deleted only on request. */
+const SMALL_SEGMENTS = {
+  mappedFileSizeCommitLog: String(1024 * 1024),
+  fileReservedTime: '0',
+  deleteWhen: String((new Date().getHours() + 12) % 24).padStart(2, '0'),
+  diskMaxUsedSpaceRatio: '95',
+}
+
+const isResult = shape({ backups: arrayOf(shape({ chain: isString, createdMs: isCount, bytes: isCount })) })
+
+async function source(options: Parameters<typeof startCluster>[0] = {}) {
+  const cluster = opened(await startCluster({ nodes: 1, ...options }))
+  const { namesrv } = cluster
+  const connection = opened(new AdminConnection({ namesrv }))
+  const admin = new Admin(connection)
+  await admin.createTopic({ topic: 'T', queues: 1 })
+  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, sendTimeoutMs: 60_000 }))
+  await producer.start()
+  const logStart = async () => (await admin.runtimeInfo(cluster.leader()?.address ?? '')).get('raftmq.startIndex')
+  return {
+    cluster,
+    namesrv,
+    connection,
+    admin,
+    producer,
+    send: (body: string, bytes = 0) => producer.send({ topic: 'T', body: body.padEnd(bytes) }),
+    backUp: async (store: string, ...args: string[]) => {
+      const { out, notes, error } = await raftmq([
+        'backup',
+        'create',
+        store,
+        '--incremental',
+        '-n',
+        namesrv,
+        '--json',
+        ...args,
+      ])
+      if (error !== undefined) throw new Error(error)
+      const result: unknown = JSON.parse(out)
+      if (!isResult(result)) throw new Error(`unexpected output: ${out}`)
+      return { ...present(result.backups[0], 'a backup'), backups: result.backups, notes }
+    },
+    expireUntil: async (minOffset: number) => {
+      const before = await logStart()
+      await vi.waitFor(async () => {
+        await connection.leader(await connection.brokerOf('broker-a'), { code: RequestCode.DELETE_EXPIRED_COMMITLOG })
+        expect(await admin.topicStats('T')).toMatchObject([{ minOffset }])
+        // The segments are deleted after the minimum has risen.
+        expect(await logStart()).not.toBe(before)
+      }, PATIENT)
+    },
+  }
+}
+
+/** A time after everything that was stored so far, and before everything that will be. */
+async function moment(): Promise<string> {
+  const timeMs = Date.now()
+  await vi.waitFor(() => expect(Date.now()).toBeGreaterThan(timeMs), { interval: 1 })
+  return new Date(timeMs).toISOString()
+}
+
+const filesOf = (store: string): string[] =>
+  readdirSync(join(store, 'backups'), { recursive: true, encoding: 'utf8' })
+    .filter((name) => /\.(log|snapshot)$/.test(name))
+    .map((name) => join(store, 'backups', name))
+    .toSorted()
+
+const read = async (from: string, topic: string, last: string) =>
+  (await consume({ namesrv: from }, 'readers', (bodies) => bodies.includes(last), topic)).toSorted()
+
+const readAll = async (namesrv: string, group: string, last: string): Promise<string[]> =>
+  (await consume({ namesrv }, group, (bodies) => bodies.includes(last))).toSorted()
+
+test('restores the messages and tables of a time between two incremental backups', SLOW, async () => {
+  const { cluster, namesrv, connection, admin, producer, send, backUp } = await source({ nodes: 3 })
+  const store = join(temporaryDirectory(), 'new')
+  await send('consumed', 1_000_000)
+  const tooEarly = await moment()
+  const first = await backUp(store)
+  expect(first.notes).toMatch('has no backup of broker-a')
+
+  await readAll(namesrv, 'readers', 'consumed')
+  await send('unread')
+  await admin.createTopic({ topic: 'Early' })
+  await new Access(connection).createUser('early', { password: 'secret-1' })
+  const { recallHandle = '' } = await producer.send({ topic: 'T', body: 'tomorrow', delayMs: 86_400_000 })
+  const transactions = opened(new TransactionProducer({ namesrv, group: 'tx', check: () => 'unknown' }))
+  await transactions.start()
+  let time = ''
+  await transactions.send({ topic: 'T', body: 'open' }, async () => {
+    time = await moment()
+    return 'commit' as const
+  })
+  await send('late')
+  await readAll(namesrv, 'readers', 'open')
+  await producer.recall({ topic: 'T', recallHandle })
+  await new Access(connection).createUser('late', { password: 'secret-2' })
+  await admin.createTopic({ topic: 'Late' })
+  await admin.deleteTopic('T')
+  // Another node continues the chain.
+  cluster.kill(present(cluster.leader(), 'a leader'))
+  const second = await vi.waitFor(() => backUp(store), PATIENT)
+  expect(second).toMatchObject({ isNewChain: false, chain: first.chain })
+  expect(second.bytes).toBeLessThan(first.bytes / 50)
+
+  const target = await newGroup({})
+  for (const uncovered of [tooEarly, new Date(second.createdMs + 1).toISOString()]) {
+    const { error } = await restore(store, target.nodes[0] ?? {}, '--time', uncovered)
+    expect(error).toMatch(`to ${new Date(second.createdMs).toISOString()}, but not ${uncovered}`)
+  }
+  for (const node of target.nodes.slice(0, 2)) {
+    expect((await restore(store, node, '--time', time)).notes).toMatch(`restore the other nodes with --time ${time}`)
+    // A later backup does not change what the next node gets.
+    await backUp(store)
+  }
+  const brokers = await Promise.all(target.nodes.map(startNode))
+  await vi.waitFor(() => expect(brokers.every(({ status }) => status.isReady)).toBe(true), PATIENT)
+  expect(await readAll(target.namesrv, 'readers', 'unread')).toEqual(['unread'])
+  const restored = opened(new AdminConnection({ namesrv: target.namesrv }))
+  expect(await new Admin(restored).topicStats('T')).toMatchObject([{ minOffset: 0, maxOffset: 2 }])
+  expect([await restored.route('Early'), await restored.route('Late')]).toEqual([expect.anything(), undefined])
+  expect(await new Access(restored).users()).toMatchObject([{ username: 'early' }])
+  for (const [kind, body] of [
+    ['scheduled', 'tomorrow'],
+    ['transaction', 'open'],
+  ] as const) {
+    const { items } = await pendingMessages(restored, { kind, limit: 10 })
+    expect(items.map(({ message }) => message.body.toString())).toEqual([body])
+  }
+
+  // The restored group has a history of its own, and the original continues its chain beside it.
+  const copy = await raftmq(['backup', 'create', store, '--incremental', '-n', target.namesrv])
+  expect(copy.notes).toMatch('starting a new chain with a full backup: broker-a was restored or replaced')
+  expect(await backUp(store)).toMatchObject({ isNewChain: false, chain: first.chain })
+  const node = { brokerName: 'broker-a' }
+  expect((await restore(store, node, '--check')).error).toMatch(`--chain ${first.chain}`)
+  expect((await restore(store, node, '--check', '--chain', first.chain)).notes).toMatch('has a valid backup')
+})
+
+test(
+  'follows retention with new snapshots, prunes what they replace, and starts a new chain after a gap',
+  SLOW,
+  async () => {
+    const { send, backUp, expireUntil } = await source({ properties: SMALL_SEGMENTS })
+    const store = temporaryDirectory()
+    await send('0', 700_000)
+    const { chain } = await backUp(store)
+    for (const body of ['1', '2', '3']) await send(body, 700_000)
+    await backUp(store)
+    await send('4', 700_000)
+    const beforeRetention = await moment()
+    await backUp(store)
+    await expireUntil(4)
+    await send('5')
+    const { createdMs, ...after } = await backUp(store)
+    expect(after.chain).toBe(chain)
+    expect(after.bytes).toBeLessThan(100_000)
+    expect(filesOf(store).filter((path) => path.endsWith('.snapshot'))).toHaveLength(2)
+    const earlier = await startRestored(store, {}, '--time', beforeRetention)
+    expect(await readAll(earlier, 'readers', '4')).toEqual(['0', '1', '2', '3', '4'])
+
+    const prune = (nowMs: number) => {
+      const at = terminal()
+      const io = { ...at.io, clock: { ...systemClock, nowMs: () => nowMs + 86_400_000 } }
+      return raftmq(['backup', 'prune', store, '--keep-days', '1'], { ...at, io })
+    }
+    expect((await prune(Date.parse(beforeRetention))).notes).toMatch('deleted 0 objects')
+    expect((await prune(createdMs + 1)).notes).toMatch('deleted 3 objects (2.8 MB)')
+    expect((await raftmq(['backup', 'verify', store])).notes).toMatch(`chain ${chain}: intact`)
+    const latest = await startRestored(store)
+    expect(await readAll(latest, 'readers', '5')).toEqual(['4', '5'])
+    expect(await opened(new Admin({ namesrv: latest })).topicStats('T')).toMatchObject([{ minOffset: 4, maxOffset: 6 }])
+
+    for (const body of ['6', '7']) await send(body, 700_000)
+    const inGap = await moment()
+    await expireUntil(7)
+    const afterGap = await backUp(store)
+    expect(afterGap.notes).toMatch(`retention has deleted the entries that follow chain ${chain}`)
+    expect((await restore(store, { brokerName: 'broker-a' }, '--time', inGap)).error).toMatch(
+      /cover .*, and .*, but not/,
+    )
+    await prune(Date.now() + 1)
+    expect((await raftmq(['backup', 'list', store])).out.trim().split('\n').slice(1)).toEqual([
+      expect.stringContaining(afterGap.chain),
+    ])
+  },
+)
+
+async function expectRestorable(store: MemoryStore, { index }: ChainBackup): Promise<Chain[]> {
+  const [access, chains] = [{ store, passphrase: undefined }, await listChains(store)]
+  for (const chain of chains) expect(await verifyChain(access, chain)).toEqual([])
+  expect(await readPlan(access, planRestore(chains, 'a test'))(DISCARD, undefined)).toMatchObject({ index })
+  return chains
+}
+
+test('survives a failure at every request to the store, corrupt reads and concurrent runs', SLOW, async () => {
+  const { connection, send } = await source()
+  const group = await connection.brokerOf('broker-a')
+  for (let n = 0; n < 4; n++) await send(String(n), 10_000)
+  const run = (store: MemoryStore, more: Partial<ExtendChainDeps> = {}) =>
+    extendChain({
+      connection,
+      group,
+      store,
+      passphrase: undefined,
+      isIncremental: true,
+      logObjectBytes: 15_000,
+      ...more,
+    })
+  for (const fault of [{ fail: 'before' }, { fail: 'after' }, { corrupt: true }] as const) {
+    for (let request = 1; request <= 7; request++) {
+      const store = new MemoryStore(systemClock)
+      let count = 0
+      store.fault = () => (++count === request ? fault : undefined)
+      const hasFailed = await run(store).then(
+        () => false,
+        () => true,
+      )
+      store.fault = () => undefined
+      expect(hasFailed || 'corrupt' in fault).toBe(true)
+      // The third request reads the snapshot back.
+      if (request === 3) expect(store.objects.size).toBe('corrupt' in fault ? 0 : 1)
+      // An unfinished first backup claims no time.
+      if (hasFailed && request < 6) expect((await listChains(store)).flatMap(coverageOf)).toEqual([])
+      const [chain, ...others] = await expectRestorable(store, await run(store))
+      // Nothing was copied twice.
+      expect([others, chain?.objects.filter(isSnapshot).length]).toEqual([[], 1])
+      expect(chain?.objects.reduce((sum, { index, startIndex }) => sum + index - startIndex, 1)).toBe(
+        chain?.objects.at(-1)?.index,
+      )
+    }
+  }
+
+  const store = new MemoryStore(systemClock)
+  await run(store)
+  for (let n = 0; n < 6; n++) await send(String(n), 10_000)
+  await Promise.all([run(store), run(store, { logObjectBytes: 25_000 })])
+  await send('last')
+  expect(await expectRestorable(store, await run(store))).toHaveLength(1)
+})
+
+test('detects missing, modified, renamed and foreign objects', SLOW, async () => {
+  const { connection, send, backUp } = await source()
+  const store = temporaryDirectory()
+  for (const body of ['0', '1', '2']) await send(body).then(() => backUp(store))
+  const [snapshot = '', , middle = '', last = ''] = filesOf(store).toSorted(
+    (a, b) => Number(a.endsWith('.log')) - Number(b.endsWith('.log')),
+  )
+  const node = { brokerName: 'broker-a', storePathRootDir: temporaryDirectory() }
+  async function expectDamage(reason: string, restoreReason = reason): Promise<void> {
+    const { notes, error } = await raftmq(['backup', 'verify', store])
+    expect([notes, error]).toEqual([expect.stringContaining(reason), expect.stringContaining('1 chain failed')])
+    expect((await restore(store, node, '--time', new Date(lastMs).toISOString())).error).toMatch(restoreReason)
+    expect(readdirSync(node.storePathRootDir)).toEqual([])
+  }
+  const lastMs = Number(/(\d+)-[^/]*$/.exec(last)?.[1])
+  const bytes = readFileSync(middle)
+  writeFileSync(
+    middle,
+    bytes.map((byte, at) => (at === bytes.length - 50 ? byte ^ 1 : byte)),
+  )
+  await expectDamage('the log is corrupt')
+  writeFileSync(middle, readFileSync(last))
+  await expectDamage('it was renamed')
+  writeFileSync(middle, withOtherHistory(bytes))
+  await expectDamage('differs from that of the objects before it')
+  writeFileSync(middle, bytes)
+  expect((await restore(snapshot, node)).error).toMatch('only a part of a chain')
+  renameSync(middle, `${middle}.away`)
+  await expectDamage('are missing', 'but not')
+  expect((await backUp(store)).notes).toMatch(
+    /starting a new chain with a full backup: objects of chain \S+ are missing/,
+  )
+
+  // A chain that ends in entries which the group does not have, as after the loss of committed entries.
+  const end = filesOf(store).findLast((path) => path.endsWith('.log')) ?? ''
+  writeFileSync(end, withOtherHistory(readFileSync(end), 'crc'))
+  expect((await backUp(store)).notes).toMatch('the log of the group no longer continues chain')
+  writeFileSync(filesOf(store).findLast((path) => path.endsWith('.log')) ?? '', 'cut')
+  expect((await backUp(store)).notes).toMatch(/starting a new chain with a full backup: .* is not a valid backup/)
+  const open = { code: RaftmqCode.OPEN_BACKUP, header: { maxLogBytes: -1 } }
+  await expect(connection.leader(await connection.brokerOf('broker-a'), open)).rejects.toThrow('non-negative')
+})
+
+test(
+  'restores the survivors, purges and tiered messages of a time, and leaves the tier of the original intact',
+  SLOW,
+  async () => {
+    // The tier and the backups share one store.
+    const store = temporaryDirectory()
+    const properties = { ...SMALL_SEGMENTS, mappedFileSizeCommitLog: '65536', tierUrl: store }
+    const { namesrv, admin, producer, backUp } = await source({ properties })
+    const limits = { maxAgeMs: 86_400_000 }
+    for (const topic of ['Tiered', 'Purged']) await admin.createTopic({ topic, queues: 1, limits })
+    await admin.createTopic({ topic: 'Compacted', queues: 1, cleanupPolicy: 'COMPACTION' })
+    async function put(topic: string, ...bodies: string[]): Promise<void> {
+      for (const body of bodies) await producer.send({ topic, keys: body.slice(0, 1), body })
+    }
+    const { chain } = await backUp(store)
+    await put('Tiered', 'a1', 'b1')
+    await put('Purged', 'a1')
+    await admin.purgeTopic('Purged')
+    await put('Purged', 'b1')
+    await put('Compacted', 'a1', 'b1', 'a2')
+    await expireLog(namesrv, () => backUp(store))
+    await backUp(store)
+    await put('Compacted', 'c1')
+    const time = await moment()
+    await put('Compacted', 'b2')
+    await admin.compactTopic('Compacted')
+    await admin.purgeTopic('Purged')
+    await expireLog(namesrv, () => backUp(store))
+    expect(await backUp(store)).toMatchObject({ chain })
+
+    const restored = await startRestored(store, properties, '--time', time)
+    const copy = opened(new Admin({ namesrv: restored }))
+    expect(await copy.topicStats('Purged')).toMatchObject([{ minOffset: 1, maxOffset: 2 }])
+    expect(await read(restored, 'Tiered', 'b1')).toEqual(['a1', 'b1'])
+    expect(await read(restored, 'Compacted', 'c1')).toEqual(['a2', 'b1', 'c1'])
+    expect(await read(restored, 'Purged', 'b1')).toEqual(['b1'])
+
+    const objects = contentsOf(store)
+    expect(objects).not.toEqual({})
+    await copy.deleteTopic('Tiered')
+    await copy.deleteTopic('Purged')
+    await expireLog(restored, () => Promise.resolve())
+    expect(contentsOf(store)).toMatchObject(objects)
+    expect(await read(namesrv, 'Tiered', 'b1')).toEqual(['a1', 'b1'])
+    expect(await raftmq(['backup', 'verify', store])).toMatchObject({ error: undefined })
+  },
+)
+
+/** The tier's objects. */
+function contentsOf(store: string): Record<string, Buffer> {
+  const names = readdirSync(store, { recursive: true, encoding: 'utf8' })
+  return Object.fromEntries(
+    names.filter((name) => /\/[\da-f]{14}-[^.]*$/.test(name)).map((name) => [name, readFileSync(join(store, name))]),
+  )
+}
+
+/** Fills the current segment, calls `beforeDeletion`, and waits until retention has deleted the segment. */
+async function expireLog(namesrv: string, beforeDeletion: () => Promise<unknown>): Promise<void> {
+  const connection = opened(new AdminConnection({ namesrv }))
+  const admin = new Admin(connection)
+  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, sendTimeoutMs: 60_000 }))
+  await producer.start()
+  const { queueOffset } = await producer.send({ topic: 'T', body: 'filler'.padEnd(70_000) })
+  await producer.send({ topic: 'T', body: 'next segment' })
+  await beforeDeletion()
+  await vi.waitFor(async () => {
+    await connection.leader(await connection.brokerOf('broker-a'), { code: RequestCode.DELETE_EXPIRED_COMMITLOG })
+    expect((await admin.topicStats('T'))[0]?.minOffset).toBeGreaterThan(queueOffset)
+  }, PATIENT)
+}
+
+/** Changes a frame checksum in the header of an object, and keeps the object's own checksum valid. */
+function withOtherHistory(object: Buffer, field = 'startCrc'): Buffer {
+  const text = object.toString('latin1', 0, object.length - 32)
+  const changed = text.replace(new RegExp(`(?<="${field}":\\d*)\\d(?!\\d)`), (digit) => String(Number(digit) ^ 1))
+  const bytes = Buffer.from(changed, 'latin1')
+  return Buffer.concat([bytes, createHash('sha256').update(bytes).digest()])
+}
+
+test('two groups that are restored from encrypted backups to one time form a cluster', SLOW, async () => {
+  const s3 = hasS3() ? await startS3() : undefined
+  onTestFinished(async () => {
+    vi.unstubAllEnvs()
+    await s3?.stop()
+  })
+  for (const [name, value] of Object.entries({ ...s3?.env, RAFTMQ_BACKUP_PASSPHRASE: 'correct horse' }))
+    vi.stubEnv(name, value)
+  const store = s3?.url('cluster') ?? temporaryDirectory()
+  const { admin, send, backUp } = await source({ brokers: 2 })
+  await vi.waitFor(async () => expect(await admin.topicStats('T')).toHaveLength(2), PATIENT)
+  await backUp(store)
+  const before = ['a', 'b', 'c', 'd']
+  for (const body of before) await send(body, 3_000_000)
+  const stats = await admin.topicStats('T')
+  const time = await moment()
+  for (const body of ['e', 'f']) await send(body)
+  await admin.deleteTopic('T')
+  expect((await backUp(store)).backups).toMatchObject(
+    ['broker-a', 'broker-b'].map((broker) => ({ broker, isNewChain: false })),
+  )
+  expect(await raftmq(['backup', 'verify', store])).toMatchObject({ error: undefined })
+
+  const { namesrv, nodes } = await newGroup({})
+  const groups = ['broker-a', 'broker-b'].map((brokerName, at) => ({ ...alone(nodes[at] ?? {}), brokerName }))
+  for (const node of groups) expect(await restore(store, node, '--time', time)).toMatchObject({ error: undefined })
+  const brokers = await Promise.all(groups.map(startNode))
+  await vi.waitFor(() => expect(brokers.every(({ status }) => status.isReady)).toBe(true), PATIENT)
+  const restored = opened(new Admin({ namesrv }))
+  await vi.waitFor(async () => expect(await restored.topicStats('T')).toEqual(stats), PATIENT)
+  expect((await consume({ namesrv }, 'readers', (bodies) => bodies.length >= 4)).toSorted()).toEqual(before)
+  // The restored metadata group accepts changes only once it has heard from the other group.
+  await vi.waitFor(() => restored.createTopic({ topic: 'New', queues: 1 }), PATIENT)
+  await vi.waitFor(async () => expect(await restored.topicStats('New')).toHaveLength(2), PATIENT)
+
+  vi.stubEnv('RAFTMQ_BACKUP_PASSPHRASE', 'mistyped')
+  await expect(backUp(store, '--broker', 'broker-b')).rejects.toThrow(/passphrase is wrong.*omit --incremental once/)
+  vi.stubEnv('RAFTMQ_BACKUP_PASSPHRASE', undefined)
+  await expect(backUp(store)).rejects.toThrow(/broker-a was not backed up: .* is encrypted.*\nbroker-b was not/)
+  expect(JSON.parse((await raftmq(['backup', 'list', store, '--json'])).out)).toMatchObject([
+    { objects: 3 },
+    { objects: 3 },
+  ])
+})

@@ -1,0 +1,57 @@
+import { Duplex } from 'node:stream'
+import { setImmediate as turn } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { DelayedSocket } from '../../../../src/local-cluster/faults/delayed-socket.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
+
+function setup() {
+  const clock = new ManualClock()
+  const delays = { receiveMs: 10, sendMs: 30 }
+  const events: string[] = []
+  const wire = new Duplex({
+    read() {},
+    write(chunk: Buffer, _encoding, done) {
+      events.push(`sent ${chunk.toString()}`)
+      done()
+    },
+  })
+  const addresses = { remoteAddress: 'host', remotePort: 1, setNoDelay() {} }
+  const socket = new DelayedSocket(Object.assign(wire, addresses), clock, () => delays)
+  socket.on('data', (chunk: Buffer) => events.push(`received ${chunk.toString()}`))
+  socket.on('close', () => events.push('closed'))
+  const after = async (ms: number): Promise<string[]> => {
+    await turn()
+    clock.advance(ms)
+    await turn()
+    return events.splice(0)
+  }
+  return { wire, socket, delays, after }
+}
+
+test('delays each write separately, and keeps the order when the delay shrinks', async () => {
+  const { socket, delays, after } = setup()
+  socket.write('a')
+  expect(await after(5)).toEqual([])
+  socket.write('b')
+  expect(await after(25)).toEqual(['sent a'])
+  delays.sendMs = 0
+  socket.write('c')
+  expect(await after(5)).toEqual(['sent b', 'sent c'])
+})
+
+test('delivers a copy of the data in transit before it reports that the peer closed', async () => {
+  const { wire, after } = setup()
+  const reused = Buffer.from('a')
+  wire.emit('data', reused)
+  reused.fill('x')
+  wire.destroy()
+  expect(await after(9)).toEqual([])
+  expect(await after(1)).toEqual(['received a', 'closed'])
+})
+
+test('drops queued writes when it is destroyed', async () => {
+  const { socket, after } = setup()
+  socket.write('a')
+  socket.destroy()
+  expect(await after(100)).toEqual(['closed'])
+})

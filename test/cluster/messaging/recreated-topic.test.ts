@@ -1,0 +1,90 @@
+import { mkdtempSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
+import { startCluster } from '../../../src/index.ts'
+import { opened } from '../../support/open.ts'
+import { until } from '../../support/until.ts'
+import { leaderOf, nextLeader } from '../support/cluster-state.ts'
+
+test.each(['broadcast', 'cluster'] as const)(
+  'a %s consumer receives all messages of a topic that is deleted and recreated',
+  { timeout: 60_000 },
+  async (model) => {
+    const directory = mkdtempSync(join(tmpdir(), 'raftmq-recreated-'))
+    const cluster = await startCluster({ nodes: 1, properties: { slaveReadEnable: 'true' } })
+    const { namesrv } = cluster
+    const admin = new Admin({ namesrv })
+    const producer = new Producer({ namesrv, group: 'senders' })
+    const group = { namesrv, group: 'readers', model, from: 'first', offsetFile: join(directory, 'offsets') } as const
+    const consumer = new PushConsumer(group).subscribe('demo')
+    const bodies: string[] = []
+    const send = async (text: string): Promise<void> => {
+      await admin.createTopic({ topic: 'demo', queues: 1 })
+      for (let i = 0; i < 5; i++) await producer.send({ topic: 'demo', body: Buffer.from(`${text} ${i}`) })
+    }
+    await producer.start()
+    await send('old')
+    await consumer.run((message) => void bodies.push(message.body.toString()))
+    await until('the old messages', () => bodies.length === 5)
+    await admin.deleteTopic('demo')
+    await send('new')
+    await until('the new messages', () => bodies.includes('new 4'))
+    expect(bodies.slice(5)).toEqual([0, 1, 2, 3, 4].map((i) => `new ${i}`))
+    await consumer.close()
+    await producer.close()
+    admin.close()
+    await cluster.close()
+    await rm(directory, { recursive: true })
+  },
+)
+
+test('a consumer receives all messages of a recreated topic if the leader dies right after the deletion', {
+  timeout: 60_000,
+}, async () => {
+  const cluster = opened(await startCluster())
+  const { namesrv } = cluster
+  const admin = opened(new Admin({ namesrv }))
+  const producer = opened(new Producer({ namesrv, group: 'senders' }))
+  const send = async (text: string): Promise<void> => {
+    await admin.createTopic({ topic: 'demo', queues: 1 })
+    for (let i = 0; i < 5; i++) await producer.send({ topic: 'demo', body: Buffer.from(`${text} ${i}`) })
+  }
+  await producer.start()
+  await send('old')
+  const bodies: string[] = []
+  const group = { namesrv, group: 'readers', from: 'first', commitIntervalMs: 100 } as const
+  const consumer = opened(new PushConsumer(group).subscribe('demo'))
+  await consumer.run((message) => void bodies.push(message.body.toString()))
+  await until('the old messages are consumed', async () => {
+    const stats = await admin.groupStats('readers')
+    return stats.some(({ queue, consumerOffset }) => queue.topic === 'demo' && consumerOffset === 5)
+  })
+  const first = leaderOf(cluster)
+  await admin.deleteTopic('demo')
+  cluster.kill(first)
+  await nextLeader(cluster, first)
+  await send('new')
+  await until('the new messages', () => bodies.includes('new 4'))
+  expect(bodies.slice(5)).toEqual([0, 1, 2, 3, 4].map((i) => `new ${i}`))
+})
+
+test("a producer adapts immediately when its topic's queue count shrinks", { timeout: 60_000 }, async () => {
+  const cluster = opened(await startCluster({ nodes: 1 }))
+  const { namesrv } = cluster
+  const admin = opened(new Admin({ namesrv }))
+  const producer = opened(new Producer({ namesrv, group: 'senders' }))
+  await producer.start()
+  const queueIds: number[] = []
+  for (const queues of [4, 1]) {
+    await admin.createTopic({ topic: 'demo', queues })
+    for (let i = 0; i < 8; i++) {
+      const { queue } = await producer.send({ topic: 'demo', body: Buffer.from(`${i}`) })
+      queueIds.push(queue.queueId)
+    }
+  }
+  expect(new Set(queueIds.slice(0, 8))).toEqual(new Set([0, 1, 2, 3]))
+  expect(queueIds.slice(8)).toEqual(queueIds.slice(8).map(() => 0))
+})

@@ -1,0 +1,63 @@
+/** Broker groups in this process, on three loopback addresses that stand for three hosts. */
+import { join } from 'node:path'
+import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
+import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
+import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
+import { thisMachine } from '../../../src/process/machine.ts'
+import { startNamesrv } from '../../../src/process/start-namesrv.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { systemRandom } from '../../../src/lib/prng.ts'
+import { propertiesOf } from '../../../src/lib/properties.ts'
+import { startBroker } from '../../../src/server/main.ts'
+import type { RunningBroker } from '../../../src/server/running-broker.ts'
+import { opened } from '../../support/open.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { until } from '../../support/until.ts'
+
+export const HOSTS = ['127.0.0.2', '127.0.0.3', '127.0.0.4']
+/** Other systems configure only 127.0.0.1. */
+export const hasLoopbackRange = process.platform === 'linux'
+
+export interface HostedNode {
+  readonly id: string
+  readonly host: string
+  readonly address: string
+  readonly broker: RunningBroker
+}
+
+export async function openNamesrv(): Promise<string> {
+  return `127.0.0.1:${opened(await startNamesrv(localNamesrvOptions(temporaryDirectory(), 0), silentLog)).port}`
+}
+
+/** Resolves when the group has a registered leader. */
+export async function openGroup(
+  settings: Readonly<Record<string, string | number | boolean>>,
+): Promise<readonly HostedNode[]> {
+  const dir = temporaryDirectory()
+  const [listenPort = 0, peerPort] = await unusedPorts(2, systemRandom)
+  const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
+  const nodes = await Promise.all(
+    HOSTS.map(async (host, at) => {
+      const id = `n${at}`
+      const properties = {
+        brokerName: 'broker-a',
+        bindAddress: host,
+        listenPort,
+        vipChannel: false,
+        enableDLegerCommitLog: true,
+        dLegerSelfId: id,
+        dLegerPeers: HOSTS.map((peer, number) => `n${number}-${peer}:${peerPort}`).join(';'),
+        storePathRootDir: join(dir, id),
+        ...settings,
+      }
+      const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine())
+      return { id, host, address: `${host}:${listenPort}`, broker: opened(await startBroker(configuration, parts)) }
+    }),
+  )
+  await leaderAmong(nodes)
+  return nodes
+}
+
+export const leaderAmong = (nodes: readonly HostedNode[]): Promise<HostedNode> =>
+  until('a leader is ready', () => nodes.find(({ broker: { status } }) => status.role === 'leader' && status.isReady))
