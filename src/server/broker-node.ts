@@ -28,6 +28,7 @@ import { NamesrvRegistration } from './namesrv-registration.ts'
 import { NodeCore } from './node-core.ts'
 import { NodeNetwork } from './node-network.ts'
 import { type NodeServices, startServices } from './node-services.ts'
+import { FEATURE_LEVEL } from '../broker/foundation/metadata/feature-level.ts'
 import { archiveDamaged, openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
@@ -310,8 +311,9 @@ export class BrokerNode implements RunningBroker {
       fatal: (error) => this.#fatal(error),
     })
     this.#services = services
+    // A member that has not connected yet most likely has this release. Otherwise the order of startup would decide the level.
     const levelOf = (id: string): number =>
-      id === options.nodeId ? tables.featureLevel.supported : (network.peers.supportedLevelOf(id) ?? 1)
+      id === options.nodeId ? tables.featureLevel.supported : (network.peers.supportedLevelOf(id) ?? FEATURE_LEVEL)
     const { cluster } = services.provided
     const advertise = (): void => {
       this.#registration?.roleChanged()

@@ -18,7 +18,7 @@ export interface MetadataInitDeps {
   readonly tables: Pick<Tables, 'topics' | 'users' | 'featureLevel'>
   /** False while the users are a copy of another group's. */
   readonly definesUsers: () => boolean
-  /** The highest feature level that all members are known to support. */
+  /** The highest feature level that all connected members support. */
   readonly commonLevel: () => number
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>

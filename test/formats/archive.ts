@@ -26,6 +26,9 @@ export interface Contents {
   readonly peers: PeerFixtures
 }
 
+/** The SHA-256 of the archive of each released level, starting with level 1. */
+export const RELEASED_ARCHIVES = ['fecca20b7973a8425adf1d49a3d6f4401ab5d04fd767c8471625ff3761bd8236']
+
 const CONTENTS = 'contents.msgpack'
 
 export const archivePath = (level: number): string => `test/formats/level-${level}.tar.gz`

@@ -2,16 +2,18 @@
  * Every build must read what each feature level wrote. Never regenerate the fixtures of a released level to make these tests pass:
  * see "Frozen formats" in CONTRIBUTING.md.
  */
-import { rmSync, writeFileSync } from 'node:fs'
+import { createHash } from 'node:crypto'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Peers } from '../../src/broker/foundation/peers/peers.ts'
 import { systemClock } from '../../src/lib/clock.ts'
+import { checkout } from '../../testkit/paths.ts'
 import { restore } from '../cluster/support/restored-groups.ts'
 import { detachedTables } from '../support/tables.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { HOUR_MS, verify } from './application.ts'
-import { asStored, extractArchive, frozenLevels } from './archive.ts'
+import { archivePath, asStored, extractArchive, frozenLevels, RELEASED_ARCHIVES } from './archive.ts'
 import { uncoveredFormats } from './coverage.ts'
 import { replay } from './log.ts'
 import { PASSPHRASE, planNode, setWallClock, startNode } from './node.ts'
@@ -26,6 +28,11 @@ function open(level: number) {
   setWallClock(contents.stoppedMs + 3 * HOUR_MS)
   return { directory, ...contents }
 }
+
+test('the fixtures of released levels are unchanged', () => {
+  const archives = RELEASED_ARCHIVES.map((_, at) => readFileSync(join(checkout, archivePath(at + 1))))
+  expect(archives.map((bytes) => createHash('sha256').update(bytes).digest('hex'))).toEqual(RELEASED_ARCHIVES)
+})
 
 describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
   test('a node serves applications and peers from the data directory, without rebuilding any of it', async () => {

@@ -1,5 +1,4 @@
 /** `npm run fixtures`: writes the fixtures of this build's feature level. It is a test only to use the tests' helpers. */
-import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -17,11 +16,10 @@ import {
   frameKind,
   frameLength,
 } from '../../src/message/entry-frame.ts'
-import { checkout } from '../../testkit/paths.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, terminal } from '../support/terminal.ts'
 import { fill, fillTier } from './application.ts'
-import { archivePath, writeArchive } from './archive.ts'
+import { archivePath, RELEASED_ARCHIVES, writeArchive } from './archive.ts'
 import { replay } from './log.ts'
 import { PASSPHRASE, planNode, root, setWallClock, startNode } from './node.ts'
 import { writePeerFixtures } from './peers.ts'
@@ -31,13 +29,10 @@ import { scriptedLog } from './scripted-log.ts'
 const START_MS = Date.UTC(2020, 0, 1)
 const level = supportedLevelOf(features)
 
-const git = (...args: string[]): string => spawnSync('git', args, { cwd: checkout, encoding: 'utf8' }).stdout ?? ''
-
 test(`writes ${archivePath(level)}`, async () => {
-  const releases = git('tag', '--list', 'v*')
-    .split('\n')
-    .filter((tag) => tag !== '' && git('ls-tree', tag, archivePath(level)) !== '')
-  expect(releases, `level ${level} is released and frozen; raise FEATURE_LEVEL to change a format`).toEqual([])
+  expect(level, `level ${level} is released and frozen; raise FEATURE_LEVEL to change a format`).toBeGreaterThan(
+    RELEASED_ARCHIVES.length,
+  )
   const scripted = await replay(scriptedLog())
 
   setWallClock(START_MS)

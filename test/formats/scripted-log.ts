@@ -19,7 +19,7 @@ import { LITE_KEYS_TABLE, liteChanges, liteCommand } from '../../src/broker/exte
 import { subscriberId, subscriptionCommands } from '../../src/broker/extensions/lite/subscriptions.ts'
 import { encodeCommand } from '../../src/broker/foundation/metadata/command-codec.ts'
 import { offsetCommands } from '../../src/broker/foundation/metadata/consumer-offsets.ts'
-import { featureLevelCommand } from '../../src/broker/foundation/metadata/feature-level.ts'
+import { FEATURE_LEVEL, featureLevelCommand } from '../../src/broker/foundation/metadata/feature-level.ts'
 import { forbiddenCommands } from '../../src/broker/foundation/metadata/group-forbidden.ts'
 import { modeCommands } from '../../src/broker/foundation/metadata/group-mode.ts'
 import { logStartCommands } from '../../src/broker/foundation/metadata/log-start-table.ts'
@@ -181,7 +181,7 @@ const oneQueue = (name: string) => topicConfig(name, { readQueueNums: 1, writeQu
 const offsets = (queueOffset: number) => [{ topic: 'Gone', group: 'g', offsets: new Map([[0, queueOffset]]) }]
 
 function metadata(log: Log): void {
-  log.add(featureLevelCommand('initialize', 1), featureLevelCommand('finalize', 1))
+  log.add(featureLevelCommand('initialize', 1), featureLevelCommand('finalize', FEATURE_LEVEL))
   log.add(modeCommands.initialize({ flush: 'sync', replication: 'sync' }), modeCommands.set({ replication: 'async' }))
   log.add(
     lossCommands.early({ term: 1, maxBytes: 100 }),

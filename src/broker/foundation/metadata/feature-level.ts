@@ -14,8 +14,8 @@ import { brokerError } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { RowTable, unknownOperation } from './table-rows.ts'
 
-/** The highest level that this build supports, unless a feature declares a higher one. Raise it with any change of a format. */
-export const FEATURE_LEVEL = 1
+/** The highest level that this build supports, unless a feature declares a higher one. Raise it with the first change of a format after a release. */
+export const FEATURE_LEVEL = 2
 
 const TABLE = 'featureLevel'
 const KEY = 'level'

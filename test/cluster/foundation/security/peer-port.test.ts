@@ -17,6 +17,7 @@ import {
   PeerFrameKind,
   PeerFrameSplitter,
 } from '../../../../src/broker/foundation/peers/peer-wire.ts'
+import { FEATURE_LEVEL } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { type Cluster, startCluster } from '../../../../src/local-cluster/in-process-cluster.ts'
 import { thisMachine } from '../../../../src/process/machine.ts'
@@ -61,7 +62,7 @@ class Intruder {
       brokerName: 'broker-a',
       brokerClusterName: 'DefaultCluster',
       featureLevel: 1,
-      supportedLevel: 1,
+      supportedLevel: FEATURE_LEVEL,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
