@@ -45,7 +45,7 @@ export const nextLevelFeature = defineFeature({
     stamp: operation({
       request: noFields,
       result: isCount,
-      placement: 'leader',
+      runsOn: 'leader',
       isPublic: true,
       permissions: onCluster('Update'),
     }),

@@ -2,7 +2,7 @@
 import type { RequestContext } from '../../src/broker/foundation/api/context.ts'
 import { mqttOperations } from '../../src/broker/extensions/mqtt/operations.ts'
 import { NEVER } from '../../src/broker/extensions/mqtt/table.ts'
-import { placementOperations } from '../../src/broker/extensions/state-moves/operations.ts'
+import { stateMoveOperations } from '../../src/broker/extensions/state-moves/operations.ts'
 import { type BrokerLink, Updates } from '../../src/gateway/mqtt/broker-link.ts'
 import { MqttStats } from '../../src/gateway/mqtt/metrics.ts'
 import { OutgoingMessages } from '../../src/gateway/mqtt/outbox.ts'
@@ -131,7 +131,7 @@ export class SimulatedGateway {
 
   async #findHolder(): Promise<string> {
     const { host, operator } = this.#harness
-    const { brokerName } = await callOn(host, operator.randomMachine(), placementOperations.findHolder, {
+    const { brokerName } = await callOn(host, operator.randomMachine(), stateMoveOperations.findHolder, {
       name: 'mqtt',
     })
     if (brokerName === '') throw new Error('the group has not joined the cluster')

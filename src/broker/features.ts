@@ -35,7 +35,7 @@ import { type HealthDeps, healthFeature } from './management/health/feature.ts'
 import type { GroupServicesDeps } from './foundation/group/group-services.ts'
 import type { LeaderLocator } from './foundation/group/leader-locator.ts'
 import type { Members } from './foundation/group/members.ts'
-import { holderFeature } from './extensions/protocol-state/feature.ts'
+import { protocolStateFeature } from './extensions/protocol-state/feature.ts'
 import { jmsFeature } from './extensions/jms/feature.ts'
 import type { Ledger, LedgerDeps } from './foundation/limits/ledger.ts'
 import type { RegistryBudgets } from './foundation/limits/registries.ts'
@@ -51,7 +51,7 @@ import { mqttFeature } from './extensions/mqtt/feature.ts'
 import { ReplicatedState, type ReplicatedStateHooks } from './foundation/node/replicated-state.ts'
 import type { Peers } from './foundation/peers/peers.ts'
 import { outboxFeature } from './messaging/outbox/feature.ts'
-import { placementFeature } from './extensions/state-moves/feature.ts'
+import { stateMoveFeature } from './extensions/state-moves/feature.ts'
 import { popFeature } from './messaging/pop/feature.ts'
 import { produceFeature } from './messaging/produce/feature.ts'
 import { quotaFeature } from './foundation/quotas/feature.ts'
@@ -70,7 +70,7 @@ import { staticTopicFeature } from './extensions/static-topics/feature.ts'
 import { statsFeature } from './foundation/stats/feature.ts'
 import { transactionFeature } from './messaging/transaction/feature.ts'
 import { type UpgradeDeps, upgradeFeature } from './foundation/upgrade/feature.ts'
-import { retentionFeature } from './extensions/topic-limits/feature.ts'
+import { topicLimitFeature } from './extensions/topic-limits/feature.ts'
 import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
 
 /** Each feature may use the tables and services of those before it. */
@@ -85,7 +85,7 @@ export const features = [
   sessionFeature,
   deliveryFeature,
   scriptFilterFeature,
-  holderFeature,
+  protocolStateFeature,
   jmsFeature,
   consumeFeature,
   outboxFeature,
@@ -96,13 +96,13 @@ export const features = [
   deduplicationFeature,
   maintenanceFeature,
   compactionFeature,
-  retentionFeature,
+  topicLimitFeature,
   tierFeature,
   drainFeature,
   logicalQueueFeature,
   produceFeature,
   mqttFeature,
-  placementFeature,
+  stateMoveFeature,
   groupFeature,
   healthFeature,
   adminFeature,

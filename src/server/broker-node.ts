@@ -351,7 +351,7 @@ export class BrokerNode implements RunningBroker {
         core.replica.status().isSynced ||
         (leadership.view.leader === null && network.peers.rejections.some(({ reason }) => isNameMismatch(reason))),
       isWithdrawn: () => this.#isRemovedFromCluster,
-      fence: services.provided.fence,
+      drainGuard: services.provided.drainGuard,
       logId: () => core.replica.clusterId,
       topics: tables.topics,
       mappingOf: (topic) => tables.queueHomes.mappingOf(topic),

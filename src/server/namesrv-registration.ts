@@ -38,7 +38,7 @@ export interface RegistrationDeps {
   /** The group was removed from its cluster, so clients must not find it. */
   readonly isWithdrawn?: () => boolean
   /** While it is active, the topics that it covers are registered as read-only. */
-  readonly fence?: { readonly isActive: boolean; covers(topic: string): boolean }
+  readonly drainGuard?: { readonly isActive: boolean; covers(topic: string): boolean }
   readonly controlsAccess: boolean
   readonly logId: () => string | null
   readonly topics: {
@@ -208,8 +208,8 @@ export class NamesrvRegistration {
 
   /** 0 if the topics are registered with their own permissions, and otherwise a different number for each restriction. */
   #restriction(): number {
-    const { self, fence } = this.#deps
-    return READ_AND_WRITE - self.permission + (fence?.isActive === true ? READ_AND_WRITE + 1 : 0)
+    const { self, drainGuard } = this.#deps
+    return READ_AND_WRITE - self.permission + (drainGuard?.isActive === true ? READ_AND_WRITE + 1 : 0)
   }
 
   #run(): void {
@@ -436,12 +436,12 @@ export class NamesrvRegistration {
   }
 
   #request({ rows: topics, isComplete, page }: Page, version: DataVersion): Request {
-    const { self, leadership, fence } = this.#deps
+    const { self, leadership, drainGuard } = this.#deps
     const isLeader = leadership.isReady
     // Producers follow the routes, so apply `brokerPermission` to every topic (BrokerController.registerBrokerAll).
     // Entries are built as pairs because a topic may be named `__proto__`, which cannot be assigned.
     const rows = topics.map((topic) => {
-      const permission = fence?.covers(topic.topicName) === true ? self.permission & Perm.read : self.permission
+      const permission = drainGuard?.covers(topic.topicName) === true ? self.permission & Perm.read : self.permission
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const
     })

@@ -35,7 +35,7 @@ export interface BrokerClientDeps {
 }
 
 /** Where a connection sends the messages of a topic. */
-export interface Placement extends Omit<ResultOf<typeof jmsOperations.openDestination>, 'brokerName'> {
+export interface SendRoute extends Omit<ResultOf<typeof jmsOperations.openDestination>, 'brokerName'> {
   /** The groups that accept the topic, starting with the one in use. */
   readonly brokers: readonly [string, ...string[]]
   readonly untilMs: number
@@ -64,7 +64,7 @@ export const AMQP_REQUEST: ProtocolRequest = { name: 'AMQP', code: -1 }
 
 /** How long a request waits for a leader or for capacity. */
 const PATIENCE_MS = 30_000
-const PLACEMENT_MS = 30_000
+const SEND_ROUTE_MS = 30_000
 const RENEWALS_PER_LEASE = 8
 const RETRY_MS = 100
 
@@ -76,7 +76,7 @@ export class BrokerClient {
   readonly seed = randomInt(2 ** 30)
   readonly #deps: BrokerClientDeps
   readonly #leases = new Map<string, Promise<void>>()
-  readonly #placements = new LRUCache<string, Placement>({ maxSize: 256, sizeCalculation: () => 1 })
+  readonly #sendRoutes = new LRUCache<string, SendRoute>({ maxSize: 256, sizeCalculation: () => 1 })
   readonly #batches = new Map<string, SettlementBatch>()
   /** By topic, in the order of sending. */
   readonly #sending = new Map<string, Set<Sending>>()
@@ -153,24 +153,24 @@ export class BrokerClient {
     throw new AmqpError('not-allowed', `topic ${topic} is not ${permission === Perm.read ? 'readable' : 'writable'}`)
   }
 
-  cachedPlacement(topic: string): Placement | undefined {
-    const placement = this.#redirections.has(topic) ? undefined : this.#placements.get(topic)
-    return placement !== undefined && this.#deps.clock.monotonicMs() < placement.untilMs ? placement : undefined
+  cachedSendRoute(topic: string): SendRoute | undefined {
+    const sendRoute = this.#redirections.has(topic) ? undefined : this.#sendRoutes.get(topic)
+    return sendRoute !== undefined && this.#deps.clock.monotonicMs() < sendRoute.untilMs ? sendRoute : undefined
   }
 
   /** Creates the topic if necessary, and checks the permission to send to it. */
-  async place(topic: string): Promise<Placement> {
-    const placement = this.#redirections.has(topic) ? undefined : await this.#place(topic)
-    if (placement !== undefined && !this.#redirections.has(topic)) return placement
+  async place(topic: string): Promise<SendRoute> {
+    const sendRoute = this.#redirections.has(topic) ? undefined : await this.#place(topic)
+    if (sendRoute !== undefined && !this.#redirections.has(topic)) return sendRoute
     await this.#redirections.get(topic)
-    return this.cachedPlacement(topic) ?? this.place(topic)
+    return this.cachedSendRoute(topic) ?? this.place(topic)
   }
 
   /** Resolves when the message is as durable as after `SEND_OK`. If the group has begun to drain, it goes to another, in order. */
-  send(placement: Placement, request: SendRequest): Promise<void> {
+  send(sendRoute: SendRoute, request: SendRequest): Promise<void> {
     const sending: Sending = { request, outcome: deferred() }
     this.#sending.set(request.topic, (this.#sending.get(request.topic) ?? new Set<Sending>()).add(sending))
-    this.#attempt(placement, sending)
+    this.#attempt(sendRoute, sending)
     return sending.outcome.promise
   }
 
@@ -178,7 +178,7 @@ export class BrokerClient {
    * Commits a transaction in the group that has its acknowledgements, which are in `brokers`, or else where its sends are.
    * @throws `not-allowed` if the acknowledgements are in several groups.
    */
-  async commit(transaction: TransactionRequest, brokers: ReadonlySet<string>, placements: Map<string, Placement>) {
+  async commit(transaction: TransactionRequest, brokers: ReadonlySet<string>, sendRoutes: Map<string, SendRoute>) {
     const { cluster, clock } = this.#deps
     for (const startMs = clock.monotonicMs(); ; await sleep(clock, RETRY_MS)) {
       const names = new Set([...brokers].map((name) => (name === HOLDER ? cluster.holder('jms').brokerName : name)))
@@ -187,7 +187,7 @@ export class BrokerClient {
           'not-allowed',
           `a transaction must acknowledge messages of one broker group, not ${[...names].join(', ')}`,
         )
-      const routes = [...placements]
+      const routes = [...sendRoutes]
         .filter(([topic]) => !isTemporaryTopic(topic))
         .map(([topic, { brokers: brokerNames, writeQueueNums: queueCount }]) => ({ topic, brokerNames, queueCount }))
       const common = routes[0]?.brokerNames.find((name) =>
@@ -205,7 +205,7 @@ export class BrokerClient {
       } catch (error) {
         const isRefused = isDraining(error) || isMoving(error)
         if (!isRefused || !this.#isPatient(startMs)) throw error
-        if (isDraining(error)) for (const { topic } of routes) placements.set(topic, await this.#place(topic))
+        if (isDraining(error)) for (const { topic } of routes) sendRoutes.set(topic, await this.#place(topic))
       }
     }
   }
@@ -295,17 +295,17 @@ export class BrokerClient {
     return !this.#deps.session.closed && this.#deps.clock.monotonicMs() - sinceMs < PATIENCE_MS
   }
 
-  async #place(topic: string): Promise<Placement> {
+  async #place(topic: string): Promise<SendRoute> {
     const all = await this.brokersOf(topic, Perm.write)
     const broker = all[this.seed % all.length] ?? all[0]
     const opened = await this.request(broker, jmsOperations.openDestination, { topic, toSend: true })
     const brokers = [broker, ...all.filter((other) => other !== broker)] as const
-    const placement = { brokers, untilMs: this.#deps.clock.monotonicMs() + PLACEMENT_MS, ...opened }
-    this.#placements.set(topic, placement)
-    return placement
+    const sendRoute = { brokers, untilMs: this.#deps.clock.monotonicMs() + SEND_ROUTE_MS, ...opened }
+    this.#sendRoutes.set(topic, sendRoute)
+    return sendRoute
   }
 
-  #attempt({ brokers }: Placement, sending: Sending): void {
+  #attempt({ brokers }: SendRoute, sending: Sending): void {
     const home = homeOfSend(sending.request, brokers)
     if (home !== undefined) sending.request = { ...sending.request, queueId: 0 }
     const broker = home ?? brokers[0]
@@ -332,7 +332,7 @@ export class BrokerClient {
     if (all?.delete(sending) === true && all.size === 0) this.#sending.delete(topic)
     if (error === undefined) sending.outcome.resolve()
     else {
-      this.#placements.delete(topic)
+      this.#sendRoutes.delete(topic)
       sending.outcome.reject(error)
     }
   }
@@ -342,7 +342,7 @@ export class BrokerClient {
     const { clock } = this.#deps
     const pending = (): Sending[] => [...(this.#sending.get(topic) ?? [])]
     await Promise.all(pending().map(async ({ attempt }) => attempt))
-    let placed: Placement | Error = refusal
+    let placed: SendRoute | Error = refusal
     for (const startMs = clock.monotonicMs(); this.#isPatient(startMs); await sleep(clock, RETRY_MS)) {
       const next = await this.#place(topic).catch(toError)
       // The route may show the draining group as read-only before it shows the group that takes over.

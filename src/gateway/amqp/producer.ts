@@ -6,7 +6,7 @@ import { encodeProperties, PropertyName } from '../../message/properties.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { type Address, parseAddress } from './addresses.ts'
-import type { Placement } from './broker-client.ts'
+import type { SendRoute } from './broker-client.ts'
 import { integerOf } from './codec.ts'
 import { AmqpError } from './errors.ts'
 import type { Incoming, Sink } from './incoming-link.ts'
@@ -23,13 +23,13 @@ export function producer(peer: Peer, target: Address | undefined): Sink {
     description: `sends to ${target?.name ?? 'any address'}`,
     receive(message) {
       const address = target ?? addressOf(message.sections)
-      const placement = client.cachedPlacement(address.topic)
-      if (placement !== undefined) return store(message, address, placement)
+      const sendRoute = client.cachedSendRoute(address.topic)
+      if (sendRoute !== undefined) return store(message, address, sendRoute)
       return client.place(address.topic).then((placed) => store(message, address, placed))
     },
   }
 
-  function store(message: Incoming, { topic, domain }: Address, placement: Placement): void {
+  function store(message: Incoming, { topic, domain }: Address, sendRoute: SendRoute): void {
     const { sections, transactionId } = message
     const userId = sections.composite('properties')?.bytes(1)?.toString() ?? ''
     if (userId !== '' && peer.username !== '' && userId !== peer.username)
@@ -37,11 +37,11 @@ export function producer(peer: Peer, target: Address | undefined): Sink {
     const { body, properties, bornMs } = toStored(sections, peer.clock.nowMs())
     if (domain !== undefined) properties.set(JmsProperty.domain, domain)
     if (domain !== 'queue') properties.set(JmsProperty.origin, peer.origin)
-    if (placement.hasPriorities) properties.set(PropertyName.PRIORITY, String(priorityOf(properties)))
+    if (sendRoute.hasPriorities) properties.set(PropertyName.PRIORITY, String(priorityOf(properties)))
     const groupId = properties.get(JmsProperty.groupId)
     const request: SendRequest = {
       topic,
-      queueId: (groupId === undefined ? client.seed : javaHashCode(groupId) >>> 0) % (placement.writeQueueNums || 1),
+      queueId: (groupId === undefined ? client.seed : javaHashCode(groupId) >>> 0) % (sendRoute.writeQueueNums || 1),
       body,
       bornMs,
       properties: encodeProperties(properties).toString(),
@@ -50,8 +50,8 @@ export function producer(peer: Peer, target: Address | undefined): Sink {
       defaultTopicQueueNums: 1,
     }
     peer.counters.received++
-    if (transactionId === undefined) return message.complete(client.send(placement, request))
-    peer.transactions.send(transactionId, { request, placement }, message.bytes)
+    if (transactionId === undefined) return message.complete(client.send(sendRoute, request))
+    peer.transactions.send(transactionId, { request, sendRoute }, message.bytes)
     message.complete(undefined)
   }
 }

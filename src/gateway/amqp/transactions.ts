@@ -9,11 +9,11 @@ import { Composite, composite, innerOf } from './codec.ts'
 import { AmqpError, toAmqpError } from './errors.ts'
 import type { Sink } from './incoming-link.ts'
 import type { Enlistment, Peer } from './link.ts'
-import type { Placement } from './broker-client.ts'
+import type { SendRoute } from './broker-client.ts'
 
 interface Send {
   readonly request: SendRequest
-  readonly placement: Placement
+  readonly sendRoute: SendRoute
 }
 
 interface Transaction {
@@ -147,9 +147,9 @@ export class Transactions {
       sends: sends.map(({ request }) => request),
       settlements: enlistments.map(({ settlement }) => settlement),
     }
-    const placements = new Map(sends.map(({ request, placement }) => [request.topic, placement]))
+    const sendRoutes = new Map(sends.map(({ request, sendRoute }) => [request.topic, sendRoute]))
     try {
-      const { status } = await client.commit(transaction, new Set(enlistments.map(({ broker }) => broker)), placements)
+      const { status } = await client.commit(transaction, new Set(enlistments.map(({ broker }) => broker)), sendRoutes)
       if (status === 'stored') return undefined
       return new AmqpError('internal-error', 'the transaction is committed, but no slave confirmed it')
     } catch (error) {

@@ -41,7 +41,7 @@ import { Code, fromMs, type OfMessage, type Requests, type Time, toMs } from './
 import { changeInvisibility, release, type Renewals } from './renewals.ts'
 import { readCount } from './routes.ts'
 import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
-import type { Holders } from './holders.ts'
+import type { Recipients } from './recipients.ts'
 import { sumOf } from '../../broker/foundation/common/budgets.ts'
 import { brokersOf } from './metadata.ts'
 
@@ -49,7 +49,7 @@ interface ConsumeDeps extends HandlerDeps {
   readonly metadata: Metadata
   readonly clients: Clients
   readonly renewals: Renewals
-  readonly holders: Holders
+  readonly recipients: Recipients
 }
 
 type PopOnce = (waitMs: number) => Promise<{ readonly outcome: PopResult['outcome']; readonly popped: Popped[] }>
@@ -63,7 +63,7 @@ const NO_MESSAGES = { code: Code.MESSAGE_NOT_FOUND, message: 'no new message' }
 const NO_MATCHES = { code: Code.MESSAGE_NOT_FOUND, message: 'no match message' }
 
 export function consumeHandlers(deps: ConsumeDeps) {
-  const { metadata, renewals, holders, clock, options } = deps
+  const { metadata, renewals, recipients, clock, options } = deps
   let turn = 0
 
   return {
@@ -87,7 +87,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
       // The consumer may hold messages of any group of the topic from a gateway that has failed.
       const holder =
         ordered && client !== undefined
-          ? holders.add(context, client, brokersOf(await metadata.route(topic)))
+          ? recipients.add(context, client, brokersOf(await metadata.route(topic)))
           : undefined
       // A push consumer recovers a lost response by repeating its request, which must find the queue even if it has moved.
       // Otherwise the queue would stay blocked for as long as this gateway renews the delivery.
@@ -126,7 +126,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
         if (holder !== undefined && popped.length > 0) {
           const bytes = sumOf(popped, ({ stored }) => stored.size)
           const isSettled = (): boolean => renewed.length > 0 && !renewed.some((isRenewed) => isRenewed())
-          void holders.follow(context, homeOf(deps, brokerName, pop), holder, bytes, isSettled)
+          void recipients.follow(context, homeOf(deps, brokerName, pop), holder, bytes, isSettled)
         }
         for (const message of popped) {
           const { stored, handle, deliveries } = message

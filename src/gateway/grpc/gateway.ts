@@ -24,7 +24,7 @@ import { stalenessOf } from './signature-time.ts'
 import { StatusError, statusOf } from './status.ts'
 import { telemetryHandlers } from './telemetry.ts'
 import { type Call, type GrpcStatus, Transport } from './transport.ts'
-import { Holders } from './holders.ts'
+import { Recipients } from './recipients.ts'
 
 export interface GrpcGatewayDeps extends HandlerDeps {
   readonly host: string
@@ -48,7 +48,7 @@ export class GrpcGateway {
   readonly #deps: GrpcGatewayDeps
   readonly #clients: Clients
   readonly #renewals: Renewals
-  readonly #holders: Holders
+  readonly #recipients: Recipients
   readonly #handlers: MethodHandlers
   readonly #transport: Transport
   readonly #warnings: RateLimitedLogger
@@ -60,13 +60,13 @@ export class GrpcGateway {
     this.#warnings = new RateLimitedLogger(deps)
     this.#clients = new Clients(deps)
     this.#renewals = new Renewals(deps)
-    this.#holders = new Holders(deps)
+    this.#recipients = new Recipients(deps)
     const shared = {
       ...deps,
       metadata: new Metadata(deps),
       clients: this.#clients,
       renewals: this.#renewals,
-      holders: this.#holders,
+      recipients: this.#recipients,
     }
     this.#handlers = {
       ...routeHandlers(shared),
@@ -114,7 +114,7 @@ export class GrpcGateway {
   async close(graceMs = 0): Promise<void> {
     await this.#transport.close(graceMs)
     this.#renewals.close()
-    this.#holders.close()
+    this.#recipients.close()
     this.#clients.close()
   }
 

@@ -16,7 +16,7 @@ import {
   topicOf,
 } from './context.ts'
 import { checkLiteMode, LITE_MODEL, syncSubscription } from './lite.ts'
-import type { Holders } from './holders.ts'
+import type { Recipients } from './recipients.ts'
 import { brokersOf, type Metadata } from './metadata.ts'
 import { parseFilter } from './polls.ts'
 import { ClientType, fromMs, type Settings, toMs } from './protocol.ts'
@@ -34,9 +34,9 @@ const RETRY_DELAYS_MS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 54
 const ANNOUNCE_WAIT_MS = 500
 
 export function telemetryHandlers(
-  deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients; readonly holders: Holders },
+  deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients; readonly recipients: Recipients },
 ) {
-  const { metadata, clients, holders, clock, options } = deps
+  const { metadata, clients, recipients, clock, options } = deps
 
   return {
     async Telemetry({ status, settings, threadStackTrace: trace, verifyMessageResult: result }, context) {
@@ -88,7 +88,7 @@ export function telemetryHandlers(
   async function report(context: CallContext, client: Client, topics: readonly { topic: string }[]): Promise<void> {
     for (const { topic } of topics) {
       const route = await deps.cluster.route(topic).catch(() => undefined)
-      if (route !== undefined) holders.add(context, client, brokersOf(route))
+      if (route !== undefined) recipients.add(context, client, brokersOf(route))
     }
   }
 

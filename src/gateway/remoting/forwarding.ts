@@ -43,7 +43,7 @@ export const remotingRequest = operationOf('remotingRequest', {
     header: maybe(recordOf(maybe(either(isString, either(isNumber, isBoolean))))),
     body: maybe(either(bytes, arrayOf(bytes))),
   }),
-  placement: 'leader',
+  runsOn: 'leader',
   isInternal: true,
   permissions: noPermissions,
 })

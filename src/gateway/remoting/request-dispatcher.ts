@@ -108,7 +108,7 @@ export class RequestDispatcher {
   /** Forwards a call that failed with `BROKER_NOT_LEADER`. False: the caller must respond. */
   readonly recover = (error: unknown, call: Call): boolean => {
     if (errorCode(error) !== 'BROKER_NOT_LEADER' || call instanceof AttemptedCall) return false
-    if (!needsLeader(policyOf(call.code)?.placement) || this.#isClosed) return false
+    if (!needsLeader(policyOf(call.code)?.runsOn) || this.#isClosed) return false
     this.#forward(call, toError(error))
     return true
   }

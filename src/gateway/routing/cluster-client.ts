@@ -23,7 +23,7 @@ import { RemoteBroker } from './remote-broker.ts'
 import { RouteDirectory } from './route-directory.ts'
 import type { PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
 import { gatewayContext, HolderClient } from './holder-client.ts'
-import { placementOperations } from '../../broker/extensions/state-moves/operations.ts'
+import { stateMoveOperations } from '../../broker/extensions/state-moves/operations.ts'
 
 export interface ClusterClientDeps extends LinkDeps {
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
@@ -135,7 +135,7 @@ export class ClusterClient implements ClusterApi {
 
   whenAvailable<Result>(context: RequestContext, lookUp: () => Promise<Result>): Promise<Result> {
     return promised((callback) =>
-      this.#retrierOf('').run({ placement: 'node' }, context, undefined, callback, (_context, _request, done) => {
+      this.#retrierOf('').run({ runsOn: 'node' }, context, undefined, callback, (_context, _request, done) => {
         lookUp().then(
           (result) => done(undefined, result),
           (error: unknown) => fail(done, error),
@@ -167,7 +167,7 @@ export class ClusterClient implements ClusterApi {
   async groupStates(): ReturnType<ClusterApi['groupStates']> {
     const home = this.#home()
     if (typeof home !== 'string') throw home
-    return (await callAsync(this.broker(home), placementOperations.listGroupStates, gatewayContext(), {})).groups
+    return (await callAsync(this.broker(home), stateMoveOperations.listGroupStates, gatewayContext(), {})).groups
   }
 
   /** Why `holder` and `groupStates` have no group to ask, if they have none. */

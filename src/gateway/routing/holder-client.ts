@@ -3,7 +3,7 @@ import { type BrokerApi, callAsync } from '../../broker/foundation/api/broker-ap
 import { ForwardedSession, type RequestContext } from '../../broker/foundation/api/context.ts'
 import { brokerError } from '../../broker/foundation/common/errors.ts'
 import type { Retrier } from '../../broker/foundation/forwarding/retrier.ts'
-import { placementOperations } from '../../broker/extensions/state-moves/operations.ts'
+import { stateMoveOperations } from '../../broker/extensions/state-moves/operations.ts'
 import type { Holder, PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -126,7 +126,7 @@ export class HolderClient implements BrokerApi {
       this.#holder = holder
       if (holder.brokerName !== known?.brokerName) retrier.retry()
     }
-    callAsync(broker(brokerName), placementOperations.findHolder, this.#context, { name })
+    callAsync(broker(brokerName), stateMoveOperations.findHolder, this.#context, { name })
       .then(learn, () => undefined)
       .finally(() => this.#asked.delete(brokerName))
   }

@@ -168,7 +168,7 @@ export class RelayServer {
       if (isHeld && !session.polls.delete(call)) return
       const { connection } = call
       const isBackedUp = connection instanceof Connection && connection.outgoingBytes > BACKLOG_BYTES_MAX
-      if (isBackedUp && operation.placement === 'replica') return call.respond(BACKED_UP)
+      if (isBackedUp && operation.runsOn === 'replica') return call.respond(BACKED_UP)
       const connectionLimit = error === undefined ? this.#deps.connectionLimitOf(principal.username) : Infinity
       const reply = relayReply(error && afterDelivery(operation, error), result)
       call.respond(connectionLimit === Infinity ? reply : { header: { connectionLimit }, ...reply })

@@ -143,7 +143,7 @@ export class RemoteBroker implements BrokerApi {
       const message = `the request has ${frameBytes} bytes with its signed content; a proxy relays at most ${CALL_BYTES_MAX}`
       return done(brokerError('BROKER_MESSAGE_ILLEGAL', message))
     }
-    const { result, placement } = operation
+    const { result, runsOn } = operation
     connection.invokeCallback(frame, timeoutMs + RESPONSE_GRACE_MS, (error, response) => {
       if (response === undefined) {
         const wasSent = errorCode(error) !== 'REMOTING_TOO_MANY_REQUESTS'
@@ -152,7 +152,7 @@ export class RemoteBroker implements BrokerApi {
       const outcome = outcomeOf(result, response)
       if (outcome[0] === undefined)
         this.#deps.onConnectionLimit(principal.username, Number(response.fields.get('connectionLimit') ?? Infinity))
-      if (placement === 'session' && outcome[0] === undefined && !session.closed) {
+      if (runsOn === 'session' && outcome[0] === undefined && !session.closed) {
         const key = registrationKey(request)
         state.registrations.delete(key)
         state.registrations.set(

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
-import { retentionOperations } from '../../broker/extensions/topic-limits/operations.ts'
+import { topicLimitOperations } from '../../broker/extensions/topic-limits/operations.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
 import { setGroupMode } from '../../client/admin/group-modes.ts'
@@ -94,7 +94,7 @@ export const clusterHandlers = {
   },
 
   async getRetention({ broker }, { client: { connection } }) {
-    const { name, result } = retentionOperations.getRetentionReport
+    const { name, result } = topicLimitOperations.getRetentionReport
     const group = await connection.brokerOf(broker)
     const report = checkedResult(
       result,

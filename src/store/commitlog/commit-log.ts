@@ -158,10 +158,10 @@ export class CommitLog {
   /** Leader: encodes `draft` as entry `id`. The same buffer serves the disk write, the cache and replication. */
   append(id: EntryId, draft: EntryDraft): Appended {
     const length = entryLength(draft)
-    const placement = this.#nextPlacement(id, length)
+    const position = this.#nextPosition(id, length)
     let offsets: readonly number[] = []
-    this.#add(length, (frame) => (offsets = writeEntry(draft, frame, 0, length, placement)))
-    return { offsets, timestampMs: placement.timestampMs }
+    this.#add(length, (frame) => (offsets = writeEntry(draft, frame, 0, length, position)))
+    return { offsets, timestampMs: position.timestampMs }
   }
 
   /** Leader: appends the no-op entry of a new term (Raft §8). */
@@ -334,7 +334,7 @@ export class CommitLog {
     return this.#parts.repair.markLost(ranges, messages)
   }
 
-  #nextPlacement(id: EntryId, length: number): FramePosition {
+  #nextPosition(id: EntryId, length: number): FramePosition {
     const { outline, segments, clock, segmentBytes } = this.#parts
     const { end } = outline
     const nowMs = Math.floor(clock.nowMs())
@@ -351,8 +351,8 @@ export class CommitLog {
 
   #appendPlain(kind: FrameKind, id: EntryId, command: Uint8Array | undefined): void {
     const length = FRAME_HEADER_BYTES + (command?.length ?? 0)
-    const placement = this.#nextPlacement(id, length)
-    this.#add(length, (frame) => writePlainEntry(kind, command, frame, 0, placement))
+    const position = this.#nextPosition(id, length)
+    this.#add(length, (frame) => writePlainEntry(kind, command, frame, 0, position))
   }
 
   /** Appends the frame encoded by `write` to the cache, the outline, the active segment and the write queue. */

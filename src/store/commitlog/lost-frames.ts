@@ -53,7 +53,7 @@ export function lostFrames(
     const segmentCrc = context.segmentCrc(end)
     const crc = at === entries.length - 1 ? context.crc : segmentCrc
     const index = range.first + at
-    const placement = {
+    const position = {
       index,
       term: context.termAt(index) ?? 0,
       offset,
@@ -61,7 +61,7 @@ export function lostFrames(
       previousCrc,
       endsSegment: segmentCrc !== undefined,
     }
-    const frame = lostFrame({ position: placement, length: end - offset, messages: contents, crc })
+    const frame = lostFrame({ position, length: end - offset, messages: contents, crc })
     previousCrc = frameCrc(frame, 0)
     frames.push(frame)
   }

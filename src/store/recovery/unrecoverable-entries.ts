@@ -65,8 +65,8 @@ export class UnrecoverableEntries {
       const frame = Buffer.alloc(FRAME_HEADER_BYTES)
       // The last placeholder ends where the range does, so that the applied offset is correct.
       const offset = index === range.last ? range.end - frame.length : range.offset
-      const placement = { index, term: termAt(index) ?? 0, offset, timestampMs: 0, previousCrc: 0, endsSegment: false }
-      writePlainEntry(FrameKind.empty, undefined, frame, 0, placement)
+      const position = { index, term: termAt(index) ?? 0, offset, timestampMs: 0, previousCrc: 0, endsSegment: false }
+      writePlainEntry(FrameKind.empty, undefined, frame, 0, position)
       bytes.push(frame)
     }
     return { first, last: end, bytes }

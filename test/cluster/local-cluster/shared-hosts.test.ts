@@ -1,6 +1,6 @@
 /** The layout without a load balancer: several groups on the same three hosts. */
 import { expect, test } from 'vitest'
-import { betterPlacements, type GroupHosts } from '../../../src/broker/foundation/group/leader-balancer.ts'
+import { betterLeaders, type GroupHosts } from '../../../src/broker/foundation/group/leader-balancer.ts'
 import { Admin, Producer } from '../../../src/client/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { opened } from '../../support/open.ts'
@@ -16,7 +16,7 @@ test('leaders that all move at once reach an even spread from any placement, and
   for (let placement = 0; placement < 3 ** 6; placement++) {
     let leaders = Array.from(placement.toString(3).padStart(6, '0'), Number)
     const step = (): number[] =>
-      leaders.map((leader, group) => Number(betterPlacements(`g${group}`, tableOf(leaders))[0]?.slice(1) ?? leader))
+      leaders.map((leader, group) => Number(betterLeaders(`g${group}`, tableOf(leaders))[0]?.slice(1) ?? leader))
     for (let round = 0; round < 4; round++) leaders = step()
     expect(leaders.toSorted((a, b) => a - b)).toEqual([0, 0, 1, 1, 2, 2])
     expect(step()).toEqual(leaders)

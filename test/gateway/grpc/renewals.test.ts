@@ -8,9 +8,9 @@ import { recordLength, writeRecord } from '../../../src/message/record-writer.ts
 import { ManualClock } from '../../support/manual-clock.ts'
 import { opened } from '../../support/open.ts'
 import { standaloneBudgets } from '../../../src/broker/foundation/limits/registries.ts'
-import { Holders } from '../../../src/gateway/grpc/holders.ts'
+import { Recipients } from '../../../src/gateway/grpc/recipients.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
-import type { PopHolder } from '../../../src/broker/foundation/api/shapes.ts'
+import type { PopRecipient } from '../../../src/broker/foundation/api/shapes.ts'
 
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fakes have only what a receive uses
 const fake = (value: object): never => value as never
@@ -34,7 +34,7 @@ async function received({
 } = {}) {
   const clock = new ManualClock()
   const calls: string[] = []
-  let holder: PopHolder | undefined
+  let holder: PopRecipient | undefined
   /** The latest report. */
   const report: string[] = []
   const named = (id: string): string => (id === holder?.response ? 'response' : 'consumer')
@@ -42,7 +42,7 @@ async function received({
   const call = (
     { name }: { name: string },
     _context: unknown,
-    request: { invisibleMs?: number; waitMs?: number; holder?: PopHolder; alive?: string[]; received?: string[] },
+    request: { invisibleMs?: number; waitMs?: number; holder?: PopRecipient; alive?: string[]; received?: string[] },
     done: (...outcome: unknown[]) => void,
   ) => {
     if (request.alive !== undefined) {
@@ -74,10 +74,10 @@ async function received({
     group: () => ({ consumeEnable: true, consumeMessageOrderly: ordered, retryMaxTimes: 16, attributes: {} }),
     checkBroker: () => {},
   }
-  const holders = opened(new Holders(fake(deps)))
+  const recipients = opened(new Recipients(fake(deps)))
   const [client, arrival] = [{ closed: false }, deferred<boolean>()]
   const clients = { touch: () => client, find: () => ({ registration }) }
-  const handlers = consumeHandlers(fake({ ...deps, renewals, holders, metadata, clients }))
+  const handlers = consumeHandlers(fake({ ...deps, renewals, recipients, metadata, clients }))
   const rpc = { remainingMs: 30_000, headers: {}, onClose: () => {}, isReceived: () => arrival.promise }
   const context = fake({ call: rpc, clientId: 'own', principal: { username: '' }, deadlineMs: Infinity })
   const subscription = { topic: { name: 'T' }, group: { name: 'G' } }

@@ -11,7 +11,7 @@ export const compactionOperations = defineOperations({
   compactTopic: operation({
     request: shape({ topic: field.name, untilMs: maybe(isNumber) }),
     result: shape({ untilMs: isNumber, pendingQueues: isCount, messages: isCount, bytes: isCount }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Update'),
     audit: ({ topic }) => ['compaction requested', { topic }],

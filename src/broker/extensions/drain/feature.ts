@@ -1,6 +1,6 @@
-/** Draining a broker group: the fence, moving its scheduled messages, what remains, and its removal. */
+/** Draining a broker group: refusing its writes, moving its scheduled messages, what remains, and its removal. */
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import { Fence, type FenceDeps } from './fence.ts'
+import { DrainGuard, type DrainGuardDeps } from './guard.ts'
 import { groupHandlers, type GroupHandlersDeps } from './group-handlers.ts'
 import { MovedTimers, type MovedTimersDeps } from './moved-timers.ts'
 import { Mover, type MoverDeps } from './mover.ts'
@@ -11,20 +11,20 @@ import { DrainTable } from './table.ts'
 import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
 
 export type DrainDeps = Pick<BasicDeps, 'listen'> &
-  Omit<FenceDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'fence' | 'successors'>
+  Omit<DrainGuardDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'>
 
 export const drainFeature = defineFeature({
   featureLevel: 1,
   operations: drainOperations,
   tables: () => ({ drainTable: new DrainTable() }),
   services(deps: DrainDeps) {
-    const fence = new Fence(deps)
+    const drainGuard = new DrainGuard(deps)
     const successors = new Successors(deps)
-    deps.messageHomes.successorOf = (topic) => (fence.covers(topic) ? successors.of(topic) : undefined)
-    const mover = deps.listen(new Mover({ ...deps, fence, successors }))
+    deps.messageHomes.successorOf = (topic) => (drainGuard.covers(topic) ? successors.of(topic) : undefined)
+    const mover = deps.listen(new Mover({ ...deps, drainGuard, successors }))
     const arrivals = { count: 0 }
     deps.listen({ arrived: () => void arrivals.count++ })
-    return { fence, successors, mover, arrivals, movedTimers: new MovedTimers(deps) }
+    return { drainGuard, successors, mover, arrivals, movedTimers: new MovedTimers(deps) }
   },
   handlers: (deps: GroupHandlersDeps & StateHandlersDeps) => ({ ...groupHandlers(deps), ...stateHandlers(deps) }),
   remains: async (deps) => [
@@ -37,7 +37,7 @@ export const drainFeature = defineFeature({
       name: 'raftmq_draining',
       type: 'gauge',
       help: '1 while this broker group refuses new messages because it is draining or removed',
-      samples: ({ fence }) => [{ value: Number(fence.isActive) }],
+      samples: ({ drainGuard }) => [{ value: Number(drainGuard.isActive) }],
     },
     {
       name: 'raftmq_drain_moved_messages_total',

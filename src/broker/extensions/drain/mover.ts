@@ -22,14 +22,14 @@ import type { Pops } from '../../messaging/pop/pops.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
 import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
-import type { Fence } from './fence.ts'
+import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 import { drainCommands, type DrainTable } from './table.ts'
 
 export interface MoverDeps extends RetryTables {
   readonly cluster: Pick<Cluster, 'ownState' | 'isMetadataGroup' | 'moveMetadata'>
   readonly drainTable: DrainTable
-  readonly fence: Fence
+  readonly drainGuard: DrainGuard
   readonly successors: Successors
   readonly messageHomes: MessageHomes
   readonly outbox: Pick<Outbox, 'backlogOf'>
@@ -115,8 +115,8 @@ export class Mover {
 
   /** A removal that was interrupted leaves the group closed. */
   async #reopen(): Promise<void> {
-    const { drainTable, fence, proposals } = this.#deps
-    if (drainTable.isClosed && !fence.isActive) await proposals.command(drainCommands.open)
+    const { drainTable, drainGuard, proposals } = this.#deps
+    if (drainTable.isClosed && !drainGuard.isActive) await proposals.command(drainCommands.open)
   }
 
   async #moveMetadata(): Promise<void> {
@@ -161,9 +161,9 @@ export class Mover {
 
   /** The group that should hold a timer message until it is due. */
   #targetOf(message: RecordDraft, { topic, queueId }: Destination): string | undefined {
-    const { messageHomes, fence, successors } = this.#deps
+    const { messageHomes, drainGuard, successors } = this.#deps
     // The message follows its queue, and therefore waits until that has moved.
-    if (fence.movesItself(topic)) return messageHomes.homeOf({ ...message, topic, queueId })
+    if (drainGuard.movesItself(topic)) return messageHomes.homeOf({ ...message, topic, queueId })
     const target = successors.of(consumedTopicOf(message) ?? topic, queueId)
     // Consumers read the retry topic of their group wherever it appears.
     return target ?? (isRetryTopic(topic) ? successors.any() : undefined)

@@ -16,9 +16,9 @@ const plan = shape({
   /** The active groups that did not respond. */
   unreachable: arrayOf(isString),
 })
-const internal = { placement: 'leader', isInternal: true, permissions: noPermissions } as const
+const internal = { runsOn: 'leader', isInternal: true, permissions: noPermissions } as const
 const changing = {
-  placement: 'cluster',
+  runsOn: 'cluster',
   isPublic: true,
   needsAdminAccount: true,
   permissions: onCluster('Update'),
@@ -49,7 +49,7 @@ export const drainOperations = defineOperations({
   describeDrain: operation({
     request: noFields,
     result: shape({ state: isString, remains: Remainders, notes: arrayOf(isString) }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
@@ -57,7 +57,7 @@ export const drainOperations = defineOperations({
   planDrain: operation({
     request: noFields,
     result: plan,
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Get'),
   }),

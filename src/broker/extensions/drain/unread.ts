@@ -18,11 +18,11 @@ import { popRetryReaders, type RetryTables } from '../../messaging/consume/retry
 import type { DestinationsTable } from '../jms/destinations-table.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
-import type { Fence } from './fence.ts'
+import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 
 export interface UnreadDeps extends RetryTables {
-  readonly fence: Fence
+  readonly drainGuard: DrainGuard
   readonly successors: Successors
   readonly store: Pick<MessageStore, 'topics' | 'queueIds' | 'queueBounds'>
   readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
@@ -35,8 +35,8 @@ export interface UnreadDeps extends RetryTables {
 }
 
 /** Whether applications expect to read the messages of the topic from this group, unlike traces or the stored copies of replies. */
-export function holdsClientMessages({ fence, identity, options }: UnreadDeps, topic: string): boolean {
-  if (isSystemTopic(topic) || fence.movesItself(topic)) return false
+export function holdsClientMessages({ drainGuard, identity, options }: UnreadDeps, topic: string): boolean {
+  if (isSystemTopic(topic) || drainGuard.movesItself(topic)) return false
   return topic !== replyTopic(identity.clusterName) && topic !== options.msgTraceTopicName
 }
 

@@ -26,7 +26,7 @@ export const jmsOperations = defineOperations({
   openDestination: operation({
     request: shape({ topic: field.name, toSend: isBoolean, atHolder }),
     result: shape({ brokerName: isString, writeQueueNums: isInteger, hasPriorities: isBoolean }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ topic, ...request }) => onTopic(topic, request.toSend ? 'Pub' : 'Sub'),
   }),
   /**
@@ -36,15 +36,15 @@ export const jmsOperations = defineOperations({
   openLease: operation({
     request: LeaseRequest,
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     repeated: (request, waitedMs) => ({ ...request, waitedMs }),
     permissions: () => onSomeTopic('Pub', 'Sub'),
   }),
   /** Every operation on a lease that has ended fails with `BROKER_CONSUMER_OFFLINE`. */
-  renewLease: operation({ request: ofLease, result: none, placement: 'leader', ...byLease }),
-  closeLease: operation({ request: ofLease, result: none, placement: 'leader', ...byLease }),
-  createTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: onNamed('Sub') }),
-  deleteTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', ...byLease }),
+  renewLease: operation({ request: ofLease, result: none, runsOn: 'leader', ...byLease }),
+  closeLease: operation({ request: ofLease, result: none, runsOn: 'leader', ...byLease }),
+  createTemporary: operation({ request: ofTemporary, result: none, runsOn: 'leader', permissions: onNamed('Sub') }),
+  deleteTemporary: operation({ request: ofTemporary, result: none, runsOn: 'leader', ...byLease }),
   /** Adds a consumer to a subscription, which is created or replaced if necessary. Conflicts fail as in `openLease`. */
   openConsumer: operation({
     request: shape({
@@ -56,7 +56,7 @@ export const jmsOperations = defineOperations({
       sinceMs: maybe(isCount),
     }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     repeated: (request, waitedMs) => ({ ...request, waitedMs }),
     permissions: ({ definition }) => onTopic(definition.topic, 'Sub'),
   }),
@@ -64,20 +64,20 @@ export const jmsOperations = defineOperations({
   closeConsumer: operation({
     request: shape({ consumer: secretId, atHolder }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     ...byLease,
   }),
   /** The durable subscription of this name. It requires the permissions of `deleteSubscription`. */
   findSubscription: operation({
     request: shape({ name: SubscriptionDefinition.fields.name }),
     result: maybe(SubscriptionDefinition),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: () => onSomeTopic('Sub'),
   }),
   deleteSubscription: operation({
     request: shape({ name: SubscriptionDefinition.fields.name, topic: field.name }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Sub'),
     audit: (request) => ['durable subscription deleted', request],
   }),
@@ -85,14 +85,14 @@ export const jmsOperations = defineOperations({
   awaitDeliveries: operation({
     request: shape({ consumer: secretId, topic: field.name, received: isInteger, waitMs: isInteger }),
     result: isBoolean,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Sub'),
   }),
   /** Gives messages to a consumer until it settles them or closes. */
   takeDeliveries: operation({
     request: TakeRequest,
     result: Deliveries,
-    placement: 'leader',
+    runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: onNamed('Sub'),
   }),
@@ -100,7 +100,7 @@ export const jmsOperations = defineOperations({
   settleDeliveries: operation({
     request: shape({ settlements: arrayOf(Settlement, TRANSACTION_MESSAGES_MAX) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: () => onSomeTopic('Sub'),
   }),
   /** Reads a queue without consuming. Pass the returned `positions` to continue. */
@@ -112,14 +112,14 @@ export const jmsOperations = defineOperations({
       maxCount: TakeRequest.fields.maxCount,
     }),
     result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Sub'),
   }),
   /** Stores sends and settles deliveries in one log entry. Repeating it is harmless. */
   commitTransaction: operation({
     request: TransactionRequest,
     result: shape({ status: SendStatus }),
-    placement: 'leader',
+    runsOn: 'leader',
     storesMessages: true,
     permissions: ({ sends }) =>
       sends.length === 0 ? onSomeTopic('Pub', 'Sub') : [...new Set(sends.map(({ topic }) => topic))].flatMap(toSend),

@@ -5,7 +5,7 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
-import { type Keeper, PopHolders, type PopHoldersDeps } from '../../messaging/pop/holders.ts'
+import { type Keeper, PopRecipients, type PopRecipientsDeps } from '../../messaging/pop/recipients.ts'
 import { LiteClients, type LiteClientsDeps } from './clients.ts'
 import { LiteCursors } from './cursors.ts'
 import { Expiration, type ExpirationDeps } from './expiration.ts'
@@ -25,7 +25,7 @@ export interface LiteTableDeps extends TableDeps {
 }
 
 type LiteDeps = BasicDeps &
-  PopHoldersDeps & { readonly popHolders: Keeper[] } & Omit<
+  PopRecipientsDeps & { readonly popRecipients: Keeper[] } & Omit<
     LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps,
     'liteProposer' | 'liteProgress'
   >
@@ -57,12 +57,12 @@ export const liteFeature = defineFeature({
     })
     const deps = { ...given, liteProposer }
     const liteProgress = listen(new LiteProgress(deps))
-    const holders = new PopHolders(deps, {
+    const recipients = new PopRecipients(deps, {
       index: deps.liteKeys.holds,
       confirm: ({ holder }) => liteProposer.propose(liteChanges.confirm(holder)),
       release: async ({ holder }, nowMs) => (await liteProposer.propose(liteChanges.release(holder, nowMs))) === true,
     })
-    deps.popHolders.push(listen(holders))
+    deps.popRecipients.push(listen(recipients))
     return {
       liteProposer,
       liteProgress,

@@ -1,11 +1,11 @@
-/** An index of `LiteKeys`: the keys in flight by the id of their `PopHolder`, so that liveness costs nothing for each key. */
-import type { PopHolder } from '../../foundation/api/shapes.ts'
+/** An index of `LiteKeys`: the keys in flight by the id of their `PopRecipient`, so that liveness costs nothing for each key. */
+import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { idOf } from '../../messaging/pop/ordered-pops.ts'
 import type { KeyRow } from './keys.ts'
 
 /** The keys for which one id stands. */
 export interface Hold {
-  readonly holder: PopHolder
+  readonly holder: PopRecipient
   readonly rows: Set<KeyRow>
 }
 
@@ -37,7 +37,7 @@ export class Holds {
     this.onHeld()
   }
 
-  /** Call it before the row's flight or holder changes. */
+  /** Call it before the row's flight or recipient changes. */
   delete(row: KeyRow): void {
     const holder = row.flight?.holder
     if (holder === undefined) return

@@ -10,13 +10,13 @@
  * | --- | --- | --- |
  * | `open` | queues | creates the cursor of a wildcard group at its committed offsets |
  * | `scan` | generation, from, to, keys, first offsets, end offsets | moves the cursor, and adds or extends rows |
- * | `pop` | popTimeMs, invisibleMs, attemptId, isWildcard, list of `[key, from, end, …offsets]`, holder | puts messages in flight |
+ * | `pop` | popTimeMs, invisibleMs, attemptId, isWildcard, list of `[key, from, end, …offsets]`, recipient | puts messages in flight |
  * | `ack` | keys, offsets, popTimes | acknowledges messages |
  * | `bury` | key, offset, popTimeMs | acknowledges a message whose dead letter is in the same entry |
  * | `hide` | key, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal | changes when messages become visible |
- * | `repeat` | keys, popTimeMs, holder | hands messages to the response that repeats them; whether each key still has them |
- * | `confirm` | holder id | records that the holder has received its messages, in any topic and group |
- * | `release` | holder id, time | unblocks the keys for which that id stands, in any topic and group |
+ * | `repeat` | keys, popTimeMs, recipient | hands messages to the response that repeats them; whether each key still has them |
+ * | `confirm` | recipient id | records that the recipient has received its messages, in any topic and group |
+ * | `release` | recipient id, time | unblocks the keys for which that id stands, in any topic and group |
  * | `pass` | generation, queueId, from, to | advances the group's offset in the parent topic |
  * | `forget` | key, offset | deletes the offset in a key that has no messages, unless it has changed |
  * | `drop` | key | deletes a row, or without a key the cursor; unconsumed messages are delivered again |
@@ -28,8 +28,8 @@ import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { RowTable, TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
 import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
-import { decodeHolder, idOf } from '../../messaging/pop/ordered-pops.ts'
-import type { PopHolder } from '../../foundation/api/shapes.ts'
+import { decodeRecipient, idOf } from '../../messaging/pop/ordered-pops.ts'
+import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { Holds } from './holds.ts'
 import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
@@ -46,8 +46,8 @@ export interface Flight {
   /** Where the key continues once all are acknowledged. */
   readonly end: number
   /** As in an ordered pop (decision 49). */
-  holder: PopHolder | undefined
-  /** When the key was released because its holder was not reported. A sign of life of the consumer undoes that. */
+  holder: PopRecipient | undefined
+  /** When the key was released because its recipient was not reported. A sign of life of the consumer undoes that. */
   releasedMs: number | undefined
 }
 
@@ -259,12 +259,12 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
       case 'hide':
         return this.#hide(rowOf(args[0]), args)
       case 'repeat':
-        return listOf(args[0]).map((key) => this.#repeat(rowOf(key), args[1], decodeHolder(args[2])))
+        return listOf(args[0]).map((key) => this.#repeat(rowOf(key), args[1], decodeRecipient(args[2])))
       case 'confirm':
         return this.#confirm(this.#rowsHeldBy(String(args[0])))
       case 'release': {
         const rows = this.#rowsHeldBy(String(args[0])).filter(({ flight }) => flight?.releasedMs === undefined)
-        for (const row of rows) this.#setHolder(row, row.flight?.holder, Number(args[1]))
+        for (const row of rows) this.#setRecipient(row, row.flight?.holder, Number(args[1]))
         return rows.length > 0
       }
       case 'pass':
@@ -315,9 +315,9 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   /** Returns, for each key, the failed deliveries of its first message, or `REJECTED`. */
   #pop(
     binding: Binding,
-    [popTime, invisibleMs, attemptId, isWildcard, list, encodedHolder]: readonly unknown[],
+    [popTime, invisibleMs, attemptId, isWildcard, list, encodedRecipient]: readonly unknown[],
   ): number[] {
-    const holder = decodeHolder(encodedHolder)
+    const holder = decodeRecipient(encodedRecipient)
     const [prefix, popTimeMs, isOpen] = [prefixOf(binding), Number(popTime), this.#isOpen(binding)]
     return listOf(list).map((taken) => {
       const [key, from, end] = listOf(taken)
@@ -367,16 +367,16 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   #confirm(rows: readonly KeyRow[]): void {
-    for (const row of rows) this.#setHolder(row, { response: '', consumer: row.flight?.holder?.consumer ?? '' })
+    for (const row of rows) this.#setRecipient(row, { response: '', consumer: row.flight?.holder?.consumer ?? '' })
   }
 
-  #repeat(row: KeyRow | undefined, popTimeMs: unknown, holder: PopHolder | undefined): boolean {
+  #repeat(row: KeyRow | undefined, popTimeMs: unknown, holder: PopRecipient | undefined): boolean {
     if (row?.flight === undefined || row.flight.popTimeMs !== popTimeMs) return false
-    if (row.flight.holder !== undefined) this.#setHolder(row, holder)
+    if (row.flight.holder !== undefined) this.#setRecipient(row, holder)
     return true
   }
 
-  #setHolder(row: KeyRow, holder: PopHolder | undefined, releasedMs?: number): void {
+  #setRecipient(row: KeyRow, holder: PopRecipient | undefined, releasedMs?: number): void {
     if (row.flight === undefined) return
     this.holds.delete(row)
     row.flight.holder = holder
@@ -417,7 +417,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     }
     // The consumer has chosen when the message reappears, which must hold even if it disconnects.
     if (isRenewal === true) this.#touch(row)
-    else this.#setHolder(row, undefined)
+    else this.#setRecipient(row, undefined)
     return true
   }
 
@@ -493,7 +493,7 @@ export const liteChanges = {
       readonly invisibleMs: number
       readonly attemptId: string
       readonly isWildcard: boolean
-      readonly holder?: PopHolder | undefined
+      readonly holder?: PopRecipient | undefined
     },
     taken: readonly Taken[],
   ): LiteChange => [
@@ -507,7 +507,7 @@ export const liteChanges = {
     taken.map(({ key, from, end, offsets }) => [key, from, end, ...offsets]),
     ...(pop.holder === undefined ? [] : [[pop.holder.response, pop.holder.consumer]]),
   ],
-  repeat: ({ topic, group }: Binding, keys: readonly string[], popTimeMs: number, holder: PopHolder): LiteChange => [
+  repeat: ({ topic, group }: Binding, keys: readonly string[], popTimeMs: number, holder: PopRecipient): LiteChange => [
     'repeat',
     topic,
     group,
@@ -515,8 +515,8 @@ export const liteChanges = {
     popTimeMs,
     [holder.response, holder.consumer],
   ],
-  confirm: (holder: PopHolder): LiteChange => ['confirm', '', '', idOf(holder)],
-  release: (holder: PopHolder, nowMs: number): LiteChange => ['release', '', '', idOf(holder), nowMs],
+  confirm: (holder: PopRecipient): LiteChange => ['confirm', '', '', idOf(holder)],
+  release: (holder: PopRecipient, nowMs: number): LiteChange => ['release', '', '', idOf(holder), nowMs],
   ack: ({ topic, group }: Binding, acks: readonly LiteReceipt[]): LiteChange => [
     'ack',
     topic,
@@ -597,7 +597,7 @@ function decode(value: unknown, id: string): KeyRow {
           visibleMs: [...numbersOf(visibleMs)],
           uncounted,
           end: flightEnd,
-          holder: decodeHolder(holder),
+          holder: decodeRecipient(holder),
           releasedMs: Number(releasedMs) || undefined,
         }
   return { topic, group, id, next, end, failures, flight }

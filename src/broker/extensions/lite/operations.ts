@@ -16,7 +16,7 @@ import {
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
 import { onCluster, onGroup, onSubscription, onTopic, toConsume } from '../../foundation/api/permissions.ts'
-import { bytes, int32, noFields, none, ofTopic, pairs, PopHolder, strings } from '../../foundation/api/shapes.ts'
+import { bytes, int32, noFields, none, ofTopic, pairs, PopRecipient, strings } from '../../foundation/api/shapes.ts'
 
 const groupFields = { topic: field.name, group: field.name }
 const clientFields = { ...groupFields, clientId: field.clientId }
@@ -73,7 +73,7 @@ export const liteOperations = defineOperations({
       start: maybe(LiteStart),
     }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: toConsume,
   }),
@@ -96,10 +96,10 @@ export const liteOperations = defineOperations({
       waitMs: maybe(isInteger),
       /** Identifies retries of one pop, which return the same messages. */
       attemptId: maybe(field.shortText),
-      holder: maybe(PopHolder),
+      holder: maybe(PopRecipient),
     }),
     result: LitePopResult,
-    placement: 'leader',
+    runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: toConsume,
   }),
@@ -107,7 +107,7 @@ export const liteOperations = defineOperations({
   ackLite: operation({
     request: shape({ ...groupFields, acks: arrayOf(shape(receiptFields), 1_024) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: toConsume,
   }),
@@ -128,7 +128,7 @@ export const liteOperations = defineOperations({
       isRenewal: maybe(isBoolean),
     }),
     result: shape({ /** Counted from `popTimeMs`. */ invisibleMs: isInteger, isInFlight: isBoolean }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: toConsume,
   }),
@@ -136,7 +136,7 @@ export const liteOperations = defineOperations({
   deadLetterLite: operation({
     request: shape({ ...groupFields, ...receiptFields }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: toConsume,
   }),
@@ -155,7 +155,7 @@ export const liteOperations = defineOperations({
       /** Each parent topic with the groups that are bound to it. */
       groups: pairs(isString, strings),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
@@ -168,7 +168,7 @@ export const liteOperations = defineOperations({
       brokerLiteTopicCount: isInteger,
       groups: strings,
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: ({ topic }) => onTopic(topic, 'Get'),
   }),
@@ -181,7 +181,7 @@ export const liteOperations = defineOperations({
       lastStoredMs: isNumber,
       subscribers: arrayOf(shape({ group: isString, clientId: isString })),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: ({ topic }) => onTopic(topic, 'Get'),
   }),
@@ -189,7 +189,7 @@ export const liteOperations = defineOperations({
   getLiteClientInfo: operation({
     request: shape({ ...clientFields, maxCount: maybe(int32) }),
     result: shape({ liteTopicCount: isInteger, liteTopics: strings, lastAccessMs: isNumber }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: (request) => onSubscription(request, 'Get'),
   }),
@@ -208,7 +208,7 @@ export const liteOperations = defineOperations({
       /** With `liteTopic`. `lastConsumedMs` is when the last consumed message was stored, or 0. */
       offsets: maybe(shape({ brokerOffset: isInteger, consumerOffset: isInteger, lastConsumedMs: isNumber })),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: ({ group }) => onGroup(group, 'Get'),
   }),
@@ -216,7 +216,7 @@ export const liteOperations = defineOperations({
   triggerLiteDispatch: operation({
     request: shape({ group: field.name }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: ({ group }) => onGroup(group, 'Sub', 'Update'),
   }),

@@ -6,7 +6,7 @@ import { errorCode, toError } from '../../../lib/errors.ts'
 import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { decodeRecord, recordQueueOffset, splitRecords } from '../../../message/record.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { PopHolder } from '../../foundation/api/shapes.ts'
+import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
@@ -61,7 +61,7 @@ export interface Selection {
   readonly invisibleMs: number
   /** Empty if there is none. */
   readonly attemptId: string
-  readonly holder: PopHolder | undefined
+  readonly holder: PopRecipient | undefined
   readonly retryMaxTimes: number
 }
 
@@ -174,10 +174,10 @@ export class LitePops implements Lifecycle {
 
   /**
    * The messages of an earlier pop with this attempt id that are still in flight; undefined if there was none. Such an attempt gets no
-   * others: a poll that went through a failed gateway can outlive its retry, and nobody would receive them. A `holder`
+   * others: a poll that went through a failed gateway can outlive its retry, and nobody would receive them. A `recipient`
    * takes the messages over, even if they were released.
    */
-  repeat(binding: Binding, attemptId: string, holder?: PopHolder): Promise<Popped> | undefined {
+  repeat(binding: Binding, attemptId: string, holder?: PopRecipient): Promise<Popped> | undefined {
     const ids = attemptId === '' ? undefined : this.#attempts.get(`${binding.group} ${attemptId}`)
     return ids && this.#repeat(binding, attemptId, ids, holder)
   }
@@ -313,7 +313,7 @@ export class LitePops implements Lifecycle {
     return { messages, next: Math.min(end, Math.max(queueOffset, read.nextQueueOffset)) }
   }
 
-  async #repeat(binding: Binding, attemptId: string, ids: readonly string[], holder?: PopHolder): Promise<Popped> {
+  async #repeat(binding: Binding, attemptId: string, ids: readonly string[], holder?: PopRecipient): Promise<Popped> {
     const { topic } = binding
     const { liteKeys, liteProposer, leadership, clock } = this.#deps
     await leadership.readBarrier()

@@ -7,7 +7,7 @@ import { onCluster } from '../../foundation/api/permissions.ts'
 import { noFields, none } from '../../foundation/api/shapes.ts'
 import { MirrorDefinition, QueueRows } from './tables.ts'
 
-const toRead = { placement: 'leader', isPublic: true, permissions: onCluster('Get') } as const
+const toRead = { runsOn: 'leader', isPublic: true, permissions: onCluster('Get') } as const
 /** A mirror writes any topic, and a fence closes and reads any. */
 const toChange = { ...toRead, permissions: onCluster('Update'), needsAdminAccount: true } as const
 const named = { name: isMirrorName }

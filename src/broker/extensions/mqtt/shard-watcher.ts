@@ -12,7 +12,7 @@ import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import type { Shard } from '../protocol-state/shapes.ts'
-import { holderOperations } from '../protocol-state/operations.ts'
+import { protocolStateOperations } from '../protocol-state/operations.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
 import { mqttOperations } from './operations.ts'
@@ -278,7 +278,7 @@ class WatchedShard implements ShardQueue {
   }
 
   #change(state: 'closing' | 'consumed'): Promise<unknown> {
-    return this.#deps.cluster.call(holderOperations.reportShard, { id: this.#id, state })
+    return this.#deps.cluster.call(protocolStateOperations.reportShard, { id: this.#id, state })
   }
 
   #failed(error: unknown): void {

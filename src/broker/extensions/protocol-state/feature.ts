@@ -1,14 +1,14 @@
 /** Which group holds the MQTT and JMS state of a cluster. The feature `placement` changes that. */
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { Holdings, type HoldingsDeps } from './holdings.ts'
-import { holderOperations } from './operations.ts'
+import { protocolStateOperations } from './operations.ts'
 import { placementCommands, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
 
-export const holderFeature = defineFeature({
+export const protocolStateFeature = defineFeature({
   featureLevel: 1,
-  operations: holderOperations,
+  operations: protocolStateOperations,
   tables: (deps: HoldingsDeps) => ({ placementTable: new PlacementTable(), holdings: new Holdings(deps) }),
   services: (deps: PlacementsDeps) => ({ placements: new Placements(deps) }),
   handlers: ({ proposals }) => ({

@@ -4,12 +4,12 @@ import { defineOperations, operation } from '../../foundation/api/operation.ts'
 import { noPermissions } from '../../foundation/api/permissions.ts'
 import { none } from '../../foundation/api/shapes.ts'
 
-export const holderOperations = defineOperations({
+export const protocolStateOperations = defineOperations({
   /** Moves a shard to a later state. */
   reportShard: operation({
     request: shape({ id: isCount, state: literal('closing', 'consumed', 'deleted') }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     isInternal: true,
     permissions: noPermissions,
   }),

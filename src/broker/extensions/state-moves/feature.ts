@@ -6,12 +6,12 @@ import { QueueCopier, type QueueCopierDeps } from '../../foundation/replication/
 import { type Holdings, trusted } from '../protocol-state/holdings.ts'
 import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover, type MoverDeps } from './mover.ts'
-import { placementOperations } from './operations.ts'
+import { stateMoveOperations } from './operations.ts'
 import { placementCommands } from '../protocol-state/placement-table.ts'
 import { QueueState, type QueueStateDeps } from '../static-topics/queue-state.ts'
 import { PLACEMENT_NAMES, SHARD_ID_MAX, SHARDS_MAX } from '../protocol-state/shapes.ts'
 
-export type PlacementFeatureDeps = Pick<BasicDeps, 'listen'> &
+export type StateMoveDeps = Pick<BasicDeps, 'listen'> &
   Omit<MoverDeps, 'queueState'> &
   MoveTargetDeps &
   QueueCopierDeps &
@@ -28,23 +28,23 @@ function requireActive(brokerGroups: Pick<BrokerGroups, 'get'>, brokerName: stri
   throw illegal(`${brokerName} ${reason}; choose an active group`)
 }
 
-export const placementFeature = defineFeature({
+export const stateMoveFeature = defineFeature({
   featureLevel: 1,
-  operations: placementOperations,
+  operations: stateMoveOperations,
   tables(deps: QueueStateDeps & { readonly holdings: Holdings }) {
     const queueState = new QueueState(deps)
     deps.holdings.importQueueRow = (topic, row, at) => queueState.add({ topic, queueId: 0 }, [trusted(row)], at)
     return {}
   },
-  services(deps: PlacementFeatureDeps) {
+  services(deps: StateMoveDeps) {
     const copier = new QueueCopier(deps)
     return {
-      placementMover: deps.listen(new Mover({ ...deps, queueState: new QueueState(deps) }, copier)),
-      placementTarget: moveTargetHandlers(deps, copier),
+      stateMover: deps.listen(new Mover({ ...deps, queueState: new QueueState(deps) }, copier)),
+      stateMoveTarget: moveTargetHandlers(deps, copier),
     }
   },
-  handlers: ({ placements, placementMover, placementTarget, brokerGroups, proposals, otherGroups }) => ({
-    ...placementTarget,
+  handlers: ({ placements, stateMover, stateMoveTarget, brokerGroups, proposals, otherGroups }) => ({
+    ...stateMoveTarget,
     async place({ name, brokerName }) {
       requireActive(brokerGroups, brokerName)
       await Promise.all(
@@ -64,7 +64,7 @@ export const placementFeature = defineFeature({
         if (name === listed.target) throw illegal(`the MQTT state is moving to ${name}; wait until it has arrived`)
         if (shards.some(({ brokerName }) => brokerName === name))
           throw illegal(`the earlier shard in ${name} is still closing; see raftmq cluster drain ${name} --status`)
-        await otherGroups.call(name, placementOperations.checkShardGroup, {})
+        await otherGroups.call(name, stateMoveOperations.checkShardGroup, {})
       }
       const closed = shards.filter(({ brokerName }) => !brokerNames.includes(brokerName))
       const commands = [
@@ -84,7 +84,7 @@ export const placementFeature = defineFeature({
         name,
         ...placements.listed(name),
         state: placements.holdingOf(name).state,
-        problem: placementMover.problemOf(name),
+        problem: stateMover.problemOf(name),
       })),
     }),
     findHolder: ({ name }) => placements.holderOf(name),
@@ -93,9 +93,9 @@ export const placementFeature = defineFeature({
       await proposals.command(placementCommands.report(name, holder))
     },
   }),
-  remains: ({ placements, placementMover }) =>
+  remains: ({ placements, stateMover }) =>
     PLACEMENT_NAMES.map((name) => {
-      const problem = placementMover.problemOf(name)
+      const problem = stateMover.problemOf(name)
       return {
         kind: 'placements',
         name,

@@ -10,7 +10,7 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { restartQueueCommand } from '../../foundation/replication/queue-restarts.ts'
 import { holdingCommand, type Holdings, HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
-import type { PlacementHandlers } from './operations.ts'
+import type { StateMoveHandlers } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from '../protocol-state/shapes.ts'
 import type { PlacementTable } from '../protocol-state/placement-table.ts'
@@ -91,7 +91,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
       if (own?.epoch !== move.epoch || own.state !== 'receiving') return
       await change(move.name, 'held', move.epoch)
     },
-  } satisfies Partial<PlacementHandlers>
+  } satisfies Partial<StateMoveHandlers>
 
   async function startReceiving({ name, epoch }: Move): Promise<void> {
     await leadership.readBarrier()

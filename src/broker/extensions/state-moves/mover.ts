@@ -15,14 +15,14 @@ import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import { holderOperations } from '../protocol-state/operations.ts'
+import { protocolStateOperations } from '../protocol-state/operations.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { type Holding, holdingCommand, HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
-import { placementOperations } from './operations.ts'
+import { stateMoveOperations } from './operations.ts'
 import { PLACEMENT_TABLE, placementCommands, type PlacementTable } from '../protocol-state/placement-table.ts'
 import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
 import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
@@ -188,7 +188,7 @@ export class Mover implements Lifecycle {
     if (state === 'held') {
       if (epoch > row.epoch)
         return cluster
-          .call(placementOperations.reportHolder, { name, brokerName, epoch, origin })
+          .call(stateMoveOperations.reportHolder, { name, brokerName, epoch, origin })
           .then(() => this.#untilListed(name, epoch))
       return row.target === brokerName ? undefined : change({ state: 'copying', epoch: epoch + 1, target: row.target })
     }
@@ -199,7 +199,7 @@ export class Mover implements Lifecycle {
         return change({ state: 'held', epoch: epoch + 1, target: brokerName })
       if (progress.completedEpoch === epoch) return undefined
       return otherGroups
-        .call(target, placementOperations.completePlacementMove, { name, epoch })
+        .call(target, stateMoveOperations.completePlacementMove, { name, epoch })
         .then(() => (progress.completedEpoch = epoch))
     }
 
@@ -235,7 +235,7 @@ export class Mover implements Lifecycle {
     if (shard.state !== 'consumed')
       return holdings.get('mqtt') && proposals.command(holdings.commandToChange('mqtt', undefined))
     if (placements.topicsOf('mqtt').length > 0) return this.#change('mqtt', { ...holding, state: 'discarding' })
-    return cluster.call(holderOperations.reportShard, { id: shard.id, state: 'deleted' }).then(() => {
+    return cluster.call(protocolStateOperations.reportShard, { id: shard.id, state: 'deleted' }).then(() => {
       if (placements.ownShard?.id === shard.id) throw busy('the cluster-wide metadata has not arrived yet')
       return undefined
     })

@@ -12,12 +12,12 @@ const internal = { isInternal: true, permissions: noPermissions } as const
 /** The target refuses the steps of any but the current move and attempt with `BROKER_ILLEGAL_OPERATION`. */
 const move = { name: PlacementName, epoch: isCount, attempt: Attempt }
 
-export const placementOperations = defineOperations({
+export const stateMoveOperations = defineOperations({
   /** Names the group that should hold a placement. The leaders then move it. */
   place: operation({
     request: shape({ name: PlacementName, brokerName: field.name }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     isPublic: true,
     needsAdminAccount: true,
     permissions: onCluster('Update'),
@@ -28,38 +28,38 @@ export const placementOperations = defineOperations({
   spreadMqtt: operation({
     request: shape({ brokerNames: arrayOf(field.name, SHARDS_MAX + 1) }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     isPublic: true,
     needsAdminAccount: true,
     permissions: onCluster('Update'),
     audit: ({ brokerNames }) => ['MQTT shards changed', { brokerNames }],
   }),
   /** Fails with `BROKER_ILLEGAL_OPERATION` if this group cannot become a shard. */
-  checkShardGroup: operation({ request: shape({}), result: none, placement: 'leader', ...internal }),
+  checkShardGroup: operation({ request: shape({}), result: none, runsOn: 'leader', ...internal }),
   listPlacements: operation({
     request: shape({}),
     result: shape({ placements: arrayOf(PlacementStatus) }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
 
   /** The latest holder that this node knows of. Its name is empty until the group has joined a cluster. */
-  findHolder: operation({ request: shape({ name: PlacementName }), result: Holder, placement: 'replica', ...internal }),
+  findHolder: operation({ request: shape({ name: PlacementName }), result: Holder, runsOn: 'replica', ...internal }),
 
   /** For gateways, which have no user with the permission for `describeCluster`. */
   listGroupStates: operation({
     request: shape({}),
     result: shape({ groups: arrayOf(shape({ name: isString, state: isString })) }),
-    placement: 'replica',
+    runsOn: 'replica',
     ...internal,
   }),
 
   reportHolder: operation({
     request: shape({ name: PlacementName, brokerName: field.name, epoch: isCount, origin: field.name }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     ...internal,
   }),
 
@@ -69,7 +69,7 @@ export const placementOperations = defineOperations({
   beginPlacementMove: operation({
     request: shape(move),
     result: shape({ cursor: isString }),
-    placement: 'leader',
+    runsOn: 'leader',
     ...internal,
   }),
 
@@ -77,7 +77,7 @@ export const placementOperations = defineOperations({
   preparePlacedTopic: operation({
     request: shape({ ...move, config: isTopicConfig, owner: field.name, restartAt: maybe(isCount) }),
     result: CopyPosition,
-    placement: 'leader',
+    runsOn: 'leader',
     ...internal,
   }),
 
@@ -85,7 +85,7 @@ export const placementOperations = defineOperations({
   copyPlacedMessages: operation({
     request: shape({ ...move, topic: field.name, body: field.payload }),
     result: isBoolean,
-    placement: 'leader',
+    runsOn: 'leader',
     ...internal,
   }),
 
@@ -93,7 +93,7 @@ export const placementOperations = defineOperations({
   copyPlacedRows: operation({
     request: shape({ ...move, after: field.longText, position: isCount, isLast: isBoolean, bytes: field.payload }),
     result: isBoolean,
-    placement: 'leader',
+    runsOn: 'leader',
     ...internal,
   }),
 
@@ -101,9 +101,9 @@ export const placementOperations = defineOperations({
   completePlacementMove: operation({
     request: shape({ name: PlacementName, epoch: isCount }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     ...internal,
   }),
 })
 
-export type PlacementHandlers = Handlers<typeof placementOperations>
+export type StateMoveHandlers = Handlers<typeof stateMoveOperations>

@@ -8,7 +8,7 @@ import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { type Holdings, HOLDINGS_TABLE, type MovedRow, QUEUE_ROW } from '../protocol-state/holdings.ts'
-import { placementOperations } from './operations.ts'
+import { stateMoveOperations } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import type { Move } from './move-target.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -72,7 +72,7 @@ export class StateCopy {
   }
 
   #begin(): Promise<{ readonly cursor: string }> {
-    return this.#deps.otherGroups.call(this.#target, placementOperations.beginPlacementMove, this.#move)
+    return this.#deps.otherGroups.call(this.#target, stateMoveOperations.beginPlacementMove, this.#move)
   }
 
   #forEachTopic(copy: (config: TopicConfig) => Promise<void>): Promise<void> {
@@ -91,14 +91,14 @@ export class StateCopy {
     const bounds = () => store.queueBounds(topic, 0) ?? { min: 0, max: 0 }
     const request = { ...this.#move, config, owner: owners.ownerOf('topics', topic) }
     const prepare = (restartAt?: number) =>
-      otherGroups.call(this.#target, placementOperations.preparePlacedTopic, { ...request, restartAt })
+      otherGroups.call(this.#target, stateMoveOperations.preparePlacedTopic, { ...request, restartAt })
     let position = await prepare()
     if (!(await this.#copier.continues(queue, position))) position = await prepare(bounds().min)
     for (let { end } = position; bounds().max - end > leftMax; ) {
       const page = await this.#copier.read(queue, end)
       const isStored =
         page !== undefined &&
-        (await otherGroups.call(this.#target, placementOperations.copyPlacedMessages, {
+        (await otherGroups.call(this.#target, stateMoveOperations.copyPlacedMessages, {
           ...this.#move,
           topic,
           body: page.body,
@@ -146,7 +146,7 @@ export class StateCopy {
     for (let position = 0; position * partBytes < all.length; position++) {
       const bytes = all.subarray(position * partBytes, (position + 1) * partBytes)
       const part = { ...this.#move, after, position, isLast: (position + 1) * partBytes >= all.length, bytes }
-      this.#continue(await otherGroups.call(this.#target, placementOperations.copyPlacedRows, part))
+      this.#continue(await otherGroups.call(this.#target, stateMoveOperations.copyPlacedRows, part))
     }
   }
 

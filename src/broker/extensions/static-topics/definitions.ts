@@ -195,7 +195,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     const homes = Array.from({ length: added }, () => convertedIn ?? choose())
     const isAgeChanged = live !== undefined && limitsOf(config).maxAgeMs !== limitsOf(live.config).maxAgeMs
     const holders = isAgeChanged ? staticTopics.queuesOf(topic).flatMap((one) => one?.target || one?.home || []) : []
-    await requireRetention(config, [...homes, ...holders])
+    await requireLimitsAccepted(config, [...homes, ...holders])
     const row =
       live === undefined
         ? {
@@ -220,7 +220,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     }
     await Promise.all(
       Array.from(new Set(moves.map(({ topic }) => topic)), (topic) =>
-        requireRetention(staticTopics.live(topic)?.config, arrivals.get(topic)),
+        requireLimitsAccepted(staticTopics.live(topic)?.config, arrivals.get(topic)),
       ),
     )
     const targets = moves.flatMap(({ topic, queueId, brokerName }) => {
@@ -237,7 +237,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
   }
 
   /** A group that does not respond is given the queues anyway. It then keeps its log for as long as they need (`log-guard.ts`). */
-  async function requireRetention(config: TopicConfig | undefined, names: readonly string[]): Promise<void> {
+  async function requireLimitsAccepted(config: TopicConfig | undefined, names: readonly string[]): Promise<void> {
     if (config === undefined || limitsOf(config).maxAgeMs === undefined) return
     const request = { topic: config.topicName, attributes: config.attributes }
     const ask = (name: string) => deps.otherGroups.call(name, operations.checkStaticRetention, request, SYNC_TIMEOUT_MS)

@@ -34,7 +34,7 @@ const Move = shape(move)
 export type Move = Guarded<typeof Move>
 /** What the target must have: the messages before `end`, and the pages of `attempt`. */
 const delivered = { ...move, end: isCount, attempt: field.shortText }
-const betweenGroups = { placement: 'leader', isInternal: true, permissions: noPermissions } as const
+const betweenGroups = { runsOn: 'leader', isInternal: true, permissions: noPermissions } as const
 const settings = {
   perm: maybe(between(0, 15)),
   order: maybe(isBoolean),
@@ -62,7 +62,7 @@ export const staticTopicOperations = defineOperations({
       ...settings,
     }),
     result: StaticTopicDescription,
-    placement: 'cluster',
+    runsOn: 'cluster',
     isPublic: true,
     permissions: (request, cluster) => [...onNamed('Create')(request), ...toSetLimits(request.attributes, cluster)],
     audit: (request) => ['static topic created or updated', request],
@@ -76,7 +76,7 @@ export const staticTopicOperations = defineOperations({
       homes: arrayOf(tupleOf<[number, string]>(queueId, field.name), STATIC_QUEUES_MAX),
     }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: (request, name) => [...onTopic(request.topic, 'Create'), ...onCluster('Update')(request, name)],
     audit: ({ topic, queueCount, homes }) => ['static topic mapped', { topic, queueCount, queues: homes.length }],
   }),
@@ -86,7 +86,7 @@ export const staticTopicOperations = defineOperations({
       moves: arrayOf(shape({ topic: field.name, queueId, brokerName: field.name }), STATIC_QUEUES_MAX),
     }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     isPublic: true,
     // A move copies all messages of a queue, so owning the topic is not enough.
     permissions: onCluster('Update'),
@@ -96,7 +96,7 @@ export const staticTopicOperations = defineOperations({
   listStaticTopics: operation({
     request: shape({ topic: maybe(field.name), after: maybe(field.name) }),
     result: shape({ topics: arrayOf(StaticTopicDescription), next: maybe(isString) }),
-    placement: 'replica',
+    runsOn: 'replica',
     isPublic: true,
     permissions: (request, name) =>
       request.topic === undefined ? onCluster('Get')(request, name) : onTopic(request.topic, 'Get'),
@@ -114,7 +114,7 @@ export const staticTopicOperations = defineOperations({
         problem: maybe(isString),
       }),
     ),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
@@ -125,7 +125,7 @@ export const staticTopicOperations = defineOperations({
       config: isTopicConfig,
       mapping: maybe(shape({ brokerName: isString, epoch: isCount, queueIds: arrayOf(isCount) })),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Get'),
   }),
@@ -135,14 +135,14 @@ export const staticTopicOperations = defineOperations({
     ...betweenGroups,
     request: shape({ topic: field.name, ...settings }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
   }),
-  deleteStaticTopic: operation({ ...betweenGroups, request: ofTopic, result: none, placement: 'cluster' }),
+  deleteStaticTopic: operation({ ...betweenGroups, request: ofTopic, result: none, runsOn: 'cluster' }),
   confirmQueueHome: operation({
     ...betweenGroups,
     request: shape({ ...move, brokerName: field.name }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
   }),
   /** Brings a group's part of a static topic up to date. Returns its ordinary topic of that name, if it has one. */
   syncStaticTopic: operation({

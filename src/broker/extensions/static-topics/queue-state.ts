@@ -81,7 +81,7 @@ const SendRow = shape({
   queueOffset: isCount,
   offsets: offsetList,
 })
-const FloorRow = shape({ kind: literal('floor'), owner, producerId: field.shortText, floor: isCount })
+const MinSequenceRow = shape({ kind: literal('floor'), owner, producerId: field.shortText, floor: isCount })
 const KeyRow = shape({
   kind: literal('key'),
   owner,
@@ -93,7 +93,7 @@ const KeyRow = shape({
 })
 export const QueueRow = either(
   either(either(OffsetRow, RemovedRow), either(LockRow, PopRow)),
-  either(either(OrderedPopRow, FloorRow), either(SendRow, KeyRow)),
+  either(either(OrderedPopRow, MinSequenceRow), either(SendRow, KeyRow)),
 )
 export type QueueRow = Guarded<typeof QueueRow>
 
@@ -103,7 +103,7 @@ export type QueueRow = Guarded<typeof QueueRow>
  */
 const SENDS_MAX = 20_000
 /** An attempt that is still on its way comes from a producer that was active seconds ago. */
-const FLOORS_MAX = 5_000
+const MIN_SEQUENCES_MAX = 5_000
 
 export class QueueState {
   readonly #deps: QueueStateDeps
@@ -121,8 +121,8 @@ export class QueueState {
     for (const { key, ...lock } of locks.ofQueue({ topic, queueId }))
       yield { kind: 'lock', owner: owners.ownerOf('queueLocks', key), ...lock }
     yield* this.#popRows({ topic, queueId })
-    for (const floor of sends.sessions.latestFloors(FLOORS_MAX))
-      yield { kind: 'floor', owner: owners.ownerOf('producerSessions', floor.producerId), ...floor }
+    for (const row of sends.sessions.latestMinSequences(MIN_SEQUENCES_MAX))
+      yield { kind: 'floor', owner: owners.ownerOf('producerSessions', row.producerId), ...row }
     yield* this.#sendRows(queueId)
     yield* this.keyRows({ topic, queueId }, nowMs, keysFromMs)
   }
@@ -215,7 +215,7 @@ export class QueueState {
       case 'orderedPop':
         return checkpoints.ordered.restore({ topic, group: row.group, queueId }, row)
       case 'floor':
-        return sends.sessions.raiseFloor(row.producerId, row.floor)
+        return sends.sessions.raiseMinSequence(row.producerId, row.floor)
       case 'send': {
         const { producerId, sequence, timerMs, queueOffset, offsets: stored } = row
         if (sends.sessions.find(producerId, sequence) !== undefined) return

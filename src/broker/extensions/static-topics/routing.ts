@@ -130,7 +130,7 @@ export class QueueRouter implements Lifecycle {
   ): typeof DEFERRED {
     const { queueHomes, otherGroups, leadership, identity } = this.#deps
     const { topic, queueId } = queue
-    const { placement, isOrdered, storesMessages } = operation
+    const { runsOn, isOrdered, storesMessages } = operation
     const generation = (): number => queueHomes.holding(keyOfQueue(queue))?.generation ?? 0
     // A request can outlast this node's leadership. Its command would then go to the next leader, where the queue may have left.
     const isDeposed = (): boolean => dispositionOf(operation, leadership) === 'forward'
@@ -139,7 +139,7 @@ export class QueueRouter implements Lifecycle {
       if (outcome !== undefined) callback(...outcome)
       else callback(error === WAIT || errorCode(error) === 'BROKER_NOT_LEADER' ? queueMoved(queue) : toError(error))
     }
-    this.#retrier.run({ placement, isOrdered, storesMessages }, context, request, done, (attempt, current, settle) => {
+    this.#retrier.run({ runsOn, isOrdered, storesMessages }, context, request, done, (attempt, current, settle) => {
       const [place, before] = [queueHomes.placeOf(topic, queueId), generation()]
       if (isDeposed()) return settle(undefined, [notLeader('leadership changed while the queue was moving')])
       if (this.#senders.isSuperseded(context.principal))
@@ -160,7 +160,7 @@ export class QueueRouter implements Lifecycle {
       const bytes = isObject(current) && Buffer.isBuffer(current['body']) ? current['body'].length : 0
       const release = this.#passedOn.take(ownerOf(context), bytes)
       if (release === undefined) return settle(undefined, [busy(`too many requests are being passed on to ${place}`)])
-      const sender = needsLeader(placement) ? { brokerName: identity.brokerName, term: leadership.term } : undefined
+      const sender = needsLeader(runsOn) ? { brokerName: identity.brokerName, term: leadership.term } : undefined
       const passedOn = { ...attempt, principal: { ...attempt.principal, sender } }
       otherGroups.onBehalf(place).call(operation, passedOn, forOthers?.(current) ?? current, (...outcome) => {
         release()

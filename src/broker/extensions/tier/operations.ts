@@ -10,7 +10,7 @@ export const tierOperations = defineOperations({
   releaseTierWriter: operation({
     request: shape({ writer: field.name, force: maybe(isBoolean) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Update'),
     audit: ({ writer }) => ['claim on tiered storage released', { writer }],

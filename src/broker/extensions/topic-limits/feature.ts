@@ -11,15 +11,15 @@ import { DeletionLog } from './deletion-log.ts'
 import { Cause, CAUSES, Deletions, Unconsumed } from './deletions.ts'
 import { Floors } from './floors.ts'
 import { Gates, type GatesDeps } from './gates.ts'
-import { retentionHandlers, type RetentionHandlersDeps, retentionInterceptors } from './handlers.ts'
+import { topicLimitHandlers, type TopicLimitHandlersDeps, topicLimitInterceptors } from './handlers.ts'
 import { LogGuard, type LogGuardDeps } from './log-guard.ts'
-import { retentionOperations } from './operations.ts'
+import { topicLimitOperations } from './operations.ts'
 import { guardRejectingLimits, type LimitPermissionsDeps } from './permissions.ts'
 import { Readers, type ReadersDeps } from './readers.ts'
 import { Remover, type RemoverDeps } from './remover.ts'
 import { Reports, type ReportsDeps } from './reports.ts'
 
-export type RetentionDeps = BasicDeps &
+export type TopicLimitDeps = BasicDeps &
   ContentsDeps &
   ReadersDeps &
   LimitPermissionsDeps &
@@ -30,9 +30,9 @@ export type RetentionDeps = BasicDeps &
 
 const isLogDeletion = tupleOf<[Cause, Unconsumed]>(Cause, Unconsumed)
 
-export const retentionFeature = defineFeature({
+export const topicLimitFeature = defineFeature({
   featureLevel: 1,
-  operations: retentionOperations,
+  operations: topicLimitOperations,
   tables(deps: TableDeps & { readonly topics: Topics; readonly logStart: LogStartTable }) {
     const deletions = new Deletions(deps.owners)
     deps.logStart.onMove = (deleted, at) => {
@@ -41,7 +41,7 @@ export const retentionFeature = defineFeature({
     }
     return { deletions, floors: new Floors({ ...deps, deletions }) }
   },
-  services(deps: RetentionDeps) {
+  services(deps: TopicLimitDeps) {
     const { store, floors, deletions, retention, listen } = deps
     store.setFloors((topic, queueId) => floors.get(topic, queueId))
     guardRejectingLimits(deps)
@@ -61,8 +61,8 @@ export const retentionFeature = defineFeature({
     const remover = listen(new Remover({ ...deps, ...parts }))
     return { ...parts, logGuard, gates, remover, reports: new Reports({ ...deps, ...parts, gates, logGuard }) }
   },
-  handlers: (deps: RetentionHandlersDeps) => retentionHandlers(deps),
-  interceptors: (deps) => retentionInterceptors(deps),
+  handlers: (deps: TopicLimitHandlersDeps) => topicLimitHandlers(deps),
+  interceptors: (deps) => topicLimitInterceptors(deps),
   metrics: [
     {
       name: 'raftmq_unconsumed_deleted_messages_total',

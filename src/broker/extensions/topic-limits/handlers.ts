@@ -30,12 +30,12 @@ import type { StaticTopics } from '../static-topics/static-topics.ts'
 import { type Contents, messagesIn, READ_UNITS, type Span } from './contents.ts'
 import type { Gates } from './gates.ts'
 import type { LogGuard } from './log-guard.ts'
-import type { retentionOperations, TopicStorage } from './operations.ts'
+import type { topicLimitOperations, TopicStorage } from './operations.ts'
 import type { Readers } from './readers.ts'
 import type { Remover } from './remover.ts'
 import type { Reports } from './reports.ts'
 
-export interface RetentionHandlersDeps {
+export interface TopicLimitHandlersDeps {
   readonly topics: Topics
   readonly groups: RetryTables['groups']
   readonly staticTopics: Pick<StaticTopics, 'queuesOf'>
@@ -53,11 +53,11 @@ export interface RetentionHandlersDeps {
   readonly clock: Clock
 }
 
-type Purge = RequestOf<typeof retentionOperations.purgeTopic>
+type Purge = RequestOf<typeof topicLimitOperations.purgeTopic>
 
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
 
-export function retentionHandlers(deps: RetentionHandlersDeps): Handlers<typeof retentionOperations> {
+export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeof topicLimitOperations> {
   const { topics, contents, readers, remover, reports, leadership, store, clock } = deps
   return {
     async purgeTopic(request) {
@@ -123,7 +123,7 @@ export function retentionHandlers(deps: RetentionHandlersDeps): Handlers<typeof 
   }
 }
 
-export function retentionInterceptors(deps: RetentionHandlersDeps): Interceptor[] {
+export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Interceptor[] {
   const { gates, logGuard, store, options } = deps
 
   /** These operations propose a command in the turn in which their messages are admitted, so they wait for the gates beforehand. */

@@ -65,7 +65,7 @@ export const RetentionReport = shape({
 })
 export type RetentionReport = Guarded<typeof RetentionReport>
 
-export const retentionOperations = defineOperations({
+export const topicLimitOperations = defineOperations({
   /**
    * Removes the messages stored before `beforeMs`, those below `queueOffset` in one queue, or all. Unless a queue is named, the
    * topic's POP retries from before that time go too.
@@ -79,7 +79,7 @@ export const retentionOperations = defineOperations({
       isDryRun: maybe(isBoolean),
     }),
     result: shape({ messages: isCount, retries: isCount, unconsumed: arrayOf(shape(ofGroup)) }),
-    placement: 'leader',
+    runsOn: 'leader',
     // A second attempt would remove the messages that have arrived since the first.
     isUnsafeToRetry: true,
     isPublic: true,
@@ -90,7 +90,7 @@ export const retentionOperations = defineOperations({
   getTopicStorage: operation({
     request: shape({ topics: arrayOf(field.name, TOPICS_PER_REQUEST) }),
     result: arrayOf(TopicStorage),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     isPublic: true,
     permissions: ({ topics }) => topics.flatMap((topic) => onTopic(topic, 'Get')),
@@ -98,7 +98,7 @@ export const retentionOperations = defineOperations({
   getRetentionReport: operation({
     request: noFields,
     result: RetentionReport,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     isPublic: true,
     permissions: onCluster('Get'),

@@ -17,7 +17,7 @@ export interface OperationPolicy {
    * recovery. `node`: it concerns the node that receives it. `session`: likewise, and that node informs the leader.
    * `cluster`: the leader of the metadata group executes it, and responds once the reachable groups have its changes.
    */
-  readonly placement: 'leader' | 'cluster' | 'replica' | 'node' | 'session'
+  readonly runsOn: 'leader' | 'cluster' | 'replica' | 'node' | 'session'
   /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
   readonly isUnsafeToRetry?: true | undefined
   /**
@@ -181,22 +181,22 @@ export interface LeadershipState {
   readonly isReadOnly: boolean
 }
 
-export const needsLeader = (placement: OperationPolicy['placement'] | undefined): boolean =>
-  placement === 'leader' || placement === 'cluster'
+export const needsLeader = (runsOn: OperationPolicy['runsOn'] | undefined): boolean =>
+  runsOn === 'leader' || runsOn === 'cluster'
 
 /** Decides how a node that has finished recovery handles an operation. */
 export function dispositionOf(
-  { placement, staleReads }: OperationPolicy,
+  { runsOn, staleReads }: OperationPolicy,
   leadership: LeadershipState,
 ): 'execute' | 'forward' | 'diskFull' {
-  if (leadership.isReady || !needsLeader(placement)) return 'execute'
+  if (leadership.isReady || !needsLeader(runsOn)) return 'execute'
   if (leadership.isAlone && staleReads === 'isolatedSlave') return 'execute'
   if (!leadership.isReadOnly) return 'forward'
   return staleReads === undefined ? 'diskFull' : 'execute'
 }
 
-export function isForwardedDuringRecovery({ placement }: OperationPolicy): boolean {
-  return needsLeader(placement) || placement === 'replica'
+export function isForwardedDuringRecovery({ runsOn }: OperationPolicy): boolean {
+  return needsLeader(runsOn) || runsOn === 'replica'
 }
 
 /** Whether a call has no purpose once its client has disconnected. */

@@ -157,12 +157,12 @@ export const PullResult = shape({
 export type PullResult = Guarded<typeof PullResult>
 
 /** Ids that a gateway reports with `keepOrderedPops`. The messages of an ordered pop are released early if none does. */
-export const PopHolder = shape({
+export const PopRecipient = shape({
   /** Stands for the messages until the consumer is known to have received them. Empty from then on. */
   response: field.keyword,
   consumer: field.keyword,
 })
-export type PopHolder = Guarded<typeof PopHolder>
+export type PopRecipient = Guarded<typeof PopRecipient>
 
 export const PopRequest = shape({
   group: field.name,
@@ -182,7 +182,7 @@ export const PopRequest = shape({
   ordered: maybe(isBoolean),
   /** Identifies retries of one ordered pop, which return the same messages. */
   attemptId: maybe(field.shortText),
-  holder: maybe(PopHolder),
+  holder: maybe(PopRecipient),
   filter: maybe(MessageFilter),
 })
 export type PopRequest = Guarded<typeof PopRequest>

@@ -71,7 +71,7 @@ export class Auditor implements Lifecycle {
     const { leadership, log } = this.#deps
     const row = this.#rowOf(operation, context, described)
     // Commands commit in order, so no change survives a crash without this entry, whose outcome is still unknown.
-    const begun = needsLeader(operation.placement) && leadership.isReady ? this.#put(row) : undefined
+    const begun = needsLeader(operation.runsOn) && leadership.isReady ? this.#put(row) : undefined
     let result: Result
     try {
       result = await execute()

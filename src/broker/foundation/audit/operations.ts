@@ -9,7 +9,7 @@ export const auditOperations = defineOperations({
   listAuditEntries: operation({
     request: AuditQuery,
     result: AuditPage,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     isPublic: true,
     permissions: onCluster('Get'),
@@ -18,7 +18,7 @@ export const auditOperations = defineOperations({
   putAuditEntry: operation({
     request: AuditRow,
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isInternal: true,
     permissions: noPermissions,
   }),

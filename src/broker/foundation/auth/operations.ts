@@ -10,14 +10,14 @@ export const authOperations = defineOperations({
   createUser: operation({
     request: UserDetails,
     result: Propagation,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: ({ username, userType, userStatus }) => ['user created', { username, userType, userStatus }],
   }),
   updateUser: operation({
     request: UserDetails,
     result: Propagation,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: ({ username, userType, userStatus, password = '' }) => [
       'user updated',
@@ -27,27 +27,27 @@ export const authOperations = defineOperations({
   deleteUser: operation({
     request: shape({ username: field.name }),
     result: Propagation,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: ({ username }) => ['user deleted', { username }],
   }),
   getUser: operation({
     request: shape({ username: field.name }),
     result: maybe(UserDetails),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   listUsers: operation({
     request: shape({ filter: maybe(field.shortText) }),
     result: arrayOf(UserDetails),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   /** Adds policy entries, replacing those for the same resources. */
   updateAcl: operation({
     request: AclDetails,
     result: Propagation,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: ({ subject, policies }) => ['ACL created or updated', { subject, policies }],
   }),
@@ -59,20 +59,20 @@ export const authOperations = defineOperations({
       resource: maybe(field.mqttString),
     }),
     result: Propagation,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: (request) => ['ACL deleted', request],
   }),
   getAcl: operation({
     request: shape({ subject: maybe(field.shortText) }),
     result: maybe(AclDetails),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   listAcls: operation({
     request: shape({ subjectFilter: maybe(field.shortText), resourceFilter: maybe(field.shortText) }),
     result: arrayOf(AclDetails),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
 })

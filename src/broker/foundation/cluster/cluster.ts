@@ -1,6 +1,6 @@
 /**
  * The cluster as the other features and the node see it: which group defines the metadata, whether this group may take traffic, and
- * the execution of operations with `placement: 'cluster'`.
+ * the execution of operations with `runsOn: 'cluster'`.
  */
 import { Alarm } from '../../../lib/alarm.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
@@ -125,7 +125,7 @@ export class Cluster implements Lifecycle {
     this.#servingListeners.push(listener)
   }
 
-  /** Calls an `isInternal` operation with `placement: 'cluster'`. */
+  /** Calls an `isInternal` operation with `runsOn: 'cluster'`. */
   call<Request, Result>(operation: Operation<Request, Result>, request: NoInfer<Request>): Promise<Result> {
     const { leadership, broker, otherGroups, identity } = this.#deps
     if (leadership.isReady) return callAsync(broker, operation, this.#own, request)
@@ -172,7 +172,7 @@ export class Cluster implements Lifecycle {
     return { members, applied: members.filter((name) => !pending.includes(name)), pending }
   }
 
-  /** Runs an authorized operation with `placement: 'cluster'`: by `execute` in the metadata group, and otherwise by passing it on. */
+  /** Runs an authorized operation with `runsOn: 'cluster'`: by `execute` in the metadata group, and otherwise by passing it on. */
   async run<Request, Result>(
     operation: Operation<Request, Result>,
     context: RequestContext,

@@ -7,7 +7,7 @@ import { noFields, none, strings } from '../api/shapes.ts'
 import { GroupRegistration } from './broker-groups.ts'
 import { BrokerGroupState, GroupAddresses, GroupStatus, Position, SharedRow } from './shapes.ts'
 
-const betweenGroups = { placement: 'leader', isInternal: true, permissions: noPermissions } as const
+const betweenGroups = { runsOn: 'leader', isInternal: true, permissions: noPermissions } as const
 const byAdministrator = { isPublic: true, permissions: onCluster('Update') } as const
 const target = shape({ to: field.name })
 
@@ -29,7 +29,7 @@ export const clusterOperations = defineOperations({
       /** Why this group takes no traffic, or accepts no cluster-wide changes although it is the metadata group. */
       problem: maybe(isString),
     }),
-    placement: 'node',
+    runsOn: 'node',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
@@ -38,7 +38,7 @@ export const clusterOperations = defineOperations({
   digestClusterMetadata: operation({
     request: noFields,
     result: shape({ version: isCount, digest: isString }),
-    placement: 'node',
+    runsOn: 'node',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
@@ -47,7 +47,7 @@ export const clusterOperations = defineOperations({
   moveMetadata: operation({
     request: target,
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     ...byAdministrator,
     audit: ({ to }) => ['metadata group changed', { to }],
   }),
@@ -56,7 +56,7 @@ export const clusterOperations = defineOperations({
   takeOverMetadata: operation({
     request: noFields,
     result: shape({ version: isCount, unreachable: strings }),
-    placement: 'leader',
+    runsOn: 'leader',
     ...byAdministrator,
     audit: () => ['metadata taken over by force'],
   }),
@@ -68,13 +68,13 @@ export const clusterOperations = defineOperations({
   mergeCluster: operation({
     request: shape({ to: field.name, force: maybe(isBoolean) }),
     result: shape({ isMerged: isBoolean, differing: strings, differingCount: isCount }),
-    placement: 'leader',
+    runsOn: 'leader',
     ...byAdministrator,
     audit: (request) => ['cluster merge requested', request],
   }),
 
   /** `moveMetadata` for other features. */
-  handOverMetadata: operation({ request: target, result: none, ...betweenGroups, placement: 'cluster' }),
+  handOverMetadata: operation({ request: target, result: none, ...betweenGroups, runsOn: 'cluster' }),
 
   /** The receiver copies what the sender has ahead of it, and with `waits` responds only afterwards. */
   exchangeMetadataStatus: operation({

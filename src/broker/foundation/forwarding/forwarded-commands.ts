@@ -22,7 +22,7 @@ export interface ForwardedCommandsDeps {
 export const proposeCommand = operationOf('proposeCommand', {
   request: shape({ body: bytes }),
   result: jsonOf(Infinity),
-  placement: 'leader',
+  runsOn: 'leader',
   isInternal: true,
   permissions: noPermissions,
 })

@@ -1,4 +1,4 @@
-/** The Raft group: membership, leader placement, the durability mode and loss reports. */
+/** The Raft group: membership, leader balancing, the durability mode and loss reports. */
 import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
 import { GroupMode } from '../metadata/group-mode.ts'
 import { Losses } from '../metadata/losses.ts'

@@ -1,4 +1,4 @@
-/** Wires up a node's group-level services: leader placement, the durability mode and loss reporting. */
+/** Wires up a node's group-level services: leader balancing, the durability mode and loss reporting. */
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Replica } from '../../../raft/driver/replica.ts'

@@ -39,7 +39,7 @@ export class LeaderBalancer {
     const { options, leadership, groupHosts, prefer } = this.#deps
     if (!options.raftBalanceLeaders || !leadership.isReady) return
     const groups = await groupHosts()
-    if (groups !== undefined && !this.#isClosed) await prefer(betterPlacements(options.brokerName, groups))
+    if (groups !== undefined && !this.#isClosed) await prefer(betterLeaders(options.brokerName, groups))
   }
 }
 
@@ -47,7 +47,7 @@ export class LeaderBalancer {
  * The nodes to which the leader of `brokerName` should move, best first. A move needs a host with at least two leaders
  * fewer, so it always reduces the imbalance.
  */
-export function betterPlacements(brokerName: string, groups: GroupHosts): readonly string[] {
+export function betterLeaders(brokerName: string, groups: GroupHosts): readonly string[] {
   const leaderHostOf = (name: string): string | undefined => groups.get(name)?.get(LEADER_ID)
   const leadersAt = new Map<string | undefined, readonly string[]>()
   for (const name of [...groups.keys()].sort()) {

@@ -9,7 +9,7 @@ export const groupOperations = defineOperations({
   transferLeadership: operation({
     request: shape({ to: field.name }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Update'),
     audit: ({ to }) => ['leadership transferred', { to }],
   }),
@@ -17,7 +17,7 @@ export const groupOperations = defineOperations({
   acceptUntrustedVotes: operation({
     request: shape({ voters: names }),
     result: none,
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Update'),
     audit: ({ voters }) => [
       'votes of nodes with possibly incomplete logs are accepted until a leader is elected',
@@ -45,7 +45,7 @@ export const groupOperations = defineOperations({
       /** The most recently removed ids. */
       removed: strings,
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   /** `change` is `add` or `move` (with `peerAddress`), `promote`, `remove`, or `replace` (with `by`). Fails with `RAFT_*` codes or `BROKER_UNVERIFIABLE_NODE`. */
@@ -57,7 +57,7 @@ export const groupOperations = defineOperations({
       by: maybe(field.name),
     }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Update'),
     audit: ({ change, id, peerAddress, by }) => ['membership changed', { change, id, peerAddress, by }],
   }),
@@ -65,7 +65,7 @@ export const groupOperations = defineOperations({
   joinMaster: operation({
     request: shape({ peerAddress: field.shortText, id: maybe(field.name), clusterId: maybe(field.name) }),
     result: isString,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Update'),
     audit: ({ id, peerAddress }) => ['slave admitted', { id, peerAddress }],
   }),

@@ -10,12 +10,12 @@ export const maintenanceOperations = defineOperations({
   deleteExpiredSegments: operation({
     request: noFields,
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Update'),
     audit: () => ['deletion of expired segments requested'],
   }),
   /** Handles RocketMQ's clean-up requests as a no-op: queues are removed with their topic or segments. */
-  cleanUp: operation({ request: noFields, result: none, placement: 'leader', permissions: onCluster('Update') }),
+  cleanUp: operation({ request: noFields, result: none, runsOn: 'leader', permissions: onCluster('Update') }),
   /** Starts a backup (`backups.ts`) on this node, which must be the leader. All three require a super user. */
   openBackup: operation({
     request: shape({ afterOffset: maybe(isCount), afterCrc: maybe(isCount), maxLogBytes: maybe(isCount) }),
@@ -36,20 +36,20 @@ export const maintenanceOperations = defineOperations({
       logBytes: isInteger,
       hasPasswords: isBoolean,
     }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Update'),
     audit: () => ['backup started'],
   }),
   readBackup: operation({
     request: shape({ id: field.name, position: isNumber }),
     result: shape({ bytes }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Update'),
   }),
   closeBackup: operation({
     request: shape({ id: field.name }),
     result: none,
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Update'),
   }),
 })

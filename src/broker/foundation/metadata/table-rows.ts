@@ -256,7 +256,7 @@ export abstract class RowTable<Row> implements Pick<ReplicatedTable, 'takeChange
 
   /**
    * Makes the table cluster-wide: `readonly clusterWide = this.share()`. Its rows must not be mutated, and only the handlers of
-   * operations with `placement: 'cluster'` may propose its commands.
+   * operations with `runsOn: 'cluster'` may propose its commands.
    */
   protected share(): SharedRows {
     const { stored } = this

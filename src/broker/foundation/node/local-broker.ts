@@ -59,7 +59,7 @@ export class LocalBroker implements BrokerApi {
     } catch (error) {
       return fail(done, error)
     }
-    if (operation.placement !== 'cluster') return this.#execute(operation, handler, identified, request, done)
+    if (operation.runsOn !== 'cluster') return this.#execute(operation, handler, identified, request, done)
     const execute = (): Promise<Result> =>
       promised((settle) => this.#execute(operation, handler, identified, request, settle))
     cluster.run(operation, identified, request, execute).then(

@@ -11,7 +11,7 @@ export const quotaOperations = defineOperations({
   setQuota: operation({
     request: QuotaChange,
     result: Propagation,
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: ({ type, name, messagesPerSecond, bytesPerSecond, connections }) => [
       'quota set',
@@ -21,7 +21,7 @@ export const quotaOperations = defineOperations({
   deleteQuota: operation({
     request: QuotaEntity,
     result: shape({ existed: isBoolean, ...Propagation.fields }),
-    placement: 'cluster',
+    runsOn: 'cluster',
     permissions: onCluster('Update'),
     audit: ({ type, name }) => ['quota deleted', { type, entity: name }],
   }),
@@ -29,7 +29,7 @@ export const quotaOperations = defineOperations({
   listQuotas: operation({
     request: shape({ after: maybe(field.shortText) }),
     result: shape({ quotas: arrayOf(QuotaRow), next: maybe(isString) }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Get'),
   }),

@@ -23,7 +23,7 @@ const LOG_MS = 300
 /** The minimum limit in bytes for a log that keeps up, whose real capacity is unknown. */
 const INITIAL_WINDOW_BYTES = 2 * 1024 * 1024
 /** Admitted however slow the log is, because an empty log cannot be measured. */
-const FLOOR_BYTES = 64 * 1024
+const MIN_BYTES = 64 * 1024
 /** Larger requests do not share an entry, and the log cannot interleave others with them. */
 const LARGE_BYTES = 512 * 1024
 /** The rate at which a backlogged log is fed, relative to its drain rate. */
@@ -102,7 +102,7 @@ export class LogBacklog {
   isExempt(bytes: number): boolean {
     if (bytes > LARGE_BYTES) {
       // A slow flush marks the log as backlogged even if only a few small requests wait for it.
-      const isOverloaded = this.#isBacklogged && !this.#isCausedByLarge && this.bytes > FLOOR_BYTES / 2
+      const isOverloaded = this.#isBacklogged && !this.#isCausedByLarge && this.bytes > MIN_BYTES / 2
       return this.#largeBytes === 0 && !isOverloaded
     }
     const isDelayed = this.#largeBytes > 0 || (this.#isBacklogged && this.#isCausedByLarge)
@@ -220,7 +220,7 @@ export class LogBacklog {
   }
 
   #drainableIn(ms: number, nowMs: number): number {
-    return Math.max(FLOOR_BYTES, (this.#rate.perMs(nowMs) ?? 0) * ms)
+    return Math.max(MIN_BYTES, (this.#rate.perMs(nowMs) ?? 0) * ms)
   }
 }
 

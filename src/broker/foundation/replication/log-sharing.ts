@@ -11,9 +11,9 @@ import { BROKER_OWNER } from '../limits/owner.ts'
 /** The log counts as shared for this long after two different owners have written. */
 const SHARED_MS = 5_000
 /** The smallest window of an owner. */
-const FLOOR_BYTES = 16 * 1024
+const MIN_BYTES = 16 * 1024
 /** The latency of a log that holds no more than this is its base latency. */
-export const SHORT_LOG_BYTES = 1.5 * FLOOR_BYTES
+export const SHORT_LOG_BYTES = 1.5 * MIN_BYTES
 /** A window grows beyond this only while it is used. */
 const INITIAL_BYTES = 2 * 1024 * 1024
 /** The target latency is twice the base latency, and leaves at least this much for jitter. */
@@ -41,13 +41,13 @@ export class LogSharing {
 
   /** The bytes that each of `owners` owners may have in the log. */
   windowBytes(owners: number): number {
-    return Math.max(FLOOR_BYTES, this.#windowBytes / owners)
+    return Math.max(MIN_BYTES, this.#windowBytes / owners)
   }
 
   /** Records that an entry of `bytes` took `latencyMs`. The log held `depthBytes` once it was appended. */
   drained(bytes: number, depthBytes: number, latencyMs: number): void {
     // At the smallest window the log cannot get any shorter, so the threshold for a short log grows with the number of owners.
-    const shortBytes = SHORT_LOG_BYTES * (this.#windowBytes === FLOOR_BYTES ? 1 + this.logged.owners : 1)
+    const shortBytes = SHORT_LOG_BYTES * (this.#windowBytes === MIN_BYTES ? 1 + this.logged.owners : 1)
     if (depthBytes <= shortBytes) {
       this.#baseMs ??= latencyMs
       this.#baseMs += (latencyMs - this.#baseMs) * BASE_SMOOTHING
@@ -56,6 +56,6 @@ export class LogSharing {
     const targetMs = this.#baseMs + Math.max(this.#baseMs, JITTER_MS)
     // A whole window of entries scales the window by the ratio of the latencies, and at most doubles it.
     const next = this.#windowBytes + bytes * (Math.min(2, targetMs / latencyMs) - 1)
-    this.#windowBytes = Math.max(FLOOR_BYTES, Math.min(next, Math.max(INITIAL_BYTES, 2 * depthBytes)))
+    this.#windowBytes = Math.max(MIN_BYTES, Math.min(next, Math.max(INITIAL_BYTES, 2 * depthBytes)))
   }
 }

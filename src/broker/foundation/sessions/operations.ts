@@ -17,7 +17,7 @@ export const sessionOperations = defineOperations({
         mismatchedTopics: strings,
       }),
     ),
-    placement: 'session',
+    runsOn: 'session',
     // Producer groups are not resources, and the Java client lists one for every consumer too.
     permissions: ({ consumers, producerGroups }) =>
       consumers.length === 0 && producerGroups.length > 0
@@ -31,25 +31,25 @@ export const sessionOperations = defineOperations({
   unregisterClient: operation({
     request: shape({ clientId: field.clientId, producerGroup: maybe(field.name), consumerGroup: maybe(field.name) }),
     result: none,
-    placement: 'session',
+    runsOn: 'session',
     // C++ producers send an empty consumer group.
     permissions: ({ consumerGroup = '' }) => (consumerGroup === '' ? [] : onGroup(consumerGroup, 'Sub')),
     anyUser: 'it removes only what the same user has registered',
   }),
   /** Does nothing. A proxy calls it to have a client's credentials verified. */
-  ping: operation({ request: noFields, result: none, placement: 'node', ...forAnyUser('it does nothing') }),
+  ping: operation({ request: noFields, result: none, runsOn: 'node', ...forAnyUser('it does nothing') }),
   /** Fails if the broker cannot evaluate the filter. */
   checkFilter: operation({
     request: MessageFilter,
     result: none,
-    placement: 'node',
+    runsOn: 'node',
     permissions: () => onSomeTopic('Sub'),
   }),
   /** The sorted client ids of a group. The same array is returned until the members change. */
   listConsumerIds: operation({
     request: ofGroup,
     result: strings,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Sub', 'Get'),
   }),

@@ -11,7 +11,7 @@ export const upgradeOperations = defineOperations({
   describeUpgrade: operation({
     request: noFields,
     result: shape({ level, members: arrayOf(shape({ id: isString, supportedLevel: either(level, literal(null)) })) }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Get'),
   }),
@@ -23,7 +23,7 @@ export const upgradeOperations = defineOperations({
   finalizeUpgrade: operation({
     request: shape({ level: maybe(level) }),
     result: shape({ previousLevel: level, level }),
-    placement: 'leader',
+    runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Update'),
     audit: (request) => ['upgrade finalized', request],

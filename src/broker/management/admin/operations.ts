@@ -69,34 +69,34 @@ export const adminOperations = defineOperations({
       consumeFromWhere: maybe(isString),
       subscriptions: arrayOf(SubscriptionInfo),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Get'),
   }),
   describeProducers: operation({
     request: shape({ producerGroup: field.name }),
     result: arrayOf(ClientInfo),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   listProducers: operation({
     request: noFields,
     result: pairs(isString, arrayOf(ClientInfo)),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   /** The connections to this node's optional protocol listeners whose client id contains `search`; at most 1,000. */
   listConnections: operation({
     request: shape({ search: maybe(field.shortText) }),
     result: shape({ connections: arrayOf(GatewayConnection), total: isInteger }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Get'),
   }),
   /** Asks a consumer for diagnostics. `fields` and `body` are relayed to it. */
   getConsumerRunningInfo: operation({
     request: shape({ group: field.name, clientId: field.clientId, fields: field.headerFields, body: field.payload }),
     result: ClientReply,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ group }) => onGroup(group, 'Get'),
   }),
   /** Makes a consumer process one stored message. `fields` are relayed to it. */
@@ -109,21 +109,21 @@ export const adminOperations = defineOperations({
       fields: field.headerFields,
     }),
     result: ClientReply,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Sub'),
   }),
   /** Asks consumers for their in-memory offsets; the result is by client id. */
   getClientOffsets: operation({
     request: shape({ topic: field.name, group: field.name, clientId: maybe(field.clientId) }),
     result: pairs(isString, OffsetTable),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Get'),
   }),
   /** Creates or updates topics. Their `attributes` are changes: `+name` sets an attribute and `-name` removes it. */
   updateTopics: operation({
     request: shape({ topics: arrayOf(isTopicConfig, field.ROWS_MAX) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ topics }, cluster) =>
       topics.flatMap(({ topicName, attributes }) => [
         ...onTopic(topicName, 'Create'),
@@ -141,7 +141,7 @@ export const adminOperations = defineOperations({
   deleteTopic: operation({
     request: ofTopic,
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Delete'),
     audit: ({ topic }) => ['topic deleted', { topic }],
   }),
@@ -149,7 +149,7 @@ export const adminOperations = defineOperations({
   getTopicType: operation({
     request: shape({ topic: field.name, toSend: isBoolean }),
     result: isString,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: ({ topic, ...request }) => (request.toSend ? toSend(topic) : onTopic(topic, 'Pub', 'Sub', 'Get')),
   }),
@@ -157,14 +157,14 @@ export const adminOperations = defineOperations({
   listTopics: operation({
     request: page,
     result: shape({ topics: arrayOf(isTopicConfig), total: isInteger, version: MetadataVersion }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: tableOrRow(onTopic),
   }),
   listSystemTopics: operation({
     request: noFields,
     result: strings,
-    placement: 'leader',
+    runsOn: 'leader',
     ...forAnyUser('name servers give these names to anyone'),
   }),
   getTopicStats: operation({
@@ -176,14 +176,14 @@ export const adminOperations = defineOperations({
         shape({ minOffset: isInteger, maxOffset: isInteger, lastUpdateTimestamp: isInteger }),
       ),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Get'),
   }),
   listGroupsOfTopic: operation({
     request: ofTopic,
     result: strings,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Get'),
   }),
@@ -191,7 +191,7 @@ export const adminOperations = defineOperations({
   updateGroups: operation({
     request: shape({ groups: arrayOf(isSubscriptionGroup, field.ROWS_MAX) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ groups }) => groups.flatMap(({ groupName }) => onGroup(groupName, 'Create')),
     audit: ({ groups }) =>
       groups.length === 1
@@ -204,7 +204,7 @@ export const adminOperations = defineOperations({
   deleteGroup: operation({
     request: shape({ group: field.name, withOffsets: maybe(isBoolean) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Delete'),
     audit: ({ group, withOffsets }) => ['group deleted', { group, withOffsets }],
   }),
@@ -215,7 +215,7 @@ export const adminOperations = defineOperations({
   getGroup: operation({
     request: ofGroup,
     result: isSubscriptionGroup,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Get'),
   }),
@@ -223,7 +223,7 @@ export const adminOperations = defineOperations({
   getConsumerSettings: operation({
     request: shape({ group: field.name, topic: maybe(field.name) }),
     result: isSubscriptionGroup,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Sub'),
   }),
@@ -236,7 +236,7 @@ export const adminOperations = defineOperations({
       version: MetadataVersion,
       forbidden: pairs(isString, pairs(isString, isInteger)),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: tableOrRow(onGroup),
   }),
@@ -244,7 +244,7 @@ export const adminOperations = defineOperations({
   setGroupReadable: operation({
     request: shape({ group: field.name, topic: field.name, readable: maybe(isBoolean) }),
     result: isBoolean,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ group }) => onGroup(group, 'Update'),
     audit: ({ group, topic, readable }) =>
       readable === undefined ? undefined : ['group read permission changed', { group, topic, readable }],
@@ -253,7 +253,7 @@ export const adminOperations = defineOperations({
   getGroupProgress: operation({
     request: shape({ group: field.name, topic: maybe(field.name), topics: names }),
     result: GroupProgress,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: (request) => [...onNamed('Get')(request), ...request.topics.flatMap((topic) => onTopic(topic, 'Get'))],
   }),
@@ -264,7 +264,7 @@ export const adminOperations = defineOperations({
   getConsumerLags: operation({
     request: shape({ group: field.name, topics: arrayOf(field.name, 100) }),
     result: arrayOf(shape({ topic: isString, stored: isCount, messages: isCount, ageMs: maybe(isNumber) })),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     isPublic: true,
     permissions: ({ group, topics }) => [
@@ -276,14 +276,14 @@ export const adminOperations = defineOperations({
   listGroupProgress: operation({
     request: shape({ orderedOnly: maybe(isBoolean) }),
     result: shape({ groups: pairs(isString, arrayOf(GroupProgress)), lag: isInteger, inFlight: isInteger }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
-  listTopicsOfGroup: operation({ request: ofGroup, result: strings, placement: 'leader', permissions: onNamed('Get') }),
+  listTopicsOfGroup: operation({ request: ofGroup, result: strings, runsOn: 'leader', permissions: onNamed('Get') }),
   getSubscription: operation({
     request: shape({ group: field.name, topic: maybe(field.name) }),
     result: maybe(SubscriptionInfo),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Get'),
   }),
   /** Moves a group to `timestampMs` (negative: the end), or one queue to `queueOffset`. Returns the new offsets. */
@@ -297,7 +297,7 @@ export const adminOperations = defineOperations({
       force: maybe(isBoolean),
     }),
     result: OffsetTable,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Update'),
     audit: (request) => ['consumer offsets reset', request],
   }),
@@ -305,7 +305,7 @@ export const adminOperations = defineOperations({
   cloneOffsets: operation({
     request: shape({ fromGroup: field.name, group: field.name, topic: maybe(field.name), offline: maybe(isBoolean) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: (request) => [...onNamed('Update')(request), ...onGroup(request.fromGroup, 'Get', 'Update')],
     audit: ({ fromGroup, group, topic }) => ['consumer offsets cloned', { fromGroup, group, topic }],
   }),
@@ -313,7 +313,7 @@ export const adminOperations = defineOperations({
   listConsumerOffsets: operation({
     request: noFields,
     result: pairs(isString, pairs(isInteger, isInteger)),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Get'),
   }),
@@ -321,7 +321,7 @@ export const adminOperations = defineOperations({
   listDelayOffsets: operation({
     request: noFields,
     result: pairs(isInteger, isInteger),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
   /** Store times of the first, last and last consumed message of each queue (RocketMQ QueueTimeSpan). */
@@ -336,14 +336,14 @@ export const adminOperations = defineOperations({
         delayTime: isNumber,
       }),
     ),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Get'),
   }),
   /** By queue id, the lowest offset among groups other than `excludedGroups`, unless `group` has not reached it. */
   getCorrectionOffsets: operation({
     request: shape({ topic: field.name, group: field.name, excludedGroups: names }),
     result: pairs(isInteger, isInteger),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: (request) => [
       ...request.excludedGroups.flatMap((group) => onGroup(group, 'Get')),
       ...onNamed('Get')(request),
@@ -358,7 +358,7 @@ export const adminOperations = defineOperations({
       subscription: maybe(SubscriptionInfo),
       entries: arrayOf(shape({ offset: isInteger, size: isInteger, tagsCode: isInteger })),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Get'),
   }),
   /** Finds stored records by message key, unique key or tag. */
@@ -372,14 +372,14 @@ export const adminOperations = defineOperations({
       endMs: isInteger,
     }),
     result: shape({ records: arrayOf(bytes), lastIndexedMs: isInteger, lastIndexedOffset: isInteger }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onNamed('Sub', 'Get'),
   }),
   /** The stored record at a CommitLog offset. */
   viewMessage: operation({
     request: shape({ topic: maybe(field.name), offset: isInteger }),
     result: bytes,
-    placement: 'node',
+    runsOn: 'node',
     permissions: ({ topic }) => onMessage(topic, 'Get'),
   }),
   /**
@@ -392,7 +392,7 @@ export const adminOperations = defineOperations({
       messages: arrayOf(shape({ record: bytes, atMs: isNumber, checks: isInteger })),
       isTruncated: isBoolean,
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ topic }, clusterName) =>
       topic === undefined ? onCluster('Get')(undefined, clusterName) : onTopic(topic, 'Get'),
   }),
@@ -409,7 +409,7 @@ export const adminOperations = defineOperations({
         owners: arrayOf(shape({ owner: isString, ...budgetAmounts })),
       }),
     ),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Get'),
   }),
@@ -420,7 +420,7 @@ export const adminOperations = defineOperations({
   listRows: operation({
     request: shape({ budget: field.keyword, owner: maybe(field.name), after: maybe(field.rowKey) }),
     result: shape({ rows: arrayOf(shape({ key: isString, owner: isString, bytes: isCount })), hasMore: isBoolean }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Update'),
     audit: ({ budget, owner }) => ['rows listed', { budget, owner }],
@@ -429,7 +429,7 @@ export const adminOperations = defineOperations({
   deleteRows: operation({
     request: shape({ budget: field.keyword, keys: arrayOf(field.rowKey, 1_000) }),
     result: shape({ deleted: isCount, failures: arrayOf(shape({ key: isString, reason: isString })) }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Update'),
     audit: ({ budget, keys }) => ['rows deleted', { budget, count: keys.length, first: keys[0]?.slice(0, 255) }],
   }),
@@ -437,34 +437,34 @@ export const adminOperations = defineOperations({
   getConfig: operation({
     request: noFields,
     result: shape({ text: isString, version: MetadataVersion }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Get'),
   }),
   /** Applies settings in properties format. `saveError`: they are in effect but could not be written to the file. */
   updateConfig: operation({
     request: shape({ text: field.longText }),
     result: shape({ saveError: maybe(isString) }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Update'),
     audit: ({ text }) => ['configuration changed', { settings: shownSettings(text) }],
   }),
   getRuntimeInfo: operation({
     request: noFields,
     result: pairs(isString, isString),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Get'),
   }),
   getStatistic: operation({
     request: shape({ name: field.name, key: field.shortText }),
     result: shape({ minute: statistic, hour: statistic, day: statistic }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Get'),
   }),
   /** Replicas with the same `appliedIndex` have the same `digest`. */
   getMetadataDigest: operation({
     request: noFields,
     result: shape({ appliedIndex: isInteger, digest: isString }),
-    placement: 'node',
+    runsOn: 'node',
     permissions: onCluster('Get'),
   }),
 })

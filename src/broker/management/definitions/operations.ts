@@ -22,7 +22,7 @@ export type Outcome = Guarded<typeof Outcome>
 export const DefinitionResult = shape({ ...Propagation.fields, refused: pairs(isString, isString) })
 export type DefinitionResult = Guarded<typeof DefinitionResult>
 
-const change = { result: DefinitionResult, placement: 'cluster', isPublic: true } as const
+const change = { result: DefinitionResult, runsOn: 'cluster', isPublic: true } as const
 const internal = { isInternal: true, permissions: noPermissions } as const
 const { updateTopics, deleteTopic, updateGroups, deleteGroup } = adminOperations
 const { setRequestMode } = consumeOperations
@@ -83,7 +83,7 @@ export const definitionOperations = defineOperations({
   getTopicDefinition: operation({
     request: ofTopic,
     result: pairs(isString, isTopicConfig),
-    placement: 'node',
+    runsOn: 'node',
     isPublic: true,
     permissions: ({ topic }) => onTopic(topic, 'Get', 'Create'),
   }),
@@ -92,14 +92,14 @@ export const definitionOperations = defineOperations({
   getDefinitionOutcomes: operation({
     request: shape({ keys: arrayOf(definitionKey, 1_024) }),
     result: arrayOf(Outcome),
-    placement: 'leader',
+    runsOn: 'leader',
     ...internal,
   }),
 
   withdrawFromDefinition: operation({
     request: shape({ key: definitionKey, revision: isCount, member: field.shortText }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     ...internal,
   }),
 
@@ -107,7 +107,7 @@ export const definitionOperations = defineOperations({
   forgetDefinition: operation({
     request: shape({ key: definitionKey }),
     result: none,
-    placement: 'cluster',
+    runsOn: 'cluster',
     ...internal,
   }),
 })

@@ -35,12 +35,12 @@ const requestMode = shape({ topic: field.name, group: field.name, mode: field.ke
 
 export const consumeOperations = defineOperations({
   /** Reads committed messages from a queue. Never completes if the session closes while it waits. */
-  pull: operation({ request: PullRequest, result: PullResult, placement: 'replica', permissions: onNamed('Sub') }),
+  pull: operation({ request: PullRequest, result: PullResult, runsOn: 'replica', permissions: onNamed('Sub') }),
   /** Without a committed offset, suggests where to start unless `committedOnly`; otherwise fails with `BROKER_NOT_FOUND`. */
   getConsumerOffset: operation({
     request: shape({ ...groupQueueFields, committedOnly: maybe(isBoolean) }),
     result: isInteger,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Sub', 'Get'),
   }),
@@ -51,7 +51,7 @@ export const consumeOperations = defineOperations({
   listTopicConsumers: operation({
     request: shape({ topic: field.name, after: maybe(field.name) }),
     result: shape({ consumers: arrayOf(TopicConsumer), next: maybe(isString) }),
-    placement: 'leader',
+    runsOn: 'leader',
     isInternal: true,
     staleReads: 'readOnlyLeader',
     permissions: noPermissions,
@@ -60,14 +60,14 @@ export const consumeOperations = defineOperations({
   commitOffset: operation({
     request: shape({ ...groupQueueFields, queueOffset: isInteger, isBestEffort: maybe(isBoolean) }),
     result: shape({ wasReset: isBoolean }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Sub', 'Update'),
   }),
   /** The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`. */
   searchOffset: operation({
     request: shape({ ...queueFields, timestampMs: isInteger, boundary: literal('lower', 'upper') }),
     result: isInteger,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Get'),
   }),
@@ -75,7 +75,7 @@ export const consumeOperations = defineOperations({
   getQueueBounds: operation({
     request: shape(queueFields),
     result: shape({ min: isInteger, max: isInteger }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Get'),
   }),
@@ -83,13 +83,13 @@ export const consumeOperations = defineOperations({
   getEarliestStoreTime: operation({
     request: shape(queueFields),
     result: isInteger,
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Get'),
   }),
   /** Acquires or renews queue locks and returns those the client holds. No stale reads: they could grant a lock twice. */
-  lockQueues: operation({ request: lockRequest, result: arrayOf(QueueRef), placement: 'leader', permissions: toLock }),
-  unlockQueues: operation({ request: lockRequest, result: none, placement: 'leader', permissions: toLock }),
+  lockQueues: operation({ request: lockRequest, result: arrayOf(QueueRef), runsOn: 'leader', permissions: toLock }),
+  unlockQueues: operation({ request: lockRequest, result: none, runsOn: 'leader', permissions: toLock }),
   /** The queues that a consumer should read. Absent `queues`: it should keep its current ones. */
   getAssignment: operation({
     request: shape({
@@ -100,7 +100,7 @@ export const consumeOperations = defineOperations({
       strategy: maybe(field.shortText),
     }),
     result: shape({ mode: literal('PULL', 'POP'), queues: maybe(arrayOf(QueueRef)) }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: toConsume,
   }),
@@ -108,14 +108,14 @@ export const consumeOperations = defineOperations({
   setRequestMode: operation({
     request: requestMode,
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ group }) => onGroup(group, 'Update'),
     audit: (request) => ['request mode changed', request],
   }),
   listRequestModes: operation({
     request: noFields,
     result: arrayOf(requestMode),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
 })

@@ -34,7 +34,7 @@ const SessionRow = shape({ usedAt: isNumber, floor: isNumber, runs: arrayOf(Run)
 interface Session {
   /** Orders the sessions by their last send. */
   usedAt: number
-  /** Sends below this sequence are forgotten. */
+  /** The minimum sequence, under its name in snapshots. Sends below it are forgotten. */
   floor: number
   /** `sizeOf(runs)`. */
   size: number
@@ -122,15 +122,15 @@ export class ProducerSessions {
   }
 
   /** The sequence below which sends are forgotten, for the `max` producers that were active last. */
-  latestFloors(max: number): { readonly producerId: string; readonly floor: number }[] {
-    const floors = Array.from(this.rows.entries(), ([producerId, { floor }]) => ({ producerId, floor }))
-    return floors.filter(({ floor }) => floor > 0).slice(-max)
+  latestMinSequences(max: number): { readonly producerId: string; readonly floor: number }[] {
+    const sessions = Array.from(this.rows.entries(), ([producerId, { floor }]) => ({ producerId, floor }))
+    return sessions.filter(({ floor }) => floor > 0).slice(-max)
   }
 
-  /** Takes over a floor of another group, so that a late attempt of a send that it has forgotten is not stored here either. */
-  raiseFloor(producerId: string, floor: number): void {
-    if (floor <= (this.rows.get(producerId)?.floor ?? 0)) return
-    this.#forget(this.#use(producerId), floor)
+  /** Takes over the minimum sequence of another group, so that a late attempt of a send that it has forgotten is not stored here either. */
+  raiseMinSequence(producerId: string, minSequence: number): void {
+    if (minSequence <= (this.rows.get(producerId)?.floor ?? 0)) return
+    this.#forget(this.#use(producerId), minSequence)
     if (this.rows.size > this.#limits.maxProducers) this.#evictOldest()
   }
 
@@ -182,12 +182,12 @@ export class ProducerSessions {
     return session
   }
 
-  #forget(session: Session, floor: number): void {
-    if (floor <= session.floor) return
-    session.floor = floor
+  #forget(session: Session, minSequence: number): void {
+    if (minSequence <= session.floor) return
+    session.floor = minSequence
     const { runs } = session
     let count = 0
-    while ((runs[count]?.end ?? Infinity) <= floor) count++
+    while ((runs[count]?.end ?? Infinity) <= minSequence) count++
     const size = sizeOf(runs.splice(0, count))
     session.size -= size
     this.#size -= size

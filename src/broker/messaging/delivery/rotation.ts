@@ -12,11 +12,11 @@ export interface Seat {
 
 export class Rotation {
   /** No seat counts as having had fewer messages than this. */
-  #floor = 0
+  #minimum = 0
   #highest = 0
 
   levelOf({ served }: Seat): number {
-    return Math.max(served, this.#floor)
+    return Math.max(served, this.#minimum)
   }
 
   /** How many of the `available` messages belong to `seat`, up to `maxCount`. Of equal seats, the one that asks first is preferred. */
@@ -43,6 +43,6 @@ export class Rotation {
 
   /** Call it when no messages are left. Only whose turn is next is remembered, so a consumer that was away has no claim to catch up. */
   endRound(): void {
-    this.#floor = Math.max(this.#floor, this.#highest - 1)
+    this.#minimum = Math.max(this.#minimum, this.#highest - 1)
   }
 }

@@ -18,7 +18,7 @@ export const outboxOperations = defineOperations({
       body: field.payload,
     }),
     result: shape({ accepted: isCount }),
-    placement: 'leader',
+    runsOn: 'leader',
     isInternal: true,
     permissions: noPermissions,
   }),

@@ -8,11 +8,11 @@
  * | `pop` | queue, popTime, invisible, from, next, offsets, uncounted | if the offset is `from`, sets it to `next` and adds a checkpoint; success |
  * | `ack` | checkpoint, offsets | removes the messages |
  * | `move` | checkpoint, offset, popTime, invisible, uncounted | moves the message to a new checkpoint; whether it was pending |
- * | `orderPop` | queue, popTime, invisible, from, offsets, attempt, holder | sets the ordered checkpoint; earlier delivery counts |
+ * | `orderPop` | queue, popTime, invisible, from, offsets, attempt, recipient | sets the ordered checkpoint; earlier delivery counts |
  * | `orderAck` | queue, popTime, offset | acknowledges, and commits the first unacknowledged offset |
  * | `orderMove` | queue, popTime, offset, visible at, uncounted, renewal | changes when the message becomes visible |
- * | `orderConfirm` | queue, popTime | records that the holder has received the messages |
- * | `orderRelease` | queue, popTime, holder id, time | unblocks the queue, if that id still stands for the messages |
+ * | `orderConfirm` | queue, popTime | records that the recipient has received the messages |
+ * | `orderRelease` | queue, popTime, recipient id, time | unblocks the queue, if that id still stands for the messages |
  * | `orderDrop` | key | unblocks the queue; its unacknowledged messages are delivered again |
  *
  * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of

@@ -14,11 +14,14 @@ import { orderChanges } from './ordered-pops.ts'
 import { PopRetention, type PopRetentionDeps } from './pop-retention.ts'
 import { Pops, type PopsDeps } from './pops.ts'
 import { PopRevival, type PopRevivalDeps } from './revival.ts'
-import { type Keeper, orderedHoldings, PopHolders, type PopHoldersDeps } from './holders.ts'
+import { type Keeper, orderedHolds, PopRecipients, type PopRecipientsDeps } from './recipients.ts'
 
 type PopDeps = BasicDeps &
   PopRetentionDeps &
-  Omit<PopsDeps & PopRevivalDeps & BlockedQueuesDeps & PopHoldersDeps, 'proposer' | 'claims' | 'acks' | 'ordered'> & {
+  Omit<
+    PopsDeps & PopRevivalDeps & BlockedQueuesDeps & PopRecipientsDeps,
+    'proposer' | 'claims' | 'acks' | 'ordered'
+  > & {
     readonly polls: PopHandlersDeps['polls']
     readonly leadership: Pick<Leadership, 'term'>
     readonly closedTopics: Pick<TableDeps, 'isFenced'>
@@ -58,16 +61,16 @@ export const popFeature = defineFeature({
     listen(new PopRevival({ ...deps, acks, claims: new Claims(leadership) }))
     listen(new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer }))
     // Lite topics add theirs.
-    const popHolders: Keeper[] = [
-      listen(new PopHolders(deps, orderedHoldings(checkpoints.ordered, proposer, deps.polls))),
+    const popRecipients: Keeper[] = [
+      listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls))),
     ]
-    return { acks, proposer, pops, popHolders, popRetention: new PopRetention(given) }
+    return { acks, proposer, pops, popRecipients, popRetention: new PopRetention(given) }
   },
-  handlers: (deps: PopHandlersDeps & AckDeps & { readonly popHolders: readonly Keeper[] }) => ({
+  handlers: (deps: PopHandlersDeps & AckDeps & { readonly popRecipients: readonly Keeper[] }) => ({
     ...popHandlers(deps),
     ...ackHandlers(deps),
     async keepOrderedPops({ alive, received }) {
-      await Promise.all(deps.popHolders.map((holders) => holders.keep(alive, received)))
+      await Promise.all(deps.popRecipients.map((recipients) => recipients.keep(alive, received)))
     },
   }),
   *remains({ checkpoints, isQueueClosed }: PopDeps) {

@@ -96,7 +96,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         initMode,
         tagsCodes,
         accept: filter?.accepts,
-        // The gateway reports its holders to the group that it has called.
+        // The gateway reports its recipients to the group that it has called.
         holder: context.principal.isPassedOn === true ? undefined : request.holder,
       }
       const waiting = consumers.add(request, context.session, maxCount)

@@ -19,7 +19,7 @@ export const popOperations = defineOperations({
   pop: operation({
     request: PopRequest,
     result: PopResult,
-    placement: 'leader',
+    runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: onNamed('Sub'),
   }),
@@ -27,7 +27,7 @@ export const popOperations = defineOperations({
   peek: operation({
     request: shape({ ...groupQueueFields, maxCount: int32 }),
     result: shape({ slices: arrayOf(bytes), remaining: isInteger, timestampMs: isInteger }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Sub'),
   }),
@@ -41,20 +41,20 @@ export const popOperations = defineOperations({
       filter: maybe(MessageFilter),
     }),
     result: shape({ hasMessages: isBoolean, tooManyWaiters: isBoolean }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Sub'),
   }),
   countPopWaiters: operation({
     request: shape(groupQueueFields),
     result: isInteger,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: onNamed('Get'),
   }),
   /** Acknowledges a popped message. A message that is no longer in flight is ignored. */
   ack: operation({
     request: shape({ ...groupQueueFields, queueOffset: isInteger, receipt: Receipt }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: toConsume,
   }),
   ackBatch: operation({
@@ -65,14 +65,14 @@ export const popOperations = defineOperations({
       ),
     }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: ({ acks }) => acks.flatMap(toConsume),
   }),
-  /** Keeps the ordered pops of these `PopHolder` ids from being released, and records that the `received` responses have arrived. */
+  /** Keeps the ordered pops of these `PopRecipient` ids from being released, and records that the `received` responses have arrived. */
   keepOrderedPops: operation({
     request: shape({ alive: arrayOf(field.keyword, field.ROWS_MAX), received: arrayOf(field.keyword, field.ROWS_MAX) }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isInternal: true,
     permissions: noPermissions,
   }),
@@ -89,7 +89,7 @@ export const popOperations = defineOperations({
       isRenewal: maybe(isBoolean),
     }),
     result: shape({ receipt: Receipt, /** Counted from the receipt's `popTimeMs`. */ invisibleMs: isInteger }),
-    placement: 'leader',
+    runsOn: 'leader',
     permissions: toConsume,
   }),
 })

@@ -8,7 +8,7 @@ import type { PopChange, PopCheckpointsDeps } from './checkpoints.ts'
 import { listOf, numbersOf } from './lists.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { type BudgetedRows, textBytes } from '../../foundation/common/budgets.ts'
-import type { PopHolder } from '../../foundation/api/shapes.ts'
+import type { PopRecipient } from '../../foundation/api/shapes.ts'
 
 interface Row extends PopQueue {
   readonly popTimeMs: number
@@ -23,15 +23,15 @@ interface Row extends PopQueue {
   /** Whether the next delivery of each message leaves its count unchanged. */
   readonly uncounted: boolean[]
   /** It does not move with the queue to another broker group, to which no gateway may report it. */
-  readonly holder?: PopHolder | undefined
-  /** When the pop was released because its holder was not reported. A sign of life of the consumer undoes that. */
+  readonly holder?: PopRecipient | undefined
+  /** When the pop was released because its recipient was not reported. A sign of life of the consumer undoes that. */
   readonly releasedMs?: number | undefined
 }
 
-/** An ordered pop that blocks its queue for a holder. It is replaced by another object when its holder changes. */
+/** An ordered pop that blocks its queue for a recipient. It is replaced by another object when its recipient changes. */
 export interface HeldPop extends PopQueue {
   readonly popTimeMs: number
-  readonly holder: PopHolder
+  readonly holder: PopRecipient
 }
 
 /** An ordered pop with unacknowledged messages. */
@@ -46,14 +46,14 @@ export interface UnfinishedPop extends PopQueue {
 
 const PREFIX = '~order@'
 
-const HOLDER_BYTES = 400
+const RECIPIENT_BYTES = 400
 
-const rowBytes = (key: string, messages: number, attemptId: string, hasHolder: boolean): number =>
-  640 + key.length + textBytes(attemptId) + 40 * messages + (hasHolder ? HOLDER_BYTES : 0)
+const rowBytes = (key: string, messages: number, attemptId: string, hasRecipient: boolean): number =>
+  640 + key.length + textBytes(attemptId) + 40 * messages + (hasRecipient ? RECIPIENT_BYTES : 0)
 
 const isHeld = (row: Row | undefined): row is Row & HeldPop => row?.holder !== undefined && row.releasedMs === undefined
 /** The id that currently stands for the messages. */
-export const idOf = ({ response, consumer }: PopHolder): string => response || consumer
+export const idOf = ({ response, consumer }: PopRecipient): string => response || consumer
 
 export class OrderedPops {
   readonly #deps: PopCheckpointsDeps
@@ -67,7 +67,7 @@ export class OrderedPops {
     group: this.#rows.indexBy(({ group }) => group, 'group'),
   }
 
-  readonly #byHolder = this.#rows.indexBy(({ holder }) => holder && idOf(holder))
+  readonly #byRecipient = this.#rows.indexBy(({ holder }) => holder && idOf(holder))
   readonly #byState = this.#rows.indexBy((row) => (isHeld(row) ? 'held' : undefined))
   /** Called when there may be a first `held` pop. */
   onHeld: () => void = () => {}
@@ -91,11 +91,11 @@ export class OrderedPops {
   }
 
   /** How many bytes a pop of this many messages would add. */
-  growth(queue: PopQueue, messages: number, attemptId: string, hasHolder: boolean): number {
+  growth(queue: PopQueue, messages: number, attemptId: string, hasRecipient: boolean): number {
     const key = keyOf(queue)
     return Math.max(
       0,
-      TableRows.bytesOfNew(key, rowBytes(key, messages, attemptId, hasHolder)) - this.#rows.bytesAt(key),
+      TableRows.bytesOfNew(key, rowBytes(key, messages, attemptId, hasRecipient)) - this.#rows.bytesAt(key),
     )
   }
 
@@ -131,9 +131,9 @@ export class OrderedPops {
     }
   }
 
-  /** The pops for which this id of a `PopHolder` stands, including released ones. */
+  /** The pops for which this id of a `PopRecipient` stands, including released ones. */
   heldBy(id: string): HeldPop[] {
-    const rows = this.#byHolder.get(id).map((key) => this.#rows.get(key))
+    const rows = this.#byRecipient.get(id).map((key) => this.#rows.get(key))
     return rows.filter((row): row is Row & HeldPop => row?.holder !== undefined)
   }
 
@@ -150,7 +150,7 @@ export class OrderedPops {
     if (kind === 'orderDrop') return this.#rows.delete(String(topic))
     const queue = { topic: String(topic), group: String(group), queueId: Number(queueId) }
     if (kind === 'orderPop') return this.#pop(queue, rest)
-    if (kind === 'orderConfirm' || kind === 'orderRelease') return this.#changeHolder(kind, queue, rest)
+    if (kind === 'orderConfirm' || kind === 'orderRelease') return this.#changeRecipient(kind, queue, rest)
     const [popTimeMs, offset = -1, visibleMs = 0, uncounted, renewal] = numbersOf(rest)
     const row = this.#rows.get(keyOf(queue))
     const at = row?.offsets.indexOf(offset) ?? -1
@@ -215,7 +215,7 @@ export class OrderedPops {
     if (isHeld(row)) this.onHeld()
   }
 
-  #changeHolder(kind: string, queue: PopQueue, [popTimeMs, id, nowMs]: readonly unknown[]): boolean {
+  #changeRecipient(kind: string, queue: PopQueue, [popTimeMs, id, nowMs]: readonly unknown[]): boolean {
     const row = this.#rows.get(keyOf(queue))
     if (row?.holder === undefined || row.popTimeMs !== popTimeMs || idOf(row.holder) !== id) return false
     if (kind === 'orderConfirm') this.#confirm(row)
@@ -265,7 +265,7 @@ export class OrderedPops {
       attemptId: String(attempt),
       offsets,
       counts,
-      holder: decodeHolder(holder),
+      holder: decodeRecipient(holder),
       ...fresh,
     })
     // Gives the group a committed offset, even if nothing is ever acknowledged.
@@ -293,7 +293,7 @@ export const orderChanges = {
       readonly from: number | undefined
       readonly offsets: readonly number[]
       readonly attemptId: string | undefined
-      readonly holder?: PopHolder | undefined
+      readonly holder?: PopRecipient | undefined
     },
   ): PopChange => {
     const { popTimeMs, invisibleMs, from, offsets, attemptId, holder } = taken
@@ -356,7 +356,7 @@ function encode(row: Row): unknown {
   return holder === undefined ? encoded : [...encoded, [holder.response, holder.consumer], releasedMs ?? 0]
 }
 
-export function decodeHolder(value: unknown): PopHolder | undefined {
+export function decodeRecipient(value: unknown): PopRecipient | undefined {
   if (value === undefined) return undefined
   const [response, consumer] = listOf(value)
   return { response: String(response), consumer: String(consumer) }
@@ -378,7 +378,7 @@ function decode(key: string, value: unknown): Row {
     visibleMs: [...numbersOf(visible)],
     acked: listOf(acked).map((one) => one === true),
     uncounted: listOf(uncounted).map((one) => one === true),
-    holder: decodeHolder(holder),
+    holder: decodeRecipient(holder),
     releasedMs: Number(released) || undefined,
   }
 }

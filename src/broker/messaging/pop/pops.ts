@@ -13,7 +13,7 @@ import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize, splitRecords } from '../../../message/record.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { MessageStore, PullRequest } from '../../../store/index.ts'
-import type { PopHolder, PoppedQueue } from '../../foundation/api/shapes.ts'
+import type { PopRecipient, PoppedQueue } from '../../foundation/api/shapes.ts'
 import type { IsQueueClosed } from '../../foundation/common/ports.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
@@ -70,7 +70,7 @@ export interface PopRequest {
   readonly initMode: 'min' | 'max'
   readonly ordered: boolean
   readonly attemptId: string | undefined
-  readonly holder?: PopHolder | undefined
+  readonly holder?: PopRecipient | undefined
   /** Limits the queues from which it takes messages. */
   readonly maxQueues?: number
   /** The client would acknowledge a retry in another group, which has retry topics of its own. */

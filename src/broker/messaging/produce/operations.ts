@@ -12,7 +12,7 @@ export const produceOperations = defineOperations({
   send: operation({
     request: SendRequest,
     result: SendResult,
-    placement: 'leader',
+    runsOn: 'leader',
     storesMessages: true,
     isOrdered: true,
     takesSendId: true,
@@ -35,7 +35,7 @@ export const produceOperations = defineOperations({
       retainsRequest: isBoolean,
       isIdempotent: maybe(isBoolean),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     storesMessages: true,
     isOrdered: true,
     isUnsafeToRetry: true,
@@ -49,7 +49,7 @@ export const produceOperations = defineOperations({
   sendReply: operation({
     request: SendRequest,
     result: shape({ messageId: isString, queueId: isInteger, queueOffset: isInteger, deliveryError: maybe(isString) }),
-    placement: 'leader',
+    runsOn: 'leader',
     isUnsafeToRetry: true,
     // Any consumer may reply through the cluster's reply topic, in any namespace. Storing the reply needs `Pub` on it.
     permissions: ({ topic }, clusterName) =>
@@ -59,7 +59,7 @@ export const produceOperations = defineOperations({
   recall: operation({
     request: shape({ topic: field.name, recallHandle: field.shortText }),
     result: shape({ uniqueKey: isString }),
-    placement: 'leader',
+    runsOn: 'leader',
     settlesMessage: true,
     permissions: onNamed('Pub'),
   }),
@@ -76,7 +76,7 @@ export const produceOperations = defineOperations({
       unitMode: maybe(isBoolean),
     }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: ({ group }) => onGroup(group, 'Sub'),
   }),

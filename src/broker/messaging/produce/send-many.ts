@@ -90,7 +90,8 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
   ): void {
     if (sends.length === 0) return
     // A refusal by a draining group says that no earlier attempt was stored either, which may hold for only some of the parts.
-    if (sends.length > 1 && deps.fence.isActive) return sends.forEach((send) => store(requester, [send], id, results))
+    if (sends.length > 1 && deps.drainGuard.isActive)
+      return sends.forEach((send) => store(requester, [send], id, results))
     // A full topic or a refused logical queue must not fail the parts for other topics, nor those that are already stored.
     const hasTopics = hasSeveralTopics(sends)
     const isLimited = ({ topic, names }: PreparedSend): boolean =>

@@ -80,7 +80,7 @@ export interface SendValidatorDeps {
   readonly groups: SubscriptionGroups
   readonly autoCreate: AutoCreate
   readonly locks: Pick<QueueLocks, 'isGroupLocked'>
-  readonly fence: { refusal(topic: string): Error | undefined }
+  readonly drainGuard: { refusal(topic: string): Error | undefined }
   readonly placements: Pick<Placements, 'writeRefusal'>
   readonly closedTopics: { refusal(topic: string): Error | undefined }
   readonly mirrors: { creationRefusal(topic: string): Error | undefined }
@@ -172,12 +172,12 @@ export class SendValidator {
    * dead-letter or POP retry topic.
    */
   async resolveTopic(request: SendRequest, owner: string, range?: BatchRange): Promise<TopicConfig> {
-    const { topics, fence, mirrors } = this.#deps
+    const { topics, drainGuard, mirrors } = this.#deps
     await this.preview(request, range)
     // A topic that only a draining group has would be in the routes without a writable queue, and never be created elsewhere.
     const refusal = topics.has(request.topic)
       ? undefined
-      : (fence.refusal(request.topic) ?? mirrors.creationRefusal(request.topic))
+      : (drainGuard.refusal(request.topic) ?? mirrors.creationRefusal(request.topic))
     if (refusal !== undefined) throw refusal
     return this.#resolve(request, this.#deps.autoCreate, owner)
   }

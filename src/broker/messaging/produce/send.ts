@@ -24,7 +24,7 @@ import type { Placements } from '../../extensions/protocol-state/placements.ts'
 
 export interface SendDeps {
   readonly writePath: WritePath
-  readonly fence: { readonly isActive: boolean }
+  readonly drainGuard: { readonly isActive: boolean }
   readonly gates: TopicGates
   /** The groups that take over the topics of a draining one. */
   readonly successors: {
@@ -82,9 +82,10 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
   ): void {
     const { topic: name, properties = '' } = request
     // Only this closure may keep the request, and with it the body, in memory.
-    const onFenced = requester.isOneway === true && deps.fence.isActive ? passOn(request, requester, done) : undefined
+    const onDraining =
+      requester.isOneway === true && deps.drainGuard.isActive ? passOn(request, requester, done) : undefined
     const onError = (error: Error): void => {
-      if (onFenced !== undefined && errorCode(error) === 'BROKER_DRAINING') void onFenced(error)
+      if (onDraining !== undefined && errorCode(error) === 'BROKER_DRAINING') void onDraining(error)
       else done(unknownOutcomes.errorFor(name, properties, error))
     }
     const rejection = writePath.rejection(requester, request.body.length)

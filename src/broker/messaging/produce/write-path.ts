@@ -42,7 +42,7 @@ export type WritePathDeps = SendValidatorDeps & {
   readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
   readonly admission: Admission
   readonly throttle: WriteThrottle
-  readonly fence: { readonly isActive: boolean; refusal(topic: string | undefined): Error | undefined }
+  readonly drainGuard: { readonly isActive: boolean; refusal(topic: string | undefined): Error | undefined }
   readonly compactionBudget: { admit(sends: readonly PreparedSend[]): Error | undefined }
   readonly nameBudget: { admit(sends: readonly PreparedSend[]): Error | undefined }
   readonly authorizer: Pick<Authorizer, 'require'>
@@ -326,7 +326,7 @@ export class WritePath {
     }
     if (claim === undefined) {
       // The retry of a send that was stored before the drain must succeed, or its producer would store it again elsewhere.
-      const refusal = this.#deps.fence.isActive && planner.records() > 0 ? this.#fenced(sends) : undefined
+      const refusal = this.#deps.drainGuard.isActive && planner.records() > 0 ? this.#drainRefusal(sends) : undefined
       if (refusal !== undefined) return pending.onFailure(refusal)
       // Likewise, the retry of a stored send succeeds although its topic is full now.
       if (this.#deps.gates.isActive && planner.records() > 0) {
@@ -349,10 +349,10 @@ export class WritePath {
     else pending.onFailure(busy('an earlier copy of a message is waiting for the log'))
   }
 
-  #fenced(sends: readonly PreparedSend[]): Error | undefined {
+  #drainRefusal(sends: readonly PreparedSend[]): Error | undefined {
     for (const { topic, draft } of sends) {
       const isHandedOver = draft.topic.startsWith(OUTBOX_TOPIC_PREFIX)
-      const refusal = this.#deps.fence.refusal(isHandedOver ? undefined : topic?.topicName)
+      const refusal = this.#deps.drainGuard.refusal(isHandedOver ? undefined : topic?.topicName)
       if (refusal !== undefined) return refusal
     }
     return undefined

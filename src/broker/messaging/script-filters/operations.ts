@@ -11,7 +11,7 @@ export const scriptFilterOperations = defineOperations({
   setScriptFilter: operation({
     request: shape({ group: field.name, source: field.longText }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     // SUB is enough for other changes to a group, but must not allow running code on the broker.
     needsAdminAccount: true,
     permissions: onNamed('Update'),
@@ -24,7 +24,7 @@ export const scriptFilterOperations = defineOperations({
   deleteScriptFilter: operation({
     request: ofGroup,
     result: isBoolean,
-    placement: 'leader',
+    runsOn: 'leader',
     needsAdminAccount: true,
     permissions: onNamed('Update'),
     audit: ({ group }) => ['script filter deleted', { group }],
@@ -46,7 +46,7 @@ export const scriptFilterOperations = defineOperations({
         }),
       ),
     }),
-    placement: 'leader',
+    runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: ({ group }, clusterName) =>
       group === undefined ? onCluster('Get')(undefined, clusterName) : onGroup(group, 'Get', 'Update'),

@@ -20,7 +20,7 @@ export const transactionOperations = defineOperations({
       messageId: maybe(field.propertyValue),
     }),
     result: shape({ wasAlreadyEnded: isBoolean }),
-    placement: 'leader',
+    runsOn: 'leader',
     settlesMessage: true,
     // The reply to a transaction check names the half topic instead of the real one.
     permissions: ({ topic }) => onMessage(topic === SystemTopic.transactionHalf ? undefined : topic, 'Pub'),
@@ -29,7 +29,7 @@ export const transactionOperations = defineOperations({
   resumeTransactionCheck: operation({
     request: shape({ topic: maybe(field.name), messageId: field.shortText }),
     result: none,
-    placement: 'leader',
+    runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: ({ topic }) => onMessage(topic, 'Update'),
     audit: ({ topic, messageId }) => ['transaction check resumed', { topic, messageId }],

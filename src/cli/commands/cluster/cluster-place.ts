@@ -7,7 +7,7 @@ import {
   type PlacementStatus,
   type Shard,
 } from '../../../broker/extensions/protocol-state/shapes.ts'
-import { placementOperations } from '../../../broker/extensions/state-moves/operations.ts'
+import { stateMoveOperations } from '../../../broker/extensions/state-moves/operations.ts'
 import { callOperation, checkedResult, describeClusters } from '../../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { present } from '../../../lib/assert.ts'
@@ -57,7 +57,7 @@ export function addPlaceCommand(cluster: Command, io: ClientIo): void {
         }
         if (to === undefined) return show(connection, io, flags, name)
         if (name === undefined) throw new Error(`name the state to move to ${to}: ${PLACEMENT_NAMES.join(' or ')}`)
-        await callOperation(connection, await connection.brokerOf(to), placementOperations.place.name, {
+        await callOperation(connection, await connection.brokerOf(to), stateMoveOperations.place.name, {
           name,
           brokerName: to,
         })
@@ -80,7 +80,7 @@ async function spreadMqtt(
   if (members.length !== 1)
     throw new Error(`${members.length} RaftMQ clusters have responded; name the holder of one: --spread <broker>`)
   const broker = await connection.brokerOf(members[0] ?? '')
-  await callOperation(connection, broker, placementOperations.spreadMqtt.name, { brokerNames })
+  await callOperation(connection, broker, stateMoveOperations.spreadMqtt.name, { brokerNames })
   const { brokerName, shards = [] } = present(
     (await placementsAt(connection, members[0] ?? '')).find(({ name }) => name === 'mqtt'),
     'the placement mqtt',
@@ -96,7 +96,7 @@ const memberOf = ({ groups }: Awaited<ReturnType<typeof describeClusters>>[numbe
   groups.find(({ isCurrent, state }) => isCurrent && state !== 'removed')?.name ?? ''
 
 async function placementsAt(connection: AdminConnection, broker: string): Promise<readonly PlacementStatus[]> {
-  const { name, result } = placementOperations.listPlacements
+  const { name, result } = stateMoveOperations.listPlacements
   return checkedResult(result, name, await callOperation(connection, await connection.brokerOf(broker), name, {}))
     .placements
 }

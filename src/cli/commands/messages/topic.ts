@@ -153,7 +153,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   )
   addPurgeCommand(topic, io)
   addMoveCommand(topic, io)
-  addPlacementCommands(topic, io)
+  addQueueLayoutCommands(topic, io)
   addStatsCommand(topic, io)
   addQueueCommand(topic, io)
 }
@@ -377,7 +377,7 @@ interface OrderFlags extends ClientFlags {
   readonly delete?: boolean
 }
 
-function addPlacementCommands(topic: Command, io: ClientIo): void {
+function addQueueLayoutCommands(topic: Command, io: ClientIo): void {
   clientCommand(topic, 'allocate <topic>', 'preview how the queues would be allocated to a set of consumers')
     .requiredOption('--clients <ids>', 'comma-separated client IDs', clientIdsArgument)
     .addOption(new Option('--strategy <name>', 'allocation strategy').choices(allocateStrategies).default('averagely'))

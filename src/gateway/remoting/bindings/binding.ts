@@ -140,7 +140,7 @@ export function bind<Request, Result, Header>(
   }
 }
 
-/** For a request that means another operation if it has `field`. Both must have the same header and placement. */
+/** For a request that means another operation if it has `field`. Both must have the same header and `runsOn`. */
 export function unlessField(field: string, usual: Binding, other: Binding): Binding {
   const has = ({ fields }: Pick<Call, 'fields'>): boolean => (fields.get(field) ?? '').trim() !== ''
   return {

@@ -34,7 +34,7 @@ test('every operation that needs more than the permissions of a client or a read
     const isAdministrative = operation
       .permissions(request, 'c')
       .some(({ actions }) => !actions.some((action) => ['Pub', 'Sub', 'Get', 'List'].includes(action)))
-    return (isAdministrative || operation.placement === 'cluster') && operation.audit?.(request) === undefined
+    return (isAdministrative || operation.runsOn === 'cluster') && operation.audit?.(request) === undefined
   })
   // None of these changes anything.
   expect(unaudited.map(({ operation }) => operation.name).sort()).toEqual([

@@ -118,7 +118,7 @@ test('retires a group as documented, through leader failures on both sides', { t
   )
 })
 
-test('stays fenced through a restart, is undrained, and is removed by force', { timeout: 120_000 }, async () => {
+test('keeps draining through a restart, is undrained, and is removed by force', { timeout: 120_000 }, async () => {
   const { cluster, connection, admin, producer, untilWritable, run, succeed, inA } = await fixture({
     brokers: 3,
     nodes: 1,

@@ -38,16 +38,16 @@ async function withConsumer(harness: Harness, clientID: string, origin = new Fak
   return origin
 }
 
-const placementOf = (code: number) => policyOf(code)?.placement
+const runsOnOf = (code: number) => policyOf(code)?.runsOn
 
 const mayRepeat = (code: number): boolean => policyOf(code)?.isUnsafeToRetry !== true
 
 describe('request routing', () => {
   test('serves reads of committed messages locally and writes on the leader', () => {
-    expect([11, 361, 12, 33, 28].map(placementOf)).toEqual(['replica', 'replica', 'node', 'node', 'node'])
-    expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => placementOf(code) === 'leader')).toBe(true)
-    expect([34, 35].map(placementOf)).toEqual(['session', 'session'])
-    expect(placementOf(999)).toBeUndefined()
+    expect([11, 361, 12, 33, 28].map(runsOnOf)).toEqual(['replica', 'replica', 'node', 'node', 'node'])
+    expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => runsOnOf(code) === 'leader')).toBe(true)
+    expect([34, 35].map(runsOnOf)).toEqual(['session', 'session'])
+    expect(runsOnOf(999)).toBeUndefined()
   })
 
   test('does not retry requests that could store a duplicate message', () => {

@@ -80,7 +80,7 @@ test('a duration that the consumer has chosen outlasts its gateway', async () =>
   expect(await popped()).toEqual([])
 })
 
-test('a new leader learns the holders from a snapshot, and starts their timeouts again', async () => {
+test('a new leader learns the recipients from a snapshot, and starts their timeouts again', async () => {
   const { harness, confirm, report, popped } = await setUp()
   await confirm()
   await report([], 2_000)

@@ -1,10 +1,10 @@
 /**
  * Reports to the broker groups which FIFO push consumers this gateway serves, and which responses are on their way to them. A group
- * releases the messages of those that no gateway reports (`broker/messaging/pop/holders.ts`).
+ * releases the messages of those that no gateway reports (`broker/messaging/pop/recipients.ts`).
  */
 import { hash, randomUUID } from 'node:crypto'
 import { ROWS_MAX } from '../../broker/foundation/api/fields.ts'
-import type { PopHolder } from '../../broker/foundation/api/shapes.ts'
+import type { PopRecipient } from '../../broker/foundation/api/shapes.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { sleep, type Timer } from '../../lib/clock.ts'
 import { gatewayContext } from '../routing/holder-client.ts'
@@ -27,7 +27,7 @@ const CONFIRM_AFTER_MS = 20
 const CONFIRM_WITHIN_MS = 1_000
 const SLOW_LINK_BYTES_PER_MS = 16
 
-export class Holders {
+export class Recipients {
   readonly #deps: HandlerDeps
   readonly #context = gatewayContext()
   readonly #consumers = new Map<Client, { readonly id: string; readonly brokerNames: Set<string> }>()
@@ -39,8 +39,8 @@ export class Holders {
     this.#timer = deps.clock.every(REPORT_PERIOD_MS, () => this.#reportAll())
   }
 
-  /** Returns the holder for one receive. The client is reported to these groups until it closes. */
-  add({ clientId, principal }: CallContext, client: Client, brokerNames: readonly string[]): PopHolder {
+  /** Returns the recipient for one receive. The client is reported to these groups until it closes. */
+  add({ clientId, principal }: CallContext, client: Client, brokerNames: readonly string[]): PopRecipient {
     const consumer = this.#consumers.get(client) ?? {
       // Every gateway derives the same id, so a consumer keeps its messages by reconnecting to another.
       id: hash('sha256', JSON.stringify([clientId, principal.username]), 'base64').slice(0, 22),
@@ -58,7 +58,7 @@ export class Holders {
   async follow(
     { call }: CallContext,
     brokerName: string,
-    { response: id }: PopHolder,
+    { response: id }: PopRecipient,
     bytes: number,
     isSettled: () => boolean,
   ): Promise<void> {

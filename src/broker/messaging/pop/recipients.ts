@@ -1,7 +1,7 @@
 /**
  * Releases the ordered pops of push consumers whose gateway has failed, which would otherwise block their queues until the invisible
- * time ends. Such a pop names its `Holder`, and gateways report the holders that they serve. Reports are not replicated, so a new
- * leader starts the timeouts again. See docs/internals/decisions/0049-ordered-pop-holders.md.
+ * time ends. Such a pop names its `PopRecipient`, and gateways report the recipients that they serve. Reports are not replicated, so a new
+ * leader starts the timeouts again. See docs/internals/decisions/0049-ordered-pop-recipients.md.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
@@ -13,8 +13,8 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type HeldPop, orderChanges, type OrderedPops } from './ordered-pops.ts'
 
-/** What holders block: the queues of ordered pops, or lite topics. */
-export interface Holdings<Held> {
+/** What recipients block: the queues of ordered pops, or lite topics. */
+export interface Holds<Held> {
   readonly index: {
     onHeld: () => void
     readonly hasHeld: boolean
@@ -26,9 +26,9 @@ export interface Holdings<Held> {
   readonly release: (held: Held, nowMs: number) => Promise<boolean>
 }
 
-export type Keeper = Pick<PopHolders<HeldPop>, 'keep'>
+export type Keeper = Pick<PopRecipients<HeldPop>, 'keep'>
 
-export interface PopHoldersDeps {
+export interface PopRecipientsDeps {
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Clock
   readonly log: Log
@@ -39,33 +39,33 @@ const CHECK_PERIOD_MS = 100
 /** The share of the timeout that applies to a response. Unlike a consumer, it cannot reappear at another gateway. */
 const RESPONSE_TIMEOUT_SHARE = 0.4
 
-export class PopHolders<Held extends Pick<HeldPop, 'holder'>> implements Lifecycle {
-  readonly #deps: PopHoldersDeps
-  readonly #holdings: Holdings<Held>
+export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Lifecycle {
+  readonly #deps: PopRecipientsDeps
+  readonly #holds: Holds<Held>
   readonly #liveness: Liveness<Held>
   readonly #releasing = new Set<Held>()
   #isClosed = false
 
-  constructor(deps: PopHoldersDeps, holdings: Holdings<Held>) {
+  constructor(deps: PopRecipientsDeps, holds: Holds<Held>) {
     const { clock, options } = deps
     this.#deps = deps
-    this.#holdings = holdings
+    this.#holds = holds
     this.#liveness = new Liveness({
       clock,
       periodMs: CHECK_PERIOD_MS,
-      peers: () => holdings.index.held(),
+      peers: () => holds.index.held(),
       timeoutMs: ({ holder }) =>
         options.orderedPopHolderTimeoutMs * (holder.response === '' ? 1 : RESPONSE_TIMEOUT_SHARE),
       checked: (expired) => expired.forEach((held) => void this.#release(held)),
     })
-    holdings.index.onHeld = () => this.roleChanged()
+    holds.index.onHeld = () => this.roleChanged()
     this.roleChanged()
   }
 
   /** Only the leader of a group that has such consumers needs a timer. */
   roleChanged(): void {
     if (!this.#deps.leadership.isReady || this.#isClosed) this.#liveness.stop()
-    else if (this.#holdings.index.hasHeld) this.#liveness.start()
+    else if (this.#holds.index.hasHeld) this.#liveness.start()
   }
 
   close(): void {
@@ -75,7 +75,7 @@ export class PopHolders<Held extends Pick<HeldPop, 'holder'>> implements Lifecyc
 
   /** See `keepOrderedPops`. Rejects like `Proposals.command`. */
   async keep(alive: readonly string[], received: readonly string[]): Promise<void> {
-    const { index, confirm } = this.#holdings
+    const { index, confirm } = this.#holds
     for (const id of [...alive, ...received]) for (const held of index.heldBy(id)) this.#liveness.heardFrom(held)
     await Promise.all(received.flatMap((id) => index.heldBy(id)).map(confirm))
   }
@@ -85,7 +85,7 @@ export class PopHolders<Held extends Pick<HeldPop, 'holder'>> implements Lifecyc
     if (this.#releasing.has(held)) return
     this.#releasing.add(held)
     try {
-      if (await this.#holdings.release(held, clock.nowMs()))
+      if (await this.#holds.release(held, clock.nowMs()))
         log.debug({ consumer: held.holder.consumer }, 'released an ordered pop that no gateway has reported')
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
@@ -96,11 +96,11 @@ export class PopHolders<Held extends Pick<HeldPop, 'holder'>> implements Lifecyc
   }
 }
 
-export function orderedHoldings(
+export function orderedHolds(
   ordered: OrderedPops,
   proposer: Pick<PopProposer, 'propose'>,
   polls: Pick<LongPolls, 'wake'>,
-): Holdings<HeldPop> {
+): Holds<HeldPop> {
   return {
     index: ordered,
     confirm: (pop) => proposer.propose(orderChanges.confirm(pop)),

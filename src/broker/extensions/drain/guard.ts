@@ -10,17 +10,17 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { isTemporaryTopic } from '../jms/names.ts'
 import type { DrainTable } from './table.ts'
 
-export interface FenceDeps {
+export interface DrainGuardDeps {
   readonly cluster: Pick<Cluster, 'ownState'>
   readonly drainTable: Pick<DrainTable, 'isClosed'>
   readonly queueHomes: { isStatic(topic: string): boolean }
   readonly identity: { readonly brokerName: string; readonly clusterName: string }
 }
 
-export class Fence {
-  readonly #deps: FenceDeps
+export class DrainGuard {
+  readonly #deps: DrainGuardDeps
 
-  constructor(deps: FenceDeps) {
+  constructor(deps: DrainGuardDeps) {
     this.#deps = deps
   }
 
