@@ -6,7 +6,8 @@ import { defineFeature } from '../src/broker/foundation/api/feature.ts'
 import { defineOperations, operation } from '../src/broker/foundation/api/operation.ts'
 import { onCluster } from '../src/broker/foundation/api/permissions.ts'
 import { noFields } from '../src/broker/foundation/api/shapes.ts'
-import type { Command, ReplicatedTable } from '../src/broker/foundation/common/ports.ts'
+import { command, commandHandlers, defineCommands } from '../src/broker/foundation/common/commands.ts'
+import type { ReplicatedTable } from '../src/broker/foundation/common/ports.ts'
 import { features } from '../src/broker/features.ts'
 import { RowTable } from '../src/broker/foundation/metadata/table-rows.ts'
 import { supportedLevelOf } from '../src/broker/foundation/node/replicated-state.ts'
@@ -15,7 +16,10 @@ import { isCount } from '../src/lib/guards.ts'
 export const NEXT_LEVEL = supportedLevelOf(features) + 1
 
 export const STAMPS = 'stamps'
-const STAMP: Command = { table: STAMPS, op: 'add', args: [] }
+const stampCommands = defineCommands(STAMPS, {
+  /** Returns the number of stamps. */
+  add: command<[], number>(),
+})
 const STAMP_PERIOD_MS = 500
 
 const EXEMPTION = { exempt: 'it has one row' }
@@ -32,10 +36,12 @@ class Stamps extends RowTable<number> implements ReplicatedTable {
     return this.stored.get('count') ?? 0
   }
 
-  apply(): number {
-    this.stored.set('count', this.count + 1)
-    return this.count
-  }
+  readonly apply = commandHandlers(stampCommands, {
+    add: () => {
+      this.stored.set('count', this.count + 1)
+      return this.count
+    },
+  })
 }
 
 export const nextLevelFeature = defineFeature({
@@ -52,9 +58,9 @@ export const nextLevelFeature = defineFeature({
   }),
   tables: () => ({ stamps: new Stamps() }),
   services({ clock, proposals, listen }) {
-    const timer = clock.every(STAMP_PERIOD_MS, () => void proposals.command(STAMP).catch(() => undefined))
+    const timer = clock.every(STAMP_PERIOD_MS, () => void proposals.command(stampCommands.add()).catch(() => undefined))
     listen({ close: () => timer.cancel() })
     return {}
   },
-  handlers: ({ proposals }) => ({ stamp: async () => Number(await proposals.command(STAMP)) }),
+  handlers: ({ proposals }) => ({ stamp: async () => Number(await proposals.command(stampCommands.add())) }),
 })

@@ -61,7 +61,7 @@ function formatsOfBuild(methods: readonly string[]): string[] {
       [...byName.keys()].filter((name) => !WITHOUT_ROWS.has(name)),
     ),
     ...[...byName].flatMap(([name, table]) => {
-      const commands = commandsOf(table)
+      const commands = [...(table.apply.commands?.keys() ?? []), ...commandsOf(table)]
       if (commands.length === 0 && !WITHOUT_COMMANDS.has(name))
         throw new Error(`found no commands of the table ${name}; extend commandsOf`)
       return named(`command ${name}`, commands)

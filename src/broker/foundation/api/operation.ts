@@ -34,6 +34,8 @@ export interface OperationPolicy {
   readonly isPublic?: true | undefined
   /** Only an administrator may call it under ACL 1.0, whatever its `permissions`. */
   readonly needsAdminAccount?: true | undefined
+  /** Its handler calls audited operations, so it runs outside its caller's turn, for which those would otherwise wait forever. */
+  readonly callsAuditedOperations?: true | undefined
   /** It is refused until the group has reached this feature level. Default 1. */
   readonly featureLevel?: number
   /** A gateway calls it for itself, so it has no user. Only nodes can reach it, and no client request may map to it. */

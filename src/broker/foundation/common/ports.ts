@@ -69,9 +69,9 @@ export interface Proposals {
 
 /**
  * A change to a replicated table, stored in the log as the MessagePack array `[table, operation, ...arguments]`.
- * Applying it depends only on its arguments and the tables, so every replica gets the same result.
+ * Applying it depends only on its arguments and the tables, so every replica gets the same result. `defineCommands` builds and reads it.
  */
-export interface Command {
+export interface Command<Result = unknown> {
   readonly table: string
   readonly op: string
   readonly args: readonly unknown[]
@@ -81,9 +81,24 @@ export interface Command {
    * Set only on commands in the log: the arguments of the `stored` operation of the `sends` table, applied after this command.
    */
   readonly receipts?: readonly unknown[] | undefined
+  /** Never set: it only carries the type of what applying the command returns. */
+  readonly result?: Result
 }
 
-export const chargedTo = (owner: string, command: Command): Command => ({ ...command, owner })
+export const chargedTo = <Result>(owner: string, command: Command<Result>): Command<Result> => ({ ...command, owner })
+
+/** What the log and the fixtures know of a declared command. */
+export interface CommandFormat {
+  readonly op: string
+  readonly featureLevel: number
+}
+
+/** Applies a command deterministically and returns the result for the proposer. `commandHandlers` builds it. */
+export interface Apply {
+  (op: string, args: readonly unknown[], at?: AppliedAt): unknown
+  /** By `op`. */
+  readonly commands: ReadonlyMap<string, CommandFormat>
+}
 
 /** The entry whose command is being applied. */
 export interface AppliedAt {
@@ -140,7 +155,7 @@ export interface ReplicatedTable extends TableListener {
   readonly clusterWide?: SharedRows
   /** Called once, with the tables of all features and a function that returns the feature level of each. */
   tablesCreated?(tables: readonly ReplicatedTable[], levelOf: (table: string) => number): void
-  /** The feature level of a command that is newer than its table. */
+  /** The feature level of a command whose level depends on its arguments (`commandReader`). */
   featureLevelOf?(op: string, args: readonly unknown[]): number
   /** Whether the table says that a queue is not served here, because it is moving between groups or lives in another. */
   closesQueue?(topic: string, queueId: number): boolean
@@ -149,7 +164,7 @@ export interface ReplicatedTable extends TableListener {
   /** Whether another cluster is taking over the consumers of the topic, so that their state must not change. */
   isFenced?(topic: string): boolean
   /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
-  apply(op: string, args: readonly unknown[], at: AppliedAt): unknown
+  readonly apply: ((op: string, args: readonly unknown[], at: AppliedAt) => unknown) & Partial<Pick<Apply, 'commands'>>
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>
   /** All rows in key order, for full snapshots and digests. */

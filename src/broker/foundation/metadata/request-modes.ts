@@ -1,16 +1,13 @@
 /**
  * The replicated table of request modes (PULL or POP) for groups that use server-side queue assignment, keyed by
  * `topic@group` (RocketMQ MessageRequestModeManager).
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `set` | topic, group, mode, popShareQueueNum | sets the mode |
- * | `delete` | key | restores the default mode |
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
-import { keyPart, RowTable, unknownOperation } from './table-rows.ts'
+import { command, commandGrowth, commandHandlers, defineCommands, isAnyNumber } from '../common/commands.ts'
+import { isString } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import type { TableBudget } from '../common/budgets.ts'
+import { keyPart, RowTable } from './table-rows.ts'
 
 export interface RequestMode {
   readonly mode: 'PULL' | 'POP'
@@ -20,16 +17,29 @@ export interface RequestMode {
 
 const TABLE = 'requestModes'
 
+export const requestModeCommands = defineCommands(TABLE, {
+  set: command<[topic: string, group: string, mode: string, popShareQueueNum: number]>(
+    isString,
+    isString,
+    isString,
+    isAnyNumber,
+  ).from((topic: string, group: string, { mode, popShareQueueNum }: RequestMode) => [
+    topic,
+    group,
+    mode,
+    popShareQueueNum,
+  ]),
+  /** Restores the default mode. */
+  delete: command<[key: string]>(isString),
+})
+
 export class RequestModes extends RowTable<RequestMode> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [topic, group, ...mode]) =>
-      op !== 'set'
-        ? NO_GROWTH
-        : {
-            requestModes: this.stored.growth(keyOf(String(topic), String(group)), decode(mode)),
-          },
+    growth: commandGrowth(requestModeCommands, {
+      set: ([topic, group, ...mode]) => ({ requestModes: this.stored.growth(keyOf(topic, group), decode(mode)) }),
+    }),
   }
   readonly #byTopic = this.stored.indexBy(keyPart(0), 'topic')
   readonly #byGroup = this.stored.indexBy(keyPart(1), 'group')
@@ -49,14 +59,10 @@ export class RequestModes extends RowTable<RequestMode> implements ReplicatedTab
     })
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    if (op === 'delete') return void this.stored.delete(String(args[0]))
-    if (op !== 'set') return unknownOperation(TABLE, op)
-    const [topic, group, ...mode] = args
-    assert(typeof topic === 'string' && typeof group === 'string', 'set must have a topic and a group')
-    this.stored.set(keyOf(topic, group), decode(mode))
-    return undefined
-  }
+  readonly apply = commandHandlers(requestModeCommands, {
+    set: ([topic, group, ...mode]) => this.stored.set(keyOf(topic, group), decode(mode)),
+    delete: ([key]) => void this.stored.delete(key),
+  })
 
   /** Called while applying the entry that deletes the topic. */
   forgetTopic(topic: string): void {
@@ -67,15 +73,6 @@ export class RequestModes extends RowTable<RequestMode> implements ReplicatedTab
   forgetGroup(group: string): void {
     for (const key of this.#byGroup.get(group)) this.stored.delete(key)
   }
-}
-
-export const requestModeCommands = {
-  delete: (key: string): Command => ({ table: TABLE, op: 'delete', args: [key] }),
-  set: (topic: string, group: string, { mode, popShareQueueNum }: RequestMode): Command => ({
-    table: TABLE,
-    op: 'set',
-    args: [topic, group, mode, popShareQueueNum],
-  }),
 }
 
 function encode({ mode, popShareQueueNum }: RequestMode): unknown {

@@ -82,8 +82,8 @@ export class LocalBroker implements BrokerApi {
         assert(result !== DEFERRED, 'the handler of an audited operation must return its result')
         return result
       })
-    // The operations that `deleteRows` calls would wait for the turn that it holds.
-    const inTurn = operation.name === 'deleteRows' ? audited : () => this.#adminTurns.run(ownerOf(context), audited)
+    const inTurn =
+      operation.callsAuditedOperations === true ? audited : () => this.#adminTurns.run(ownerOf(context), audited)
     invoke(inTurn, request, context, done)
   }
 }

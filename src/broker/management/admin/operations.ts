@@ -430,6 +430,7 @@ export const adminOperations = defineOperations({
     request: shape({ budget: field.keyword, keys: arrayOf(field.rowKey, 1_000) }),
     result: shape({ deleted: isCount, failures: arrayOf(shape({ key: isString, reason: isString })) }),
     runsOn: 'leader',
+    callsAuditedOperations: true,
     permissions: onCluster('Update'),
     audit: ({ budget, keys }) => ['rows deleted', { budget, count: keys.length, first: keys[0]?.slice(0, 255) }],
   }),
