@@ -268,6 +268,13 @@ groups:
           summary: "A JMS queue of {{ $labels.node_id }} delivers no new messages"
           description: The leader's log names it. Too many messages are unacknowledged or match no selector.
           runbook_url: docs/operations/runbook.md#raftmqjmsqueuefull
+      - alert: RaftmqTaskFailing
+        expr: max by (cluster, node_id, task) (raftmq_task_failing) > 0
+        for: 2m
+        annotations:
+          summary: "The background task {{ $labels.task }} of {{ $labels.node_id }} keeps failing"
+          description: Run "raftmq doctor" to see the node and the cause.
+          runbook_url: docs/operations/runbook.md#raftmqtaskfailing
       - alert: RaftmqCertificateExpiring
         expr: raftmq_tls_certificate_expiry_timestamp_seconds{certificate="server"} - time() < 30 * 86400
         for: 5m

@@ -2,6 +2,7 @@
  * Runs the production code of broker groups and their name servers in one process, with simulated time, network and
  * disks.
  */
+import { TASK_BUG_MESSAGE } from '../../src/broker/foundation/tasks/task.ts'
 import type { AnyFeature } from '../../src/broker/foundation/api/feature.ts'
 import { startBroker } from '../../src/server/main.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -237,7 +238,7 @@ export class Cluster {
     this.log(`${name} starts with pid ${pid}`)
     clock.input(() => {
       startBroker(nodeConfiguration(machine, this.#settings, this.propertiesOf(machine)), {
-        log: this.#tracesLogs ? this.#logOf(name) : silentLog,
+        log: this.#logOf(name),
         clock,
         random: seededRandom(this.random.integer(0, 0xffffffff)),
         pid,
@@ -333,10 +334,16 @@ export class Cluster {
 
   #logOf(name: string): Log {
     const write = (fields: object, message: string): void => {
+      if (!this.#tracesLogs) return
       const values = Object.entries(fields).map(([key, value]) => ` ${key}=${describe(value)}`)
       this.log(`${name} logs: ${message}${values.join('')}`)
     }
-    return { ...silentLog, info: write, warn: write, error: write }
+    // A node survives a bug in a background task, but the simulation must not.
+    const error = (fields: object, message: string): void => {
+      write(fields, message)
+      if (message === TASK_BUG_MESSAGE) this.fail(new Error(`on ${name}, ${message}: ${JSON.stringify(fields)}`))
+    }
+    return { ...silentLog, info: write, warn: write, error }
   }
 
   /** Checks that the ledger of every replica equals a recount of its tables. The digest compares the owners across replicas. */

@@ -68,6 +68,7 @@ import type { Clients } from './foundation/sessions/clients.ts'
 import { sessionFeature } from './foundation/sessions/feature.ts'
 import { staticTopicFeature } from './extensions/static-topics/feature.ts'
 import { statsFeature } from './foundation/stats/feature.ts'
+import { taskFeature } from './foundation/tasks/feature.ts'
 import { transactionFeature } from './messaging/transaction/feature.ts'
 import { type UpgradeDeps, upgradeFeature } from './foundation/upgrade/feature.ts'
 import { topicLimitFeature } from './extensions/topic-limits/feature.ts'
@@ -75,6 +76,7 @@ import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
 
 /** Each feature may use the tables and services of those before it. */
 export const features = [
+  taskFeature,
   upgradeFeature,
   metadataFeature,
   clusterFeature,

@@ -12,6 +12,7 @@ import type { FollowerRuntime, NodeRuntime } from '../broker/management/metrics/
 import type { BrokerStats } from '../broker/foundation/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
 import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
+import type { Tasks } from '../broker/foundation/tasks/tasks.ts'
 
 export interface NodeRuntimeDeps {
   readonly options: BrokerOptions
@@ -27,6 +28,7 @@ export interface NodeRuntimeDeps {
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
   readonly tier: { isUsed(): boolean; report(): object }
+  readonly tasks: Pick<Tasks, 'failing'>
 }
 
 /** A budget is reported to `raftmq doctor` when it, or the share of one of its owners, is this full. */
@@ -115,6 +117,7 @@ function raftRows(
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
     fullBudgets: JSON.stringify({ budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
     peerRejections: JSON.stringify(deps.peerRejections),
+    failingTasks: JSON.stringify(deps.tasks.failing()),
     diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),
     // Possible data losses caused by elections (losses.ts), oldest first.

@@ -9,6 +9,8 @@ tests:
         values: 0x20 1x30
       - series: 'raftmq_jms_full_queues{cluster="c",node_id="a",node="n0"}'
         values: 0x20 1x30
+      - series: 'raftmq_task_failing{cluster="c",node_id="a",node="n0",task="pop-redelivery"}'
+        values: 0x20 1x30
       - series: 'raftmq_mirror_lag_seconds{cluster="c",node_id="a",node="n0",mirror="m"}'
         values: 0x20 60+60x30
       - series: 'raftmq_mirror_problems{cluster="c",node_id="a",node="n0",mirror="m"}'
@@ -111,6 +113,9 @@ tests:
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqJmsQueueFull"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqTaskFailing"})
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqTierUnavailable"})

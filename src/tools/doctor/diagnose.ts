@@ -6,6 +6,7 @@ import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { FollowerList } from '../../remoting/bodies/members.ts'
 import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
+import { FailingTasks } from '../../remoting/bodies/tasks.ts'
 import { certificates } from './certificates.ts'
 import type { Observation, ObservedNode } from './observe.ts'
 import { UsageReport } from '../../remoting/bodies/usage.ts'
@@ -57,6 +58,7 @@ const checks: Readonly<Record<string, Check>> = {
   retention: needsNodes(retention),
   'tiered storage': needsNodes(({ nodes, nowMs }) => tierFindings(nodes, nowMs)),
   'memory budgets': needsNodes(memoryBudgets),
+  'background tasks': needsNodes(backgroundTasks),
   'configuration drift': needsNodes(configurationDrift),
   'unauthenticated ports': unauthenticatedPorts,
   certificates,
@@ -346,6 +348,21 @@ function* memoryBudgets(observation: Observation): Iterable<Finding> {
       yield (percentOf(budget) >= BUDGET_ERROR_PERCENT ? error : warning)(
         `${subject} is ${percentOf(budget)}% full${owner ?? ''}`,
         'Find what is unused with "raftmq usage" and delete it, or raise maxStateBytes (docs/operations/limits.md).',
+      )
+    }
+  }
+}
+
+/** Stock brokers and RaftMQ 0.1.0 do not report their tasks. */
+function* backgroundTasks(observation: Observation): Iterable<Finding> {
+  for (const node of responding(observation)) {
+    for (const failure of FailingTasks.decode(Buffer.from(row(node, 'failingTasks') || '[]'))) {
+      const { task, subject, reason, failingForMs, isBug } = failure
+      yield error(
+        `the task ${task} of ${nameOf(node)} has been failing for ${Math.round(failingForMs / 1000)} s${subject && ` (${subject})`}: ${reason}`,
+        isBug
+          ? 'This is a bug in RaftMQ. Report it with the stack trace from the log of the node.'
+          : 'Remove the cause; the node keeps trying (docs/operations/runbook.md#raftmqtaskfailing).',
       )
     }
   }

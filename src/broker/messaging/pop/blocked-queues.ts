@@ -2,68 +2,50 @@
  * Unblocks queues whose ordered pop was timestamped by a wrong clock. A clock that was a year ahead would otherwise
  * block the queue for a year. The leader unblocks it once the invisible time has really elapsed.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type OrderedPops, orderChanges, type UnfinishedPop } from './ordered-pops.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface BlockedQueuesDeps {
   readonly ordered: Pick<OrderedPops, 'unfinished' | 'unblocksAtMs'>
   readonly proposer: Pick<PopProposer, 'propose'>
   readonly polls: Pick<LongPolls, 'wake'>
-  readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Clock
-  readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 1_000
 
 export class BlockedQueues {
   readonly #deps: BlockedQueuesDeps
-  readonly #timer: Timer
   readonly #expiry: PopExpiryTracker
-  #isUnblocking = false
 
   constructor(deps: BlockedQueuesDeps) {
     this.#deps = deps
     this.#expiry = new PopExpiryTracker(deps.clock)
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
-  }
-
-  close(): void {
-    this.#timer.cancel()
+    deps.tasks.every({ name: 'ordered-pop-expiry', periodMs: PERIOD_MS, isLeaderOnly: true }, () => this.#check())
   }
 
   async #check(): Promise<void> {
-    const { ordered, leadership, clock, log } = this.#deps
-    if (this.#isUnblocking || !leadership.isReady) return
-    this.#isUnblocking = true
-    try {
-      // A negative duration means that a corrected clock has already changed the visibility, so the queue unblocks by
-      // itself.
-      const unfinished = await collectPaced(
-        clock,
-        ordered.unfinished(),
-        (pop) => (pop.invisibleMs >= 0 ? pop : undefined),
-        2,
-      )
-      const expired = await this.#expiry.expired(unfinished)
-      const nowMs = clock.nowMs()
-      // The visibility may have been extended during the scan.
-      const isOverdue = (pop: UnfinishedPop): boolean =>
-        pop.popTimeMs + pop.invisibleMs > nowMs && ordered.unblocksAtMs(pop) === pop.popTimeMs + pop.invisibleMs
-      await Promise.all(expired.filter(isOverdue).map((pop) => this.#unblock(pop, nowMs)))
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.debug({ reason: errorMessage(error) }, 'failed to unblock ordered queues; will retry')
-    } finally {
-      this.#isUnblocking = false
-    }
+    const { ordered, clock } = this.#deps
+    // A negative duration means that a corrected clock has already changed the visibility, so the queue unblocks by
+    // itself.
+    const unfinished = await collectPaced(
+      clock,
+      ordered.unfinished(),
+      (pop) => (pop.invisibleMs >= 0 ? pop : undefined),
+      2,
+    )
+    const expired = await this.#expiry.expired(unfinished)
+    const nowMs = clock.nowMs()
+    // The visibility may have been extended during the scan.
+    const isOverdue = (pop: UnfinishedPop): boolean =>
+      pop.popTimeMs + pop.invisibleMs > nowMs && ordered.unblocksAtMs(pop) === pop.popTimeMs + pop.invisibleMs
+    await Promise.all(expired.filter(isOverdue).map((pop) => this.#unblock(pop, nowMs)))
   }
 
   async #unblock(pop: UnfinishedPop, visibleMs: number): Promise<void> {

@@ -58,8 +58,8 @@ export const popFeature = defineFeature({
       changesPerEntry: CHANGES_PER_ENTRY,
     })
     const pops = new Pops({ ...deps, proposer, claims: new Claims(leadership) })
-    listen(new PopRevival({ ...deps, acks, claims: new Claims(leadership) }))
-    listen(new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer }))
+    void new PopRevival({ ...deps, acks, claims: new Claims(leadership) })
+    void new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer })
     // Lite topics add theirs.
     const popRecipients: Keeper[] = [
       listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls))),

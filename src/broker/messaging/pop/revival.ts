@@ -3,9 +3,8 @@
  * writes the message to the group's retry topic and removes it from its checkpoint. After a failover the next leader
  * finds the remaining checkpoints, so each expiry causes exactly one redelivery, with little extra delay.
  */
-import { type Clock, nextTurn, type Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
+import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '../../../message/properties.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
@@ -23,6 +22,7 @@ import type { AcksInFlight } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface PopRevivalDeps extends RetryTables {
   readonly checkpoints: PopCheckpoints
@@ -41,8 +41,8 @@ export interface PopRevivalDeps extends RetryTables {
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly clock: Clock
-  readonly log: Log
   readonly options: { readonly enableRetryTopicV2: boolean; readonly useSeparateRetryQueue: boolean }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 interface DueMessage {
@@ -57,54 +57,41 @@ const BYTES_PER_ENTRY = 1 << 20
 
 export class PopRevival {
   readonly #deps: PopRevivalDeps
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   readonly #expiry: PopExpiryTracker
   /** Topics whose tiered messages could not be read in this run. Trying each of them would delay all other redeliveries. */
   readonly #unavailable = new Set<string>()
-  #isRunning = false
 
   constructor(deps: PopRevivalDeps) {
     this.#deps = deps
     this.#expiry = new PopExpiryTracker(deps.clock)
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
+    this.#task = deps.tasks.every({ name: 'pop-redelivery', periodMs: PERIOD_MS, isLeaderOnly: true }, () =>
+      this.#run(),
+    )
   }
 
-  /** On a ready leader, redelivers the messages that are due. Never rejects: failures are retried by the next run. */
-  async run(): Promise<void> {
-    const { checkpoints, leadership, log, clock } = this.#deps
-    if (this.#isRunning || !leadership.isReady) return
-    this.#isRunning = true
+  async #run(): Promise<void> {
+    const { checkpoints, clock } = this.#deps
     this.#unavailable.clear()
-    try {
-      const due = await this.#expiry.expired(checkpoints.all())
-      // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
-      // buffers.
-      if (due.length > 0) await nextTurn(clock)
-      let batch: DueMessage[] = []
-      let bytes = 0
-      for (const checkpoint of due) {
-        for (const offset of Array.from(checkpoint.pending)) {
-          const message = await this.#due(checkpoint, offset)
-          if (message === undefined) continue
-          batch.push(message)
-          bytes += message.draft?.body.length ?? 0
-          if (batch.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
-          await this.#revive(batch)
-          batch = []
-          bytes = 0
-        }
+    const due = await this.#expiry.expired(checkpoints.all())
+    // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
+    // buffers.
+    if (due.length > 0) await nextTurn(clock)
+    let batch: DueMessage[] = []
+    let bytes = 0
+    for (const checkpoint of due) {
+      for (const offset of Array.from(checkpoint.pending)) {
+        const message = await this.#due(checkpoint, offset)
+        if (message === undefined) continue
+        batch.push(message)
+        bytes += message.draft?.body.length ?? 0
+        if (batch.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
+        await this.#revive(batch)
+        batch = []
+        bytes = 0
       }
-      await this.#revive(batch)
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.debug({ reason: errorMessage(error) }, 'failed to redeliver popped messages; will retry')
-    } finally {
-      this.#isRunning = false
     }
-  }
-
-  close(): void {
-    this.#timer.cancel()
+    await this.#revive(batch)
   }
 
   async #revive(due: readonly DueMessage[]): Promise<void> {
@@ -137,12 +124,8 @@ export class PopRevival {
     try {
       return { checkpoint, offset, draft: await this.#draft(checkpoint, offset) }
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
       if (errorCode(error) === 'BROKER_TIER_UNAVAILABLE') this.#unavailable.add(topic)
-      this.#deps.log.debug(
-        { offset, key: checkpoint.key, reason: errorMessage(error) },
-        'failed to prepare a popped message for redelivery; will retry',
-      )
+      this.#task.skipped(`queue ${queueId} of ${topic} at ${offset}, popped by ${checkpoint.group}`, error)
       return undefined
     }
   }

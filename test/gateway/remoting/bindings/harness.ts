@@ -265,6 +265,9 @@ export function createHarness(
     peers: { ids: [], handle() {}, sendRequest: unsupported },
     replica: { status: () => ({ electedUncleanly: true }) },
     machine: { appliedIndex: 0 },
+    fatal(error: Error): never {
+      throw error
+    },
     slaveAcks: overrides.slaveAcks,
     authThrottle: new AuthThrottle({ clock, log: silentLog }),
     warnings: new RateLimitedLogger(shared),

@@ -1,0 +1,26 @@
+/** The runner of background tasks, and its metrics. */
+import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import type { TaskDeps } from './task.ts'
+import { Tasks } from './tasks.ts'
+
+export const taskFeature = defineFeature({
+  featureLevel: 1,
+  services: (deps: BasicDeps & TaskDeps) => ({ tasks: deps.listen(new Tasks(deps)) }),
+  metrics: [
+    {
+      name: 'raftmq_task_failing',
+      type: 'gauge',
+      help: '1 if a background task has failed for 30 seconds without a success, or has hit a bug in its last attempt',
+      samples({ tasks }) {
+        const failing = new Set(tasks.failing().map(({ task }) => task))
+        return tasks.names.map((task) => ({ labels: { task }, value: Number(failing.has(task)) }))
+      },
+    },
+    {
+      name: 'raftmq_task_bugs_total',
+      type: 'counter',
+      help: 'Attempts of background tasks that failed because of a bug. The log has the stack trace.',
+      samples: ({ tasks }) => [{ value: tasks.bugCount }],
+    },
+  ],
+})

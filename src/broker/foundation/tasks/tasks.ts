@@ -1,0 +1,103 @@
+/** Runs the background work of a node's features, and knows which of it keeps failing. See `failures.ts` for what an error means. */
+import type { Timer } from '../../../lib/clock.ts'
+import { type FailingTask, Task, type TaskDeps, type TaskSpec, type Work } from './task.ts'
+
+export interface PeriodicSpec extends TaskSpec {
+  readonly periodMs: number
+  /**
+   * For work that pauses or backs off. A period in which this returns false is neither a success nor a failure, whereas a run that
+   * finds nothing to do is a success.
+   */
+  readonly isDue?: () => boolean
+  /** The timer runs only after `start`, so that a group that does not use the feature pays nothing. */
+  readonly startsStopped?: boolean
+}
+
+export class PeriodicTask extends Task {
+  readonly #clock: TaskDeps['clock']
+  readonly #spec: PeriodicSpec
+  readonly #work: Work
+  #timer: Timer | undefined
+  #isClosed = false
+
+  constructor(deps: TaskDeps, spec: PeriodicSpec, work: Work) {
+    super(deps, spec)
+    this.#clock = deps.clock
+    this.#spec = spec
+    this.#work = work
+  }
+
+  get isStarted(): boolean {
+    return this.#timer !== undefined
+  }
+
+  /** Starts the timer, unless it is running or the task is closed. */
+  start(): void {
+    if (!this.#isClosed) this.#timer ??= this.#clock.every(this.#spec.periodMs, () => this.#tick())
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  /** Runs the work now, like `attempt`, whether or not it is due. */
+  async run(): Promise<void> {
+    await this.attempt(this.#work)
+  }
+
+  override close(): void {
+    super.close()
+    this.#isClosed = true
+    this.stop()
+  }
+
+  #tick(): void {
+    try {
+      if (this.isActive && !this.isRunning() && this.#spec.isDue?.() !== false) void this.attempt(this.#work)
+    } catch (error) {
+      this.failed(error)
+    }
+  }
+}
+
+/** Tasks are created while the features are built, and live as long as the node. */
+export class Tasks {
+  readonly #deps: TaskDeps
+  readonly #tasks: (readonly [name: string, task: Task])[] = []
+
+  constructor(deps: TaskDeps) {
+    this.#deps = deps
+  }
+
+  /** Runs `work` every `periodMs` until the node closes. Runs never overlap, and one that fails is repeated in the next period. */
+  every(spec: PeriodicSpec, work: Work): PeriodicTask {
+    const task = new PeriodicTask(this.#deps, spec, work)
+    this.#tasks.push([spec.name, task])
+    if (spec.startsStopped !== true) task.start()
+    return task
+  }
+
+  /** For work that events start, and that decides itself when to retry. */
+  define(spec: TaskSpec): Task {
+    const task = new Task(this.#deps, spec)
+    this.#tasks.push([spec.name, task])
+    return task
+  }
+
+  get names(): string[] {
+    return [...new Set(this.#tasks.map(([name]) => name))].sort()
+  }
+
+  get bugCount(): number {
+    return this.#tasks.reduce((sum, [, task]) => sum + task.bugCount, 0)
+  }
+
+  failing(): FailingTask[] {
+    return this.#tasks.flatMap(([, task]) => task.failure ?? [])
+  }
+
+  close(): void {
+    for (const [, task] of this.#tasks) task.close()
+  }
+}
