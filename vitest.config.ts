@@ -7,6 +7,16 @@ const integration = [
   'test/**/*crash*.test.ts',
   'test/gateway/{amqp,contract,grpc,mqtt}/**/*.test.ts',
   'test/scripts.test.ts',
+  // Randomized, exhaustive or large: each of these files needs seconds of CPU time.
+  'test/broker/messaging/failover/*.test.ts',
+  'test/broker/extensions/tier/objects.test.ts',
+  'test/store/**/{corruption,corrupt-tail,many-queues,batch-records,level-database,timer-index,logical-queues}.test.ts',
+  'test/gateway/remoting/bindings/forged-requests.test.ts',
+  // These wait for real timeouts, or start servers or the compiler.
+  'test/client/**/{client-core,failure-reporter,moved-offset,transaction-types,two-groups,unresponsive-leader}.test.ts',
+  'test/broker/management/metrics/metrics.test.ts',
+  'test/namesrv/access.test.ts',
+  'test/server/cluster-access.test.ts',
 ]
 const interop = 'test/interop/**'
 

@@ -1,9 +1,10 @@
-// npm test: installs and builds if necessary, then runs the fast suite. Arguments are passed to Vitest (npm test --
-// test/cluster, npm test -- --coverage).
+// npm test: installs and builds if necessary, then runs the fast suite. Leading names select the tests of a layer, feature or module
+// from both suites (npm test -- mqtt). Other arguments are passed to Vitest (npm test -- test/cluster, npm test -- --coverage).
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { build, install, main, readJson, root, runNode, summary, tool } from './steps.mjs'
+import { expandSubjects } from './test-subjects.mjs'
 
 const hasFailed = ({ status }) => status === 'failed'
 
@@ -12,7 +13,8 @@ const isBroken = (file) => hasFailed(file) && !file.assertionResults.some(hasFai
 
 let hasUsageError = false
 
-await main(async (args) => {
+await main(async (given) => {
+  const args = expandSubjects(given)
   await install()
   await build()
   const directory = mkdtempSync(join(tmpdir(), 'raftmq-test-'))

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
+import { parse } from 'yaml'
 import { readOptions } from './interop/options.ts'
 
 const scripts = fileURLToPath(new URL('../scripts/', import.meta.url))
@@ -12,7 +13,7 @@ function run(name: string, arg: string): { readonly code: number | null; readonl
   return { code: status, out: stdout, err: stderr }
 }
 
-test.each(['build', 'check', 'check-workflows', 'ci', 'docs', 'nightly', 'seaweedfs', 'toxiproxy'])(
+test.each(['build', 'check', 'build-dev', 'check-workflows', 'docs', 'nightly', 'seaweedfs', 'toxiproxy'])(
   '%s prints its usage for --help and rejects other options',
   (name) => {
     expect(run(name, '--help')).toMatchObject({ code: 0, out: expect.stringMatching(/^.+: .+\n$/), err: '' })
@@ -23,6 +24,52 @@ test.each(['build', 'check', 'check-workflows', 'ci', 'docs', 'nightly', 'seawee
     })
   },
 )
+
+test('the CI pipeline prints its usage, and rejects an unknown step before it runs any', () => {
+  expect(run('ci', '--help')).toMatchObject({ code: 0, out: expect.stringContaining('--list') })
+  expect(run('ci', 'nope')).toEqual({
+    code: 1,
+    out: '',
+    err: expect.stringMatching(/^unknown step nope; .* fuzz, .*\n$/),
+  })
+})
+
+test('the jobs of the GitHub workflow run each step of the CI pipeline once', () => {
+  const { strategy, steps } = parse(readFileSync(`${scripts}../.github/workflows/ci.yml`, 'utf8')).jobs.pipeline
+  expect(steps.at(-1).run).toMatch(/^\.ci\/run \$\{\{ matrix\.steps \}\}$/)
+  const listed = run('ci', '--list').out.trim().split('\n')
+  expect(strategy.matrix.steps.join(' ').split(' ').sort()).toEqual(listed.sort())
+})
+
+function expandSubjects(...args: string[]): string[] {
+  const program = `import { expandSubjects } from '${pathToFileURL(scripts).href}test-subjects.mjs'
+    console.log(JSON.stringify(expandSubjects(${JSON.stringify(args)})))`
+  return JSON.parse(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }).stdout)
+}
+
+test.each([
+  ['mqtt', ['broker/extensions/mqtt/', 'gateway/mqtt/', 'cluster/proxy/proxy-protocols'], 'gateway/amqp/'],
+  ['jms', ['broker/extensions/jms/', 'gateway/amqp/'], 'gateway/mqtt/'],
+  ['lite', ['cluster/extensions/lite/'], 'broker/messaging/'],
+  ['messaging', ['broker/messaging/', 'cluster/messaging/', 'gateway/remoting/bindings/pop'], 'cluster/extensions/'],
+  ['extensions', ['cluster/extensions/', 'gateway/mqtt/', 'gateway/amqp/'], 'broker/foundation/'],
+  ['upgrade', ['cli/upgrade-commands'], 'raft/'],
+])('npm test -- %s selects the tests of that subject at every level', (subject, included, excluded) => {
+  const files = expandSubjects(subject)
+  const has = (prefix: string): boolean => files.some((file) => file.startsWith(`test/${prefix}`))
+  expect(included.filter((prefix) => !has(prefix))).toEqual([])
+  expect(has(excluded)).toBe(false)
+})
+
+test('npm test passes paths and options to Vitest, and rejects an unknown subject', () => {
+  const args = ['test/raft', 'pops.test', '-t', 'mqtt']
+  expect(expandSubjects(...args)).toEqual(args)
+  expect(run('test', 'mqt')).toEqual({
+    code: 1,
+    out: '',
+    err: expect.stringMatching(/^unknown test subject mqt; .* mqtt, /s),
+  })
+})
 
 test('the prepare script builds the package, so installing from Git works', () => {
   const { scripts: named } = JSON.parse(readFileSync(`${scripts}../package.json`, 'utf8'))

@@ -33,14 +33,26 @@ jobs:
       - run: npm test
       - run: npm run test:integration
 
-  full:
-    name: Checks, interop, chaos and simulation
+  pipeline:
+    name: ${{ matrix.steps }}
     runs-on: ubuntu-latest
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        # test/scripts.test.ts checks that each step of `.ci/run --list` is here once.
+        steps:
+          - test check workflows docs
+          - integration
+          - console
+          - interop deploy
+          - chaos failover
+          - fuzz abuse
+          - sim-core sim-node sim-cluster sim-mirror mutants
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/setup
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.steps }}
 
   docs:
     name: Documentation site
