@@ -123,6 +123,7 @@ const frequencies = {
   moveQueues: [0.9, 10],
   retireGroup: [0.5, 6],
   moveMetadata: [0.6, 3],
+  hideLeader: [0.2, 0.4],
 } as const
 
 export type FaultName = keyof typeof frequencies

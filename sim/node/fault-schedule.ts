@@ -42,6 +42,7 @@ const nodeFrequencies: Frequencies<FaultName> = {
   deleteExpired: [0.4, 2],
   createTopic: [1, 0.7],
   wipeLeader: [0.35, 1.2],
+  hideLeader: [0.2, 0.4],
 }
 
 function drawNetworkFaults({ cluster }: Environment, random: Random): void {

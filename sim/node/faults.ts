@@ -3,6 +3,7 @@ import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'
 import { injectCorruption } from './corruption.ts'
 import { CLIENT_HOST, type Machine } from './machine.ts'
+import { NAMESRV_HOSTS } from './name-server.ts'
 import type { Modes } from './node-options.ts'
 import type { Harness } from './harness.ts'
 
@@ -42,6 +43,14 @@ export const environmentFaults = {
     const { host } = cluster.leader ?? randomMachine(cluster, random)
     cluster.network.partitions.isolate(host, random.next() < 0.5 ? cluster.hosts : [...cluster.hosts, CLIENT_HOST])
     healLater(cluster, random)
+  },
+  /** The leader keeps its peers but loses its clients and usually the name servers, long enough to be bypassed or to step down. */
+  hideLeader({ cluster }, random) {
+    const { host } = leaderOrRandomMachine(cluster, random)
+    const { partitions } = cluster.network
+    const outside = random.next() < 0.7 ? [CLIENT_HOST, ...NAMESRV_HOSTS] : [CLIENT_HOST]
+    partitions.isolate(host, outside)
+    cluster.scheduler.after(3000 + random.next() * 6000, () => partitions.rejoin(host))
   },
   flap({ cluster }, random) {
     cluster.network.partitions.flap(

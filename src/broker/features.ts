@@ -188,6 +188,7 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly openSource: OpenSource
   readonly nameServers: () => readonly string[]
   readonly nameServerStates: HealthDeps['nameServerStates']
+  readonly probeNameServers: GroupServicesDeps['probeNameServers']
   readonly listGroups: ClusterMembershipDeps['listGroups']
   readonly lookUpRoute: TopicQueuesDeps['lookUpRoute']
   readonly brokersOf: OffsetInheritanceDeps['brokersOf']

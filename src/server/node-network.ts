@@ -10,7 +10,8 @@ import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import { levelRefusal } from '../broker/foundation/metadata/feature-level.ts'
 import { oncePerTurn } from '../lib/clock.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
-import type { BrokerParts } from './running-broker.ts'
+import { NamesrvProbe } from './namesrv-probe.ts'
+import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
@@ -87,6 +88,7 @@ export class NodeNetwork {
   readonly health: ServingHealth
   /** For name servers. */
   readonly client: RemotingClient
+  readonly namesrvProbe: NamesrvProbe
   readonly #deps: NodeNetworkDeps
   readonly #addresses: PeerAddresses
   #healthListener: Listener | undefined
@@ -191,6 +193,7 @@ export class NodeNetwork {
       router: new Router({ routes: [adminVerification(deps.accessCheck)], log }),
       onConnection: (connection, address) => connection.onClose(() => this.#namesrvLost(address)),
     })
+    this.namesrvProbe = new NamesrvProbe({ clock, log, sockets, namesrvs: namesrvsOf(options, deps.parts) })
     const { raftElectionTimeoutMaxMs: electionTimeoutMaxMs } = options
     this.health = new ServingHealth({ leadership, hasData: deps.hasData, clock, electionTimeoutMaxMs })
     this.#shareViews()
@@ -247,6 +250,7 @@ export class NodeNetwork {
     await Promise.all([this.#healthListener?.close(), this.server.close(graceMs)])
     await this.metrics?.close()
     this.client.close()
+    this.namesrvProbe.close()
     await this.peers.close()
   }
 

@@ -95,6 +95,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
     relay: network.relay,
     responses: network.server,
     nameServers: namesrvs.namesrvs,
+    probeNameServers: network.namesrvProbe.probe,
     openSource: (access, brokerName) =>
       new RemotingSource({ sockets: parts.plainSockets ?? nodeSockets, clock, log }, access, brokerName),
     listGroups: clusterGroupsLookup(namesrvs, identity.clusterName),

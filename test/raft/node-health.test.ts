@@ -115,14 +115,17 @@ describe('a node with a slow disk', () => {
     expect(ofType(node.wait(5000), 'preVote')).not.toEqual([])
   })
 
-  test.each([{ diskFull: true }, { corruptFrom: 1 }, { unrepairableIndex: 1 }, { hasApplyLag: true }])(
-    'reports other health problems in the same way: %o',
-    (health) => {
-      const node = new CoreHarness({ log: [1] })
-      node.core.setHealth(health)
-      expect(node.receive<'heartbeat'>('b', heartbeat)).toMatchObject([{ type: 'heartbeatReply', diskBad: true }])
-    },
-  )
+  test.each([
+    { diskFull: true },
+    { corruptFrom: 1 },
+    { unrepairableIndex: 1 },
+    { hasApplyLag: true },
+    { isIsolated: true },
+  ])('reports other health problems in the same way: %o', (health) => {
+    const node = new CoreHarness({ log: [1] })
+    node.core.setHealth(health)
+    expect(node.receive<'heartbeat'>('b', heartbeat)).toMatchObject([{ type: 'heartbeatReply', diskBad: true }])
+  })
 
   test('is considered healthy only after a heartbeat reply confirms it', () => {
     const leader = new CoreHarness({ log: [1] })

@@ -3,7 +3,7 @@ import { isRetryTopic, retryTopic, STATIC_BROKER_NAME } from '../../message/topi
 import { maxOffset, queueEnds, searchOffset } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
-import { consumedQueues, homeOf, leaderOf, type TopicRoute } from '../core/topic-route.ts'
+import { consumedQueues, homeOf, type TopicRoute } from '../core/topic-route.ts'
 import type { ConsumeFrom } from './group-options.ts'
 
 export interface InitialOffsetDeps {
@@ -72,10 +72,10 @@ export class InitialOffset {
    */
   async #recordEnds(route: TopicRoute): Promise<void> {
     const { topic, brokers, isStatic } = route
-    const { invoke, closing } = this.#deps.core
+    const { invoke, closing, routes } = this.#deps.core
     await Promise.allSettled(
-      [...brokers].map(async ([brokerName, group]) => {
-        const address = leaderOf(group)
+      [...brokers.keys()].map(async (brokerName) => {
+        const address = routes.leader(brokerName)
         if (address === undefined) return
         const ends = await queueEnds(invoke, address, topic, { timeoutMs: ENDS_TIMEOUT_MS, signal: closing })
         for (const [queueId, end] of ends) {

@@ -29,12 +29,13 @@ import { channels, type RouteEvent } from './diagnostics.ts'
 import { abortedError, clientErrors, shouldReroute, toClientError } from './errors.ts'
 import type { FailureReporterDeps } from './failure-reporter.ts'
 import { newClientId, type Identity } from './identity.ts'
+import { LeaderFallback } from './leader-fallback.ts'
 import { NamesrvSelector } from './namesrv-selector.ts'
 import type { ResolvedClientOptions } from './options.ts'
 import { RouteCache } from './route-cache.ts'
 import { RouteRefresher } from './route-refresher.ts'
 import { sharedController } from './signals.ts'
-import { LEADER_ID, leaderOf, parseBrokerGroups, type TopicRoute } from './topic-route.ts'
+import { leaderOf, parseBrokerGroups, type TopicRoute } from './topic-route.ts'
 
 export interface ClientCoreDeps {
   readonly options: ResolvedClientOptions
@@ -73,6 +74,7 @@ export class ClientCore {
   readonly clientId: string
   readonly routes: RouteCache
   readonly remoting: RemotingClient
+  readonly fallback: LeaderFallback
   /**
    * Rate-limited reporting for failures that affect all queues of a broker: one warning per minute, not one per queue.
    */
@@ -107,13 +109,11 @@ export class ClientCore {
       remoting: () => this.remoting,
       onChange: (namesrv, brokerName) => void this.#queryLeaders(namesrv, brokerName),
     })
+    const { connectTimeoutMs } = options
+    const remotingDeps = { clock, log, sockets, connectTimeoutMs, credentials: credentialsOf(options) }
     this.remoting = new RemotingClient({
-      clock,
-      log,
-      sockets,
+      ...remotingDeps,
       router: new Router({ routes: [this.#leaderWatch.route, ...(deps.routes ?? [])], log }),
-      connectTimeoutMs: options.connectTimeoutMs,
-      credentials: credentialsOf(options),
       limits: { invocationsMax: 1_000_000, outgoingBytesRequestMax: OUTGOING_BYTES },
       fallbackOf: (address) => this.routes.brokers().find((group) => leaderOf(group) === address)?.stableAddress,
       onConnection: (connection, address) => this.#watch(connection, address),
@@ -130,6 +130,11 @@ export class ClientCore {
       maxTopics: options.maxTopics,
       query: (topic, unchangedCount) => this.#queryRoute(topic, unchangedCount),
       onLeaderLost: (address) => abandonIfSilent(this.remoting, address),
+    })
+    this.fallback = new LeaderFallback({
+      clock,
+      routes: this.routes,
+      newClient: () => new RemotingClient(remotingDeps),
     })
     this.routes.onChange((route) => this.#routeChanged(route))
     this.#refresher = new RouteRefresher({ routes: this.routes, log })
@@ -156,6 +161,7 @@ export class ClientCore {
     for (const timer of this.#timers) timer.cancel()
     this.#refresher.close()
     this.#leaderWatch.close()
+    this.fallback.close()
     this.remoting.close()
     this.#keepAlive?.cancel()
   }
@@ -169,6 +175,7 @@ export class ClientCore {
       return await (signal === undefined ? response : unlessAborted(response, signal))
     } catch (error) {
       if (errorCode(error) === 'REMOTING_TIMEOUT') this.#onTimeout(address, request, timeoutMs)
+      this.fallback.failed(address, error)
       throw toClientError(error)
     }
   }
@@ -251,8 +258,9 @@ export class ClientCore {
   /** Sends a heartbeat to every known leader and, if configured, to followers. */
   heartbeatAll(): void {
     for (const group of this.routes.brokers()) {
-      for (const [brokerId, address] of group.addresses) {
-        if (brokerId === LEADER_ID || this.#deps.heartbeatsFollowers === true) void this.#queueHeartbeat(address)
+      const leader = this.routes.leader(group.brokerName)
+      for (const address of group.addresses.values()) {
+        if (address === leader || this.#deps.heartbeatsFollowers === true) void this.#queueHeartbeat(address)
       }
     }
   }

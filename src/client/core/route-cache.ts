@@ -51,6 +51,8 @@ export class RouteCache {
   readonly #brokers = new Map<string, BrokerGroup>()
   /** Broker name → number of routes that include it. */
   readonly #topicsAt = new Map<string, number>()
+  /** Broker name → the follower that is used in place of its unreachable leader. */
+  readonly #followers = new Map<string, string>()
   readonly #suspects = new Map<string, number>()
   readonly #listeners = new Set<(route: TopicRoute) => void>()
 
@@ -77,20 +79,35 @@ export class RouteCache {
     return homeOf(this.get(topic), queueId)?.brokerName ?? brokerName
   }
 
-  /** Cached address of the group's leader. */
+  /** Cached address of the group's leader, or of the follower that is used in its place. */
   leader(brokerName: string): string | undefined {
-    return leaderOf(this.#brokers.get(brokerName))
+    return this.#followers.get(brokerName) ?? leaderOf(this.#brokers.get(brokerName))
   }
 
   /** Cached address to read the group's messages from. */
   reader(brokerName: string): string | undefined {
-    return readerOf(this.#brokers.get(brokerName))
+    return this.#followers.get(brokerName) ?? readerOf(this.#brokers.get(brokerName))
   }
 
-  /** Whether the address is a cached leader address. */
+  /** Whether `leader` returns the address for some group. */
   isLeader(address: string): boolean {
-    for (const group of this.#brokers.values()) if (leaderOf(group) === address) return true
+    for (const brokerName of this.#brokers.keys()) if (this.leader(brokerName) === address) return true
     return false
+  }
+
+  /**
+   * Uses `follower` in place of the group's leader, until the route names another leader or this is called with undefined.
+   * Listeners see it as a change of leader.
+   */
+  useFollower(brokerName: string, follower: string | undefined): void {
+    if (follower === this.#followers.get(brokerName)) return
+    const previous = this.leader(brokerName)
+    if (follower === undefined) this.#followers.delete(brokerName)
+    else this.#followers.set(brokerName, follower)
+    this.#leaderChanged(previous)
+    for (const { route } of this.#entries.values()) {
+      if (route?.brokers.has(brokerName) === true) for (const listener of this.#listeners) listener(route)
+    }
   }
 
   /**
@@ -216,13 +233,18 @@ export class RouteCache {
       entry.route = route
     }
     for (const group of route.brokers.values()) {
-      const previous = this.leader(group.brokerName)
-      this.#brokers.set(group.brokerName, group)
-      if (leaderOf(group) === previous) continue
-      this.#suspects.clear()
-      if (previous !== undefined) this.#deps.onLeaderLost?.(previous)
+      const { brokerName } = group
+      const previous = this.leader(brokerName)
+      if (leaderOf(group) !== leaderOf(this.#brokers.get(brokerName))) this.#followers.delete(brokerName)
+      this.#brokers.set(brokerName, group)
+      if (this.leader(brokerName) !== previous) this.#leaderChanged(previous)
     }
     if (!isSame) for (const listener of this.#listeners) listener(route)
+  }
+
+  #leaderChanged(previous: string | undefined): void {
+    this.#suspects.clear()
+    if (previous !== undefined) this.#deps.onLeaderLost?.(previous)
   }
 
   #countTopic(route: TopicRoute | undefined, by: number): void {

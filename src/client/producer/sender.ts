@@ -253,6 +253,7 @@ export class Sender {
   }
 
   #onFailure(send: Send, error: Error | undefined): void {
+    this.#core.fallback.failed(send.address, error)
     const code = errorCode(error)
     if (code === 'REMOTING_CONNECT_FAILED') this.#attemptFailed(send, 'connectFailed', error)
     else if (code === 'REMOTING_TIMEOUT') this.#attemptFailed(send, 'timedOut', error)

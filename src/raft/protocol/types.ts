@@ -102,6 +102,8 @@ export interface NodeHealth {
   readonly diskSlow: boolean
   /** The apply lag exceeds client timeouts. Treated like a slow disk. */
   readonly hasApplyLag: boolean
+  /** Clients probably cannot find or reach the node. Treated like a slow disk. */
+  readonly isIsolated: boolean
 }
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'

@@ -71,6 +71,7 @@ export class NodeState {
     unrepairableIndex: undefined,
     diskSlow: false,
     hasApplyLag: false,
+    isIsolated: false,
   }
   /** A snapshot is being installed; the node neither campaigns nor accepts appends. */
   installingSnapshot = false
@@ -140,8 +141,8 @@ export class NodeState {
 
   /** The heartbeat reply fields that report this node's health. */
   get healthFields(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'unrepairableIndex'> {
-    const { diskFull, diskSlow, hasApplyLag, unrepairableIndex } = this.health
-    if (!diskSlow && !hasApplyLag && this.isHealthy) return healthyFields
+    const { diskFull, diskSlow, hasApplyLag, isIsolated, unrepairableIndex } = this.health
+    if (!diskSlow && !hasApplyLag && !isIsolated && this.isHealthy) return healthyFields
     return {
       diskBad: true,
       ...(diskFull && { diskFull }),

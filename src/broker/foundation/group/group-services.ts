@@ -22,6 +22,7 @@ import {
   withOffsetFlush,
 } from './leadership-transfer.ts'
 import { ApplyLagStepDown } from './apply-lag-step-down.ts'
+import { IsolationStepDown, type IsolationStepDownDeps } from './isolation-step-down.ts'
 import { LeaderlessMonitor } from './leaderless-monitor.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { exposureOf, LossReport, type LossReportDeps } from './loss-report.ts'
@@ -51,6 +52,7 @@ export interface GroupServicesDeps {
   readonly peers: Peers
   readonly certificates: PromotionCheckDeps['certificates']
   readonly groupHosts: LeaderBalancerDeps['groupHosts']
+  readonly probeNameServers: IsolationStepDownDeps['probeNameServers']
   readonly clock: Clock
   readonly log: Log
   readonly leadership: Leadership
@@ -90,8 +92,8 @@ export class GroupServices implements Lifecycle {
       new SlowDiskStepDown(common),
       new ApplyLagStepDown(common),
       new ConfigDrift(common),
-      // A slave logs its own warning when it cannot find its master.
-      ...(options.role === undefined ? [new LeaderlessMonitor(common)] : []),
+      // A master has no successor, and a slave logs its own warning when it cannot find its master.
+      ...(options.role === undefined ? [new LeaderlessMonitor(common), new IsolationStepDown(common)] : []),
     ]
     this.#losses = new LossReport({
       ...common,

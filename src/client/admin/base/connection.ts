@@ -14,7 +14,7 @@ import {
   type Request,
 } from '../../core/broker-client.ts'
 import { ClientCore } from '../../core/client-core.ts'
-import { clientErrors, noNamesrv, noRoute, responseCodeOf } from '../../core/errors.ts'
+import { clientErrors, noNamesrv, noRoute, responseCodeOf, toClientError } from '../../core/errors.ts'
 import { compareText, type MessageQueue } from '../../core/message-queue.ts'
 import { checkTopicName } from '../../core/names.ts'
 import { resolveAdminOptions, type ClientOptions, type ResolvedClientOptions } from '../../core/options.ts'
@@ -216,16 +216,20 @@ export class AdminConnection {
 
   /** Sends a request to the leader of a broker group and returns its successful response. */
   async leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
-    const { remoting } = this.#core
+    const { remoting, fallback } = this.#core
     const address = leaderAddress(group)
-    // If the leader is unreachable, use a separate connection to the stable address. The connection for the leader's address
-    // also carries requests about that particular node, so it must never go through the balancer.
+    // If the leader is unreachable, use a separate connection to the stable address or a follower. The connection for the
+    // leader's address also carries requests about that particular node, so it must never lead elsewhere.
     const reachable =
-      group.stableAddress === undefined
+      group.stableAddress === undefined && group.addresses.size === 1
         ? address
         : await remoting.connect(address).then(
             () => address,
-            () => group.stableAddress ?? address,
+            async (error: unknown) => {
+              const other = group.stableAddress ?? (await fallback.followerFor(group))
+              if (other === undefined) throw toClientError(error)
+              return other
+            },
           )
     return succeeded(await this.invoke(reachable, request, options))
   }
