@@ -54,6 +54,7 @@ import { outboxFeature } from './messaging/outbox/feature.ts'
 import { stateMoveFeature } from './extensions/state-moves/feature.ts'
 import { popFeature } from './messaging/pop/feature.ts'
 import { produceFeature } from './messaging/produce/feature.ts'
+import { progressFeature } from './foundation/progress/feature.ts'
 import { quotaFeature } from './foundation/quotas/feature.ts'
 import type { Leadership } from './foundation/replication/leadership.ts'
 import type { Draft } from './foundation/replication/proposal-flight.ts'
@@ -85,6 +86,7 @@ export const features = [
   auditFeature,
   quotaFeature,
   sessionFeature,
+  progressFeature,
   deliveryFeature,
   scriptFilterFeature,
   protocolStateFeature,

@@ -144,7 +144,9 @@ describe('body codec', () => {
     )
     const stats = {
       consumeTps: 0,
-      offsetTable: [[queue, { brokerOffset: 9, consumerOffset: 4, lastTimestamp: 0, pullOffset: 5 }]] as const,
+      offsetTable: [
+        [queue, { brokerOffset: 9, consumerOffset: 4, lag: undefined, lastTimestamp: 0, pullOffset: 5 }],
+      ] as const,
     }
     expect(ConsumeStats.decode(ConsumeStats.encode(stats))).toEqual(stats)
   })

@@ -6,7 +6,7 @@ import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
 import { TopicList } from '../../remoting/bodies/route.ts'
 import { decodeResponse } from '../core/responses.ts'
 import { compactTopic } from './topics/compaction.ts'
-import { groupProgress } from './consumer-groups/group-progress.ts'
+import { groupProgress, lagOf } from './consumer-groups/group-progress.ts'
 import { allGroupConfigs } from './base/config-tables.ts'
 import {
   CLEANUP_POLICIES,
@@ -467,8 +467,9 @@ export class Admin {
     const rows = await groupProgress(this.#connection, group)
     return rows
       .sort(([a], [b]) => compareQueues(a, b))
-      .map(([queue, { brokerOffset, consumerOffset }]) => {
-        return { queue, brokerOffset, consumerOffset, lag: brokerOffset - consumerOffset }
+      .map(([queue, progress]) => {
+        const { brokerOffset, consumerOffset } = progress
+        return { queue, brokerOffset, consumerOffset, lag: lagOf(progress) }
       })
   }
 
@@ -687,7 +688,7 @@ export interface GroupQueueStats {
   readonly brokerOffset: number
   /** The group's committed queue offset. */
   readonly consumerOffset: number
-  /** Number of unconsumed messages: `brokerOffset - consumerOffset`. */
+  /** Number of messages that the group can still receive or has yet to acknowledge. On RocketMQ: `brokerOffset - consumerOffset`. */
   readonly lag: number
 }
 

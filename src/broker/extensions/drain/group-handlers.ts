@@ -14,8 +14,10 @@ import type { MovedTimers } from './moved-timers.ts'
 import type { DrainHandlers } from './operations.ts'
 import { drainCommands } from './table.ts'
 import { holdsClientMessages, isBroadcasting, type UnreadDeps } from './unread.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 
 export interface GroupHandlersDeps extends UnreadDeps {
+  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic'>
   readonly cluster: Pick<Cluster, 'ownState' | 'sync'>
   readonly declared: Pick<Declared, 'remains'>
   readonly topics: Topics

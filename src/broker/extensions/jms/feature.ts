@@ -8,9 +8,12 @@ import { destinationHandlers } from './handlers.ts'
 import { jmsOperations } from './operations.ts'
 import type { Holdings } from '../protocol-state/holdings.ts'
 import { movableJmsState, type MovableJmsStateDeps } from './movable-state.ts'
+import { jmsConsumers } from './consumer-kind.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 export interface JmsDeps extends Pick<BasicDeps, 'listen'>, Omit<DestinationServicesDeps, 'table'> {
   readonly jmsTable: DestinationsTable
+  readonly progress: Pick<ConsumerProgress, 'register'>
   readonly offsets: Pick<ConsumerOffsets, 'get'>
 }
 
@@ -22,9 +25,10 @@ export const jmsFeature = defineFeature({
     deps.holdings.register('jms', movableJmsState(jmsTable, deps))
     return { jmsTable }
   },
-  services: (deps: JmsDeps) => ({
-    destinations: deps.listen(new DestinationServices({ ...deps, table: deps.jmsTable })),
-  }),
+  services(deps: JmsDeps) {
+    deps.progress.register(jmsConsumers(deps.jmsTable))
+    return { destinations: deps.listen(new DestinationServices({ ...deps, table: deps.jmsTable })) }
+  },
   handlers: destinationHandlers,
   *remains({ jmsTable }) {
     for (const { topic, group, queueId, unacknowledged } of jmsTable.backlogs.rows.values())

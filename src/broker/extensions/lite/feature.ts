@@ -17,6 +17,7 @@ import { LitePops, type LitePopsDeps } from './pops.ts'
 import { LiteProgress, type LiteProgressDeps } from './progress.ts'
 import { type LiteReportsDeps, liteReports } from './reports.ts'
 import { LiteSubscriptions, subscriptionCommands } from './subscriptions.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 export interface LiteTableDeps extends TableDeps {
   readonly topics: Topics
@@ -25,10 +26,10 @@ export interface LiteTableDeps extends TableDeps {
 }
 
 type LiteDeps = BasicDeps &
-  PopRecipientsDeps & { readonly popRecipients: Keeper[] } & Omit<
-    LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps,
-    'liteProposer' | 'liteProgress'
-  >
+  PopRecipientsDeps & {
+    readonly popRecipients: Keeper[]
+    readonly progress: Pick<ConsumerProgress, 'register'>
+  } & Omit<LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps, 'liteProposer' | 'liteProgress'>
 
 /** One change may hold 1,024 messages. */
 const PENDING_CHANGES_MAX = 20_000
@@ -57,6 +58,7 @@ export const liteFeature = defineFeature({
     })
     const deps = { ...given, liteProposer }
     const liteProgress = listen(new LiteProgress(deps))
+    deps.progress.register({ countOf: (binding) => liteProgress.lagOf(binding) })
     const recipients = new PopRecipients(deps, {
       index: deps.liteKeys.holds,
       confirm: ({ holder }) => liteProposer.propose(liteChanges.confirm(holder)),

@@ -145,17 +145,17 @@ export class LiteProgress implements Lifecycle {
   }
 
   /**
-   * At most how many messages of `topic` the group has not consumed; Infinity if it does not consume lite topics. Its offsets alone
+   * At most how many messages of `topic` the group has not consumed; undefined if it does not consume lite topics. Its offsets alone
    * would count everything after one failing key.
    */
-  async lagOf(binding: Binding): Promise<number> {
+  lagOf(binding: Binding): Promise<number> | undefined {
     const { topics, groups, clock } = this.#deps
     const { topic, group } = binding
     if (!isLiteTopic(topics.get(topic) ?? { attributes: {} }) || boundTopicOf(groups.get(group)) !== topic)
-      return Infinity
+      return undefined
     const known = this.#counts.get(prefixOf(binding))
     if (known === undefined || known.untilMs < clock.monotonicMs()) return this.count(binding)
-    return known.lag + Math.max(0, this.#storedIn(topic) - known.stored)
+    return Promise.resolve(known.lag + Math.max(0, this.#storedIn(topic) - known.stored))
   }
 
   #storedIn(topic: string): number {

@@ -4,6 +4,14 @@ import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
 import { mqttOperations } from './operations.ts'
 import { MqttTable } from './table.ts'
 import type { Holdings } from '../protocol-state/holdings.ts'
+import { mqttConsumers } from './consumer-kind.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+
+type MqttDeps = BasicDeps &
+  Omit<MqttServicesDeps, 'table'> & {
+    readonly mqttTable: MqttTable
+    readonly progress: Pick<ConsumerProgress, 'register'>
+  }
 
 export const mqttFeature = defineFeature({
   featureLevel: 1,
@@ -11,9 +19,10 @@ export const mqttFeature = defineFeature({
   tables: ({ owners, holdings }: TableDeps & { readonly holdings: Holdings }) => ({
     mqttTable: holdings.register('mqtt', new MqttTable((owner) => owners.chargeTo(owner))),
   }),
-  services: (deps: BasicDeps & Omit<MqttServicesDeps, 'table'> & { readonly mqttTable: MqttTable }) => ({
-    mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })),
-  }),
+  services(deps: MqttDeps) {
+    deps.progress.register(mqttConsumers(deps))
+    return { mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })) }
+  },
   handlers: ({ mqtt }) => mqtt.handlers,
   remains: ({ mqtt }) => mqtt.shardHost.remains,
   budgets: {

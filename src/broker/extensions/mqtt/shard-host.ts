@@ -26,6 +26,7 @@ import { checkAction, type SessionRules, takenOver } from './sessions.ts'
 import { isSpreadable, type MqttRejection } from './shapes.ts'
 import { mqttCommand } from './table.ts'
 import { present } from '../../../lib/assert.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 export interface ShardHostDeps {
   readonly queue: Pick<MqttQueue, 'end' | 'start' | 'create'>
@@ -35,14 +36,7 @@ export interface ShardHostDeps {
   readonly authorizer: Pick<Authorizer, 'scopeOf'>
   readonly writePath: Pick<WritePath, 'writeAsync' | 'throttle'>
   readonly sends: Pick<SendsTable, 'sessions'>
-  readonly readers: {
-    of(topic: string): string[]
-    slowest(
-      topic: string,
-      spans: readonly { queueId: number; min: number; max: number }[],
-      groups: readonly string[],
-    ): Promise<{ readonly group: string } | undefined>
-  }
+  readonly progress: Pick<ConsumerProgress, 'readersOf' | 'slowest'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'readBarrier' | 'term'>
   readonly polls: Pick<LongPolls, 'wait'>
@@ -184,8 +178,9 @@ export class ShardHost {
 
   /** `known` are the consumer groups of the holder, which may not have read anything here yet. */
   async #slowestGroup(known: readonly string[]): Promise<string | undefined> {
-    const { readers, queue } = this.#deps
-    const groups = [...new Set([...known, ...readers.of(MQTT_TOPIC)])]
-    return (await readers.slowest(MQTT_TOPIC, [{ queueId: 0, min: queue.start, max: queue.end }], groups))?.group
+    const { progress, queue } = this.#deps
+    const groups = [...new Set([...known, ...progress.readersOf(MQTT_TOPIC)])]
+    const spans = [{ queueId: 0, min: queue.start, max: queue.end }]
+    return (await progress.slowest(MQTT_TOPIC, { basis: 'reported', spans, groups }))?.group
   }
 }

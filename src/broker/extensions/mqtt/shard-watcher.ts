@@ -22,11 +22,12 @@ import { MqttRecord, recordsIn } from './records.ts'
 import type { MqttShards, MqttSubscription } from './shapes.ts'
 import type { MqttTable, Session } from './table.ts'
 import { FilterTree, filterOfShare, isShared, plainFilter } from './topics.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 export interface ShardWatcherDeps {
   readonly table: MqttTable
   readonly placements: Pick<Placements, 'listed'>
-  readonly readers: { of(topic: string): string[] }
+  readonly progress: Pick<ConsumerProgress, 'readersOf'>
   readonly topics: Pick<Topics, 'get'>
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly cluster: Pick<Cluster, 'call'>
@@ -158,11 +159,11 @@ class WatchedShard implements ShardQueue {
 
   /** Updates `end`. Resolves with undefined after a failure. */
   async poll(waitMs: number): Promise<Status | undefined> {
-    const { otherGroups, readers, warnings, clock } = this.#deps
+    const { otherGroups, progress, warnings, clock } = this.#deps
     const [known, startedMs] = [this.end, clock.nowMs()]
     const closing =
       this.listed?.state === 'closing'
-        ? { groups: readers.of(MQTT_TOPIC).slice(0, GROUPS_MAX), remedy: this.#remedy }
+        ? { groups: progress.readersOf(MQTT_TOPIC).slice(0, GROUPS_MAX), remedy: this.#remedy }
         : undefined
     try {
       const config = this.endAtMs === 0 ? this.#deps.topics.get(MQTT_TOPIC) : undefined

@@ -4,16 +4,17 @@ import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Command, IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import type { CompactedContents } from '../compaction/contents.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
+import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import type { Span } from '../../foundation/progress/subscription-matches.ts'
 
 export interface ContentsDeps {
   readonly store: Pick<
     MessageStore,
     | 'queueIds'
-    | 'queueBounds'
     | 'timeOfQueueOffset'
     | 'bytesBefore'
     | 'appendedBytes'
@@ -23,15 +24,8 @@ export interface ContentsDeps {
     | 'endOffset'
   >
   readonly compactedContents: Pick<CompactedContents, 'isCompacted' | 'versionOf' | 'bytesOf' | 'oldest'>
-  readonly isQueueClosed: IsQueueClosed
+  readonly progress: Pick<ConsumerProgress, 'spans'>
   readonly clock: Clock
-}
-
-/** The queue offsets `[min, max)` of a queue. */
-export interface Span {
-  readonly queueId: number
-  readonly min: number
-  readonly max: number
 }
 
 /** A span that ended at the end of its queue when it was made. */
@@ -40,8 +34,6 @@ export interface Tail extends Span {
   readonly endBytes: number
 }
 
-/** The work of reading a unit and a record, in the units of `pace`. */
-export const READ_UNITS = 20
 const TIMES_MAX = 65_536
 
 export class Contents implements Lifecycle {
@@ -59,13 +51,8 @@ export class Contents implements Lifecycle {
 
   /** The visible messages of the queues that are served here. Empty queues are left out. */
   spans(topic: string): Tail[] {
-    const { store, isQueueClosed } = this.#deps
-    return store.queueIds(topic).flatMap((queueId) => {
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-      return min === max || isQueueClosed(topic, queueId)
-        ? []
-        : { queueId, min, max, endBytes: store.appendedBytes(topic, queueId) }
-    })
+    const { store, progress } = this.#deps
+    return progress.spans(topic).map((span) => ({ endBytes: store.appendedBytes(topic, span.queueId), ...span }))
   }
 
   /** The stored size of `spans`, and how much of it a store other than the log has. */

@@ -15,15 +15,13 @@ import { topicLimitHandlers, type TopicLimitHandlersDeps, topicLimitInterceptors
 import { LogGuard, type LogGuardDeps } from './log-guard.ts'
 import { topicLimitOperations } from './operations.ts'
 import { guardRejectingLimits, type LimitPermissionsDeps } from './permissions.ts'
-import { Readers, type ReadersDeps } from './readers.ts'
 import { Remover, type RemoverDeps } from './remover.ts'
 import { Reports, type ReportsDeps } from './reports.ts'
 
 export type TopicLimitDeps = BasicDeps &
   ContentsDeps &
-  ReadersDeps &
   LimitPermissionsDeps &
-  Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps, 'contents' | 'readers' | 'gates' | 'logGuard'> & {
+  Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps, 'contents' | 'gates' | 'logGuard'> & {
     readonly store: MessageStore
     readonly retention: RetentionService
   }
@@ -48,7 +46,7 @@ export const topicLimitFeature = defineFeature({
     const deletionLog = listen(new DeletionLog(deps))
     deletions.onDeleted = (cause, unconsumed) => deletionLog.add(cause, unconsumed)
 
-    const parts = { contents: listen(new Contents(deps)), readers: new Readers(deps) }
+    const parts = { contents: listen(new Contents(deps)) }
     const logGuard = new LogGuard({ ...deps, ...parts })
     retention.guard = logGuard
     retention.addPin({

@@ -15,7 +15,8 @@ import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import type { Contents } from './contents.ts'
 import type { Floors } from './floors.ts'
-import type { Readers } from './readers.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import { protectedGroups } from './unconsumed.ts'
 import type { Release, TopicGates } from '../../messaging/produce/write-path.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
 
@@ -23,7 +24,7 @@ export interface GatesDeps {
   readonly floors: Pick<Floors, 'anyTopic' | 'versionOf'>
   readonly topics: Pick<Topics, 'get'>
   readonly contents: Contents
-  readonly readers: Readers
+  readonly progress: ConsumerProgress
   readonly retention: { nowMs(): number }
   readonly store: Pick<MessageStore, 'queueIds' | 'nextQueueOffset' | 'appendedBytes'>
   readonly machine: { whenApplied(index: number): Promise<void> }
@@ -50,7 +51,11 @@ interface Measurement {
   /** The backlog and the size, less what had arrived when they were measured. Undefined if that has never succeeded. */
   readonly base: Amount | undefined
   readonly unconsumedSinceMs: number | undefined
+  /** If a group has a filter: `Gate.arrived.messages` at the start. Later messages may be no part of its backlog. */
+  readonly examined?: number | undefined
 }
+
+type Measured = Pick<Measurement, 'freshMs' | 'base' | 'unconsumedSinceMs' | 'examined'>
 
 interface Gate {
   /** The end of each queue, and the sum of those. */
@@ -195,9 +200,12 @@ export class Gates implements Lifecycle, TopicGates {
     const { measured, measuring } = gate
     // A write must not overtake those that wait.
     if (measuring?.waiters !== undefined) return measuring
-    // A floor that has risen since can only have made room.
-    const isCurrent =
-      measured?.topic === topic && (!isRefused || measured.floorsVersion === floors.versionOf(topic.topicName))
+    // A floor that has risen since, or a filter that rejects the messages that have arrived since, can only have made room.
+    const mayHaveRoom =
+      isRefused &&
+      (measured?.floorsVersion !== floors.versionOf(topic.topicName) ||
+        (measured?.examined ?? Infinity) < gate.arrived.messages)
+    const isCurrent = measured?.topic === topic && !mayHaveRoom
     const age = isCurrent ? (clock.monotonicMs() - measured.atMs) / measured.freshMs : Infinity
     if (age <= 1) return undefined
     const claim = measuring ?? (gate.measuring = new Claim([], []))
@@ -208,7 +216,7 @@ export class Gates implements Lifecycle, TopicGates {
   async #run(gate: Gate, topic: TopicConfig, claim: Claim): Promise<void> {
     const { clock, floors, warnings, fatal } = this.#deps
     const floorsVersion = floors.versionOf(topic.topicName)
-    let result: Pick<Measurement, 'freshMs' | 'base' | 'unconsumedSinceMs'> | undefined = gate.measured
+    let result: Measured | undefined = gate.measured && { ...gate.measured, examined: undefined }
     try {
       result = await this.#measure(gate, topic)
     } catch (error) {
@@ -223,23 +231,26 @@ export class Gates implements Lifecycle, TopicGates {
     })
   }
 
-  async #measure(gate: Gate, topic: TopicConfig): Promise<Pick<Measurement, 'freshMs' | 'base' | 'unconsumedSinceMs'>> {
-    const { store, contents, readers } = this.#deps
+  async #measure(gate: Gate, topic: TopicConfig): Promise<Measured> {
+    const { store, contents, progress } = this.#deps
     const { topicName: name } = topic
     const { agePolicy, bytesPolicy, backlogMessages } = limitsOf(topic)
     // The ends and the spans are read in the same turn, so later arrivals count exactly once.
     for (const queueId of store.queueIds(name)) this.#noteEnd(gate, name, queueId)
     const spans = contents.spans(name)
-    const base = { messages: -gate.arrived.messages, bytes: -gate.arrived.bytes }
+    const examined = gate.arrived.messages
+    const base = { messages: -examined, bytes: -gate.arrived.bytes }
     if (bytesPolicy === 'reject') base.bytes += (await contents.sizeOf(name, spans)).bytes
-    const groups = agePolicy === 'reject' || backlogMessages !== undefined ? readers.protectedIn(topic) : []
-    const backlog = await readers.slowest(name, spans, groups)
+    const groups = agePolicy === 'reject' || backlogMessages !== undefined ? protectedGroups(progress, topic) : []
+    const backlog = await progress.slowest(name, { basis: 'receivable', spans, groups })
     base.messages += backlog?.messages ?? 0
     const oldest = agePolicy === 'reject' ? contents.oldestMs(name, backlog?.spans ?? []) : undefined
     // A remote store that is down must not affect sends.
     const unconsumedSinceMs = await oldest?.catch(() => gate.measured?.unconsumedSinceMs)
     const freshMs = Math.max(FRESH_MS, gate.ends.size * (groups.length + 1) * FRESH_MS_PER_POSITION)
-    return { freshMs, base, unconsumedSinceMs }
+    const isFiltered =
+      backlogMessages !== undefined && groups.some((group) => progress.isFiltered({ topic: name, group }))
+    return { freshMs, base, unconsumedSinceMs, examined: isFiltered ? examined : undefined }
   }
 
   #refuse(gate: Gate, topic: TopicConfig, limit: Limit, { messages, bytes }: Readonly<Amount>): Error {

@@ -27,11 +27,13 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import { mqttOperations } from '../mqtt/operations.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
-import { type Contents, messagesIn, READ_UNITS, type Span } from './contents.ts'
+import { type Contents, messagesIn } from './contents.ts'
+import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Gates } from './gates.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { topicLimitOperations, TopicStorage } from './operations.ts'
-import type { Readers } from './readers.ts'
+import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { countUnconsumed } from './unconsumed.ts'
 import type { Remover } from './remover.ts'
 import type { Reports } from './reports.ts'
 
@@ -40,7 +42,7 @@ export interface TopicLimitHandlersDeps {
   readonly groups: RetryTables['groups']
   readonly staticTopics: Pick<StaticTopics, 'queuesOf'>
   readonly contents: Contents
-  readonly readers: Readers
+  readonly progress: ConsumerProgress
   readonly remover: Remover
   readonly gates: Gates
   readonly logGuard: LogGuard
@@ -58,7 +60,7 @@ type Purge = RequestOf<typeof topicLimitOperations.purgeTopic>
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
 
 export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeof topicLimitOperations> {
-  const { topics, contents, readers, remover, reports, leadership, store, clock } = deps
+  const { topics, contents, progress, remover, reports, leadership, store, clock } = deps
   return {
     async purgeTopic(request) {
       const { topic, queueId, queueOffset, beforeMs } = request
@@ -93,7 +95,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
     const { topic } = request
     if (request.isDryRun === true) {
       const spans = await select(request)
-      return { messages: messagesIn(spans), unconsumed: await readers.unconsumed(topic, spans) }
+      return { messages: messagesIn(spans), unconsumed: await countUnconsumed(progress, topic, spans) }
     }
     const { spans, raise } = await remover.purge(topic, () => select(request))
     return { messages: messagesIn(spans), unconsumed: raise?.counts.flatMap(([, counts]) => counts) ?? [] }

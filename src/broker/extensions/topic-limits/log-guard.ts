@@ -5,16 +5,18 @@ import type { MessageStore } from '../../../store/index.ts'
 import type { LogDeletion } from '../../foundation/maintenance/retention-service.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import { type Contents, READ_UNITS, type Span } from './contents.ts'
+import type { Contents } from './contents.ts'
+import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { type Cause, largestCounts, type Unconsumed } from './deletions.ts'
 import type { Floors } from './floors.ts'
-import type { Readers } from './readers.ts'
+import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { countUnconsumed, protectedGroups } from './unconsumed.ts'
 
 export interface LogGuardDeps {
   readonly floors: Pick<Floors, 'topicsThat'>
   readonly topics: Pick<Topics, 'get' | 'version'>
   readonly contents: Contents
-  readonly readers: Readers
+  readonly progress: ConsumerProgress
   readonly retentionPolicy: RetentionPolicy
   readonly store: Pick<MessageStore, 'topics' | 'units' | 'queueOffsetAt'>
   readonly clock: Clock
@@ -50,13 +52,13 @@ export class LogGuard {
 
   /** The CommitLog offset of the first unconsumed message that a limit protects, and its topic. */
   async firstProtected(): Promise<{ offset: number; topic: string } | undefined> {
-    const { floors, topics, contents, readers, retentionPolicy, store, clock } = this.#deps
+    const { floors, topics, progress, retentionPolicy, store, clock } = this.#deps
     const spend = workMeter(clock)
     let first: { offset: number; topic: string } | undefined
     for (const topic of floors.topicsThat('rejects')) {
       const config = topics.get(topic)
       if (config === undefined || retentionPolicy.keeperOf(config) !== undefined) continue
-      const backlog = await readers.slowest(topic, contents.spans(topic), readers.protectedIn(config))
+      const backlog = await progress.slowest(topic, { basis: 'reported', groups: protectedGroups(progress, config) })
       for (const { queueId, min } of backlog?.spans ?? []) {
         const [unit] = await store.units(topic, queueId, { from: min, count: 1 })
         if (unit !== undefined && unit.offset < (first?.offset ?? Infinity)) first = { offset: unit.offset, topic }
@@ -69,7 +71,7 @@ export class LogGuard {
 
   /** The unconsumed messages that a move of the log start deletes. Undefined if there are none. */
   async count({ from, to, isForced }: LogDeletion): Promise<readonly [Cause, Unconsumed] | undefined> {
-    const { topics, contents, readers, retentionPolicy, store, clock } = this.#deps
+    const { topics, contents, progress, retentionPolicy, store, clock } = this.#deps
     const spend = workMeter(clock)
     const counts: Unconsumed[number][] = []
     for (const topic of Array.from(store.topics())) {
@@ -84,7 +86,7 @@ export class LogGuard {
         if (min < max) spans.push({ queueId, min, max })
         await spend(READ_UNITS)
       }
-      for (const count of await readers.unconsumed(topic, spans)) counts.push(count)
+      for (const count of await countUnconsumed(progress, topic, spans)) counts.push(count)
       await spend()
     }
     return counts.length === 0 ? undefined : [isForced ? 'disk' : 'retention', largestCounts(counts)]

@@ -11,16 +11,18 @@ import type { Proposals } from '../../foundation/common/ports.ts'
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import { type Contents, READ_UNITS, type Span, type Tail } from './contents.ts'
+import { type Contents, type Tail } from './contents.ts'
+import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Cause } from './deletions.ts'
 import { floorCommands, type Floors, type Raise } from './floors.ts'
-import type { Readers } from './readers.ts'
+import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { countUnconsumed, protectedGroups } from './unconsumed.ts'
 
 export interface RemoverDeps {
   readonly floors: Floors
   readonly topics: Pick<Topics, 'get' | 'all' | 'version'>
   readonly contents: Contents
-  readonly readers: Readers
+  readonly progress: ConsumerProgress
   readonly retentionPolicy: RetentionPolicy
   /** Its time does not follow a wall clock that jumps ahead. */
   readonly retention: { nowMs(): number }
@@ -237,11 +239,13 @@ export class Remover implements Lifecycle {
   }
 
   async #expired(topic: TopicConfig, spans: readonly Span[], cutoffMs: number): Promise<Span[]> {
-    const { store, readers, retention } = this.#deps
+    const { store, progress, retention } = this.#deps
     const { topicName: name } = topic
     const { agePolicy, maxAgeMs, rejects } = limitsOf(topic)
     const isProtected = agePolicy === 'reject' || (maxAgeMs === undefined && rejects)
-    const unconsumed = isProtected ? await readers.slowest(name, spans, readers.protectedIn(topic)) : undefined
+    const unconsumed = isProtected
+      ? await progress.slowest(name, { basis: 'reported', spans, groups: protectedGroups(progress, topic) })
+      : undefined
     const ends = new Map(unconsumed?.spans.map(({ queueId, min }) => [queueId, min]))
     // The messages after a clock was set back look older than they are. They are at most as old as the entry before them.
     const horizonMs = retention.nowMs() + CLOCK_SKEW_MS
@@ -268,7 +272,7 @@ export class Remover implements Lifecycle {
     for (const [cause, all] of steps) {
       const spans = all.filter(({ min, max }) => min < max)
       for (const { queueId, max } of spans) floors.set(queueId, max)
-      if (spans.length > 0) counts.push([cause, await this.#deps.readers.unconsumed(topic, spans)])
+      if (spans.length > 0) counts.push([cause, await countUnconsumed(this.#deps.progress, topic, spans)])
     }
     // No row has the version 0, so the plan for a topic that was not open is refused, and made again.
     return floors.size === 0 ? undefined : { topic, version: version ?? 0, floors: [...floors], counts }

@@ -6,18 +6,20 @@ import type { MessageStore } from '../../../store/index.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
-import { type Contents, messagesIn, READ_UNITS, type Span } from './contents.ts'
+import { type Contents, messagesIn } from './contents.ts'
+import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { CAUSES, type Deleted, type Deletions } from './deletions.ts'
 import type { Gates } from './gates.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { RetentionReport, TopicStorage } from './operations.ts'
-import type { Backlog, Readers } from './readers.ts'
+import { type Backlog, type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { protectedGroups } from './unconsumed.ts'
 
 export interface ReportsDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly deletions: Deletions
   readonly contents: Contents
-  readonly readers: Readers
+  readonly progress: ConsumerProgress
   readonly gates: Gates
   readonly logGuard: LogGuard
   readonly retentionPolicy: RetentionPolicy
@@ -43,12 +45,14 @@ export class Reports {
   }
 
   async storageOf(config: TopicConfig): Promise<TopicStorage> {
-    const { contents, readers, gates, retentionPolicy, deletions } = this.#deps
+    const { contents, progress, gates, retentionPolicy, deletions } = this.#deps
     const { topicName: topic } = config
     const { maxAgeMs: ownAgeMs, discards: _discards, rejects, ...limits } = limitsOf(config)
     const spans = contents.spans(topic)
     const maxAgeMs = retentionPolicy.maxAgeMs(config)
-    const backlog = rejects ? await readers.slowest(topic, spans, readers.protectedIn(config)) : undefined
+    const backlog = rejects
+      ? await progress.slowest(topic, { basis: 'receivable', spans, groups: protectedGroups(progress, config) })
+      : undefined
     return {
       topic,
       messages: messagesIn(spans),
@@ -69,8 +73,7 @@ export class Reports {
   }
 
   async #build(): Promise<RetentionReport> {
-    const { store, topics, contents, readers, gates, logGuard, retention, retentionPolicy, deletions, clock } =
-      this.#deps
+    const { store, topics, progress, gates, logGuard, retention, retentionPolicy, deletions, clock } = this.#deps
     const threatened: Threat[] = []
     const full: RetentionReport['full'][number][] = []
     for (const topic of Array.from(store.topics())) {
@@ -81,7 +84,9 @@ export class Reports {
       const limit = await gates.reachedLimit(topic)
       if (limit === undefined) continue
       const slowest =
-        limit === 'bytes' ? undefined : await readers.slowest(topic, contents.spans(topic), readers.protectedIn(config))
+        limit === 'bytes'
+          ? undefined
+          : await progress.slowest(topic, { basis: 'receivable', groups: protectedGroups(progress, config) })
       full.push({ topic, limit, group: slowest?.group })
     }
     const pin = await logGuard.firstProtected()
@@ -97,14 +102,14 @@ export class Reports {
   }
 
   async *#threats(config: TopicConfig): AsyncGenerator<Threat> {
-    const { contents, readers, retention, retentionPolicy } = this.#deps
+    const { contents, progress, retention, retentionPolicy } = this.#deps
     const { topicName: topic } = config
     const { maxAgeMs: ownAgeMs, agePolicy, maxBytes, bytesPolicy, rejects, backlogGroups } = limitsOf(config)
     const spans = contents.spans(topic)
     const isKept = retentionPolicy.keeperOf(config) !== undefined
     const maxAgeMs = retentionPolicy.maxAgeMs(config)
     const isSized = maxBytes !== undefined && bytesPolicy === 'discard'
-    for await (const backlog of readers.backlogs(topic, spans)) {
+    for await (const backlog of progress.backlogs(topic, { basis: 'receivable', spans })) {
       const { group, messages } = backlog
       const isProtected = rejects && backlogGroups?.includes(group) !== false
       const expires = maxAgeMs < Infinity && !(isProtected && (ownAgeMs === undefined || agePolicy === 'reject'))

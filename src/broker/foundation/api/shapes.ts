@@ -274,7 +274,14 @@ export const GroupProgress = shape({
   consumeTps: isNumber,
   offsetTable: pairs(
     QueueRef,
-    shape({ brokerOffset: isInteger, consumerOffset: isInteger, pullOffset: isInteger, lastTimestamp: isInteger }),
+    shape({
+      brokerOffset: isInteger,
+      consumerOffset: isInteger,
+      pullOffset: isInteger,
+      lastTimestamp: isInteger,
+      /** The messages that the group can still receive. Absent in the answer of a 0.1.0 leader. */
+      lag: maybe(isInteger),
+    }),
   ),
 })
 export type GroupProgress = Guarded<typeof GroupProgress>

@@ -7,6 +7,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import { onGroup, onSubscription } from '../../foundation/api/permissions.ts'
 import type { GroupProgress } from '../../foundation/api/shapes.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
@@ -21,7 +22,8 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 import { type GroupForbidden, forbiddenCommands } from '../../foundation/metadata/group-forbidden.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { checkQueueCount, consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import { type LagDeps, lagOf } from '../metrics/consumer-lag.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import { oldestMsOf } from '../metrics/consumer-lag.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
@@ -30,7 +32,8 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
-export interface GroupAdminDeps extends DeletionDeps, DependentsDeps, Pick<LagDeps, 'checkpoints' | 'liteProgress'> {
+export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
+  readonly progress: Pick<ConsumerProgress, 'lagOf'>
   readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -44,7 +47,7 @@ export interface GroupAdminDeps extends DeletionDeps, DependentsDeps, Pick<LagDe
   readonly forbidden: GroupForbidden
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'timeOfQueueOffset'>
   readonly stats: Pick<BrokerStats, 'tps'>
   readonly identity: BrokerIdentity
   readonly clock: Pick<Clock, 'endOfTurn' | 'nowMs'>
@@ -59,7 +62,7 @@ const GROUPS_PER_TURN = 50
 const REPORTED_QUEUES_MAX = 150_000
 
 export function groupAdminHandlers(deps: GroupAdminDeps) {
-  const { topics, groups, offsets, clients, proposals, leadership, store, identity } = deps
+  const { topics, groups, offsets, progress, clients, proposals, leadership, store, identity } = deps
 
   return {
     async updateGroups({ groups: updates }, context) {
@@ -147,12 +150,12 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
         const spend = workMeter(deps.clock)
         const lags = []
         for (const topic of names.filter((name) => consumableTopic(topics, name) !== undefined)) {
-          const lag = await lagOf(deps, topic, group, offsets.ofTopic(topic, group))
-          const { stored, messages, sinceMs } = lag
-          // The offsets of a lite group in the parent's queues do not locate its oldest message.
-          const ageMs = lag.isLite || sinceMs === undefined ? undefined : Math.max(0, deps.clock.nowMs() - sinceMs)
-          lags.push({ topic, stored, messages, ageMs: messages === 0 ? 0 : ageMs })
-          await spend(lag.queueCount * QUEUE_UNITS)
+          const backlog = await progress.lagOf({ topic, group })
+          const { messages, isLocated } = backlog
+          const sinceMs = isLocated ? await oldestMsOf(store, topic, backlog) : undefined
+          const ageMs = sinceMs === undefined ? undefined : Math.max(0, deps.clock.nowMs() - sinceMs)
+          lags.push({ topic, stored: storedIn(topic), messages, ageMs: messages === 0 ? 0 : ageMs })
+          await spend(queueCountOf([topic]) * QUEUE_UNITS)
         }
         return lags
       })
@@ -174,7 +177,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
         const byTopic: GroupProgress[] = []
         for (const name of names) byTopic.push(await progressOf(groupName, [name], spend))
         for (const [, queue] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {
-          lag += queue.brokerOffset - queue.consumerOffset
+          lag += queue.lag ?? 0
           inFlight += queue.pullOffset - queue.consumerOffset
         }
         byGroup.push([groupName, byTopic])
@@ -206,6 +209,12 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     return names.reduce((sum, name) => sum + (consumableTopic(topics, name)?.readQueueNums ?? 0), 0)
   }
 
+  /** All messages that the queues of the topic have ever had. */
+  function storedIn(topic: string): number {
+    const queueIds = isLightQueue(topic) ? [0] : store.queueIds(topic)
+    return sumOf(queueIds, (id) => (deps.isQueueClosed(topic, id) ? 0 : (store.queueBounds(topic, id)?.max ?? 0)))
+  }
+
   async function progressOf(
     group: string,
     names: readonly string[],
@@ -216,6 +225,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     for (const topic of names) {
       const config = consumableTopic(topics, topic)
       if (config === undefined) continue
+      const { spans } = await progress.lagOf({ topic, group })
+      const lags = new Map(spans.map(({ queueId, messages }) => [queueId, messages]))
       for (let queueId = 0; queueId < config.readQueueNums; queueId++) {
         if (deps.isQueueClosed(topic, queueId)) continue
         const consumerOffset = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId) ?? 0
@@ -226,7 +237,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
         const pullOffset = Math.max(consumerOffset, deps.pullOffsets.get(topic, group, queueId) ?? 0)
         offsetTable.push([
           { brokerName: identity.brokerName, queueId, topic },
-          { brokerOffset, consumerOffset, lastTimestamp: lastMs ?? 0, pullOffset },
+          { brokerOffset, consumerOffset, lag: lags.get(queueId) ?? 0, lastTimestamp: lastMs ?? 0, pullOffset },
         ])
         await spend(QUEUE_UNITS)
       }

@@ -2,60 +2,41 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
-import type { LiteProgress } from '../../extensions/lite/progress.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { Backlog, ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import type { OtherConsumers } from '../health/other-consumers.ts'
 
-export interface LagDeps {
-  readonly commits: Pick<OffsetCommits, 'pending'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
-  readonly topics: { get(topic: string): { readonly readQueueNums: number } | undefined }
-  /** Needed because a POP advances the group's offset before the messages are consumed. */
-  readonly isQueueClosed?: IsQueueClosed
-  readonly checkpoints: Pick<PopCheckpoints, 'inFlight' | 'firstInFlight'>
-  readonly liteProgress?: Pick<LiteProgress, 'lagOf'>
-}
-
-export interface ConsumerLagDeps extends LagDeps {
+export interface ConsumerLagDeps {
+  readonly progress: Pick<ConsumerProgress, 'lagOf'>
+  readonly store: Pick<MessageStore, 'timeOfQueueOffset'>
   readonly offsets: Pick<ConsumerOffsets, 'all'>
-  readonly otherConsumers: { keys(): Promise<readonly string[]> }
+  readonly otherConsumers: Pick<OtherConsumers, 'keys'>
   readonly clock: Pick<Clock, 'endOfTurn'>
 }
 
 export interface ConsumerLag {
   readonly topic: string
   readonly group: string
-  /** Messages not yet consumed: uncommitted, or popped and unacknowledged. */
+  /** Messages that the group can still receive, or has yet to acknowledge. */
   readonly messages: number
   /** Store time of the oldest unconsumed message, if any. */
   readonly sinceMs: number | undefined
 }
 
-/** The lag of a group whose offsets, by queue id, are `queues`. `stored` counts all messages that the queues have ever had. */
-export async function lagOf(deps: LagDeps, topic: string, group: string, queues: ReadonlyMap<number, number>) {
-  const { topics, checkpoints, commits, store } = deps
-  let [messages, stored] = [0, 0]
-  let sinceMs: number | undefined
-  // A group that has no offset in a queue has yet to read all of it.
-  const queueIds = new Set([...Array<void>(topics.get(topic)?.readQueueNums ?? 0).keys(), ...queues.keys()])
-  for (const queueId of queueIds) {
-    const bounds = store.queueBounds(topic, queueId)
-    if (bounds === undefined || deps.isQueueClosed?.(topic, queueId) === true) continue
-    const queue = { topic, group, queueId }
-    const next = Math.max(commits.pending(topic, group, queueId) ?? queues.get(queueId) ?? 0, bounds.min)
-    stored += bounds.max
-    messages += Math.max(0, bounds.max - next) + checkpoints.inFlight(queue)
-    const oldest = Math.max(Math.min(next, checkpoints.firstInFlight(queue) ?? next), bounds.min)
-    if (oldest >= bounds.max) continue
-    const timeMs = await store.timeOfQueueOffset(topic, queueId, oldest, true)
-    if (timeMs !== undefined) sinceMs = Math.min(sinceMs ?? timeMs, timeMs)
+/** The store time of the oldest message of a backlog. */
+export async function oldestMsOf(
+  store: ConsumerLagDeps['store'],
+  topic: string,
+  { spans }: Backlog,
+): Promise<number | undefined> {
+  let oldestMs: number | undefined
+  for (const { queueId, min } of spans) {
+    const timeMs = await store.timeOfQueueOffset(topic, queueId, min, true)
+    if (timeMs !== undefined) oldestMs = Math.min(oldestMs ?? timeMs, timeMs)
   }
-  const liteLag = messages > 0 ? ((await deps.liteProgress?.lagOf({ topic, group })) ?? Infinity) : Infinity
-  const isLite = liteLag < Infinity
-  return { messages: Math.min(messages, liteLag), sinceMs, stored, isLite, queueCount: queueIds.size }
+  return oldestMs
 }
 
 /** Limits the lags that are reported, because each is two series, which every scrape holds in memory. */
@@ -92,15 +73,17 @@ export async function consumerLags(
   const ownerOfLag = ({ topic, group }: ConsumerLag): string => ownerOf(`${topic}@${group}`)
   const spend = workMeter(deps.clock)
   for (const [key, queues] of rowsOf(deps, await deps.otherConsumers.keys())) {
-    const [topic = '', group = ''] = key.split('@')
+    const [topic, group] = keyParts(key)
     // The keys of a lite topic count towards their parent.
     if (isLiteQueue(topic)) {
       await spend()
       continue
     }
-    const { messages, sinceMs, queueCount } = await lagOf(deps, topic, group, queues)
-    if (lags.push({ topic, group, messages, sinceMs }) >= 2 * LAGS_MAX) lags = largest(lags, ownerOfLag)
-    await spend(5 + 2 * queueCount)
+    const backlog = await deps.progress.lagOf({ topic, group })
+    const sinceMs = await oldestMsOf(deps.store, topic, backlog)
+    if (lags.push({ topic, group, messages: backlog.messages, sinceMs }) >= 2 * LAGS_MAX)
+      lags = largest(lags, ownerOfLag)
+    await spend(5 + 2 * Math.max(queues.size, backlog.spans.length))
   }
   return lags.length > LAGS_MAX ? largest(lags, ownerOfLag) : lags
 }

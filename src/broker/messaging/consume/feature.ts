@@ -25,14 +25,18 @@ import { needsResetNotification } from './pulling-groups.ts'
 import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
+import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 type ConsumeDeps = Pick<BasicDeps, 'listen'> &
   RecreatedTopicNotifierDeps &
   OffsetInheritanceDeps &
+  Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'options'> &
   Omit<FollowerResetsDeps, 'resets'> &
   Omit<TopicQueuesDeps, 'brokerName'> & {
     readonly offsets: ConsumerOffsets
+    readonly progress: Pick<ConsumerProgress, 'register'>
     readonly locks: Pick<QueueLocks, 'elected'>
     readonly polls: Pick<LongPolls, 'wake'>
     readonly clients: Pick<Clients, 'onGroupChanged'>
@@ -52,6 +56,7 @@ function consumeServices(deps: ConsumeDeps) {
   const inheritance = listen(new OffsetInheritance(deps))
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
   const pullOffsets = listen(new PullOffsets({ ...deps, budget: budgets.pullOffsets, report }))
+  deps.progress.register(pullConsumers({ ...deps, commits, pullOffsets }))
   relay.onPullOffsets((positions) => pullOffsets.merge(positions))
   deps.clients.onGroupChanged((group) => deps.polls.wake(SUBSCRIPTIONS, group))
   listen(new RecreatedTopicNotifier(deps))

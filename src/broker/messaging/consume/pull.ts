@@ -325,7 +325,9 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     }
     if (status.outcome === 'empty' && mayPark && park(pull)) return
     const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset
-    if (pull.isResumed && skippedAll && park({ ...pull, queueOffset: result.nextQueueOffset })) return
+    // Where unconsumed messages are protected, the consumer must learn at once how far it can commit.
+    const maySkip = pull.isResumed && skippedAll && !limitsOf(pull.topic).rejects
+    if (maySkip && park({ ...pull, queueOffset: result.nextQueueOffset })) return
     if (status.outcome === 'found') deps.stats.got(topic, group, result, pull.context)
     else deps.stats.getMissed()
     complete(pull, result, status)

@@ -44,6 +44,14 @@ export function popRetryReaders({ topics, groups }: RetryTables, name: string): 
     .filter(({ group, topic }) => groups.has(group) && isPoppable(topics, topic))
 }
 
+/** The existing groups whose retries `name` may hold, of either kind. Empty unless it is a retry topic. */
+export function retryReaders(tables: RetryTables, name: string): string[] {
+  if (!isRetryTopic(name)) return []
+  const sendBackGroup = name.slice(RETRY_TOPIC_PREFIX.length)
+  const popping = popRetryReaders(tables, name).map(({ group }) => group)
+  return tables.groups.has(sendBackGroup) ? [sendBackGroup, ...popping] : popping
+}
+
 /** The topic to which a POP retry of `group` for `topic` is written. */
 export function popRetryDestination(tables: RetryTables, topic: string, group: string, prefersV2: boolean): string {
   return popRetryTopic(topic, group, prefersV2 || isSharedRetryTopic(tables, popRetryTopic(topic, group, false), group))

@@ -25,6 +25,7 @@ import { listOf, numbersOf } from './lists.ts'
 import { OrderedPops } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { type Growth, NO_GROWTH, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
+import type { Unacknowledged } from '../../foundation/progress/consumer-kind.ts'
 
 /** Read-only view of a checkpoint. `pending` holds the unacknowledged queue offsets. */
 export interface Checkpoint extends PopQueue {
@@ -125,20 +126,19 @@ export class PopCheckpoints implements ReplicatedTable {
     return this.#queues.get(queueKey(queue))?.pending ?? 0
   }
 
-  /** The unacknowledged queue offsets, in no particular order. */
-  *pendingOf(queue: PopQueue): Generator<number> {
-    for (const { pending } of this.#queues.get(queueKey(queue))?.rows ?? []) yield* pending
-  }
-
-  /** The lowest unacknowledged queue offset, if any. */
-  firstInFlight(queue: PopQueue): number | undefined {
-    let first: number | undefined
-    for (const { pending } of this.#queues.get(queueKey(queue))?.rows ?? []) {
-      // The set is in ascending order.
-      const [offset = Infinity] = pending
-      if (offset < (first ?? Infinity)) first = offset
+  /** A pop advances the group's offset before these messages are consumed. */
+  unacknowledgedOf(queue: PopQueue): Unacknowledged | undefined {
+    const state = this.#queues.get(queueKey(queue))
+    if (state === undefined) return undefined
+    let first = Infinity
+    // Each set is in ascending order.
+    for (const { pending } of state.rows) first = Math.min(first, pending.values().next().value ?? Infinity)
+    const queueOffsets = {
+      *[Symbol.iterator]() {
+        for (const { pending } of state.rows) yield* pending
+      },
     }
-    return first
+    return { count: state.pending, first, queueOffsets }
   }
 
   apply(op: string, args: readonly unknown[]): unknown {

@@ -15,6 +15,7 @@ import { PopRetention, type PopRetentionDeps } from './pop-retention.ts'
 import { Pops, type PopsDeps } from './pops.ts'
 import { PopRevival, type PopRevivalDeps } from './revival.ts'
 import { type Keeper, orderedHolds, PopRecipients, type PopRecipientsDeps } from './recipients.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 type PopDeps = BasicDeps &
   PopRetentionDeps &
@@ -22,6 +23,7 @@ type PopDeps = BasicDeps &
     PopsDeps & PopRevivalDeps & BlockedQueuesDeps & PopRecipientsDeps,
     'proposer' | 'claims' | 'acks' | 'ordered'
   > & {
+    readonly progress: Pick<ConsumerProgress, 'register'>
     readonly polls: PopHandlersDeps['polls']
     readonly leadership: Pick<Leadership, 'term'>
     readonly closedTopics: Pick<TableDeps, 'isFenced'>
@@ -50,6 +52,7 @@ export const popFeature = defineFeature({
   services(given: PopDeps) {
     const deps = closingFenced(given)
     const { checkpoints, leadership, listen } = deps
+    deps.progress.register({ unacknowledgedOf: (queue) => checkpoints.unacknowledgedOf(queue) })
     const acks = new AcksInFlight()
     const proposer = new PopProposer({
       ...deps,

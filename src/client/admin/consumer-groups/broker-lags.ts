@@ -7,7 +7,7 @@ import type { AdminConnection } from '../base/connection.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { allTopicConfigs } from '../base/config-tables.ts'
 import { GroupOffsets } from './group-offsets.ts'
-import { progressInTopics } from './group-progress.ts'
+import { lagOf, progressInTopics } from './group-progress.ts'
 
 /** A consumer group's lag in one queue. */
 export interface QueueLag {
@@ -19,7 +19,7 @@ export interface QueueLag {
   readonly brokerOffset: number
   /** The group's committed queue offset. */
   readonly consumerOffset: number
-  /** Number of unconsumed messages: `brokerOffset - consumerOffset`. */
+  /** Number of messages that the group can still receive or has yet to acknowledge. On RocketMQ: `brokerOffset - consumerOffset`. */
   readonly lag: number
   /** Store time of the last consumed message, in Unix milliseconds; 0 if nothing was consumed. */
   readonly lastConsumedMs: number
@@ -50,13 +50,13 @@ export async function brokerLags(
   for (const [group, topics] of await omittedTopics(connection, broker, { known, ordered, onUnavailable }))
     for (const row of await progressInTopics(connection, broker, group, topics)) rows.push([group, ...row])
   return rows
-    .map(([group, queue, { brokerOffset, consumerOffset, lastTimestamp }]) => ({
+    .map(([group, queue, progress]) => ({
       group,
       queue,
-      brokerOffset,
-      consumerOffset,
-      lag: brokerOffset - consumerOffset,
-      lastConsumedMs: lastTimestamp,
+      brokerOffset: progress.brokerOffset,
+      consumerOffset: progress.consumerOffset,
+      lag: lagOf(progress),
+      lastConsumedMs: progress.lastTimestamp,
     }))
     .sort((a, b) => compareText(a.group, b.group) || compareQueues(a.queue, b.queue))
 }

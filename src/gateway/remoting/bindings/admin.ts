@@ -85,6 +85,7 @@ import {
 import type { Reply } from '../../../remoting/route.ts'
 import { unsigned } from '../../../remoting/signature.ts'
 import { type Binding, bind, withBody, withHeader, SUCCESS } from './binding.ts'
+import type { GroupProgress } from '../../../broker/foundation/api/shapes.ts'
 
 export function topicBody(topic: TopicConfig): TopicBody {
   return { ...topic, attributes: new Map(Object.entries(topic.attributes)) }
@@ -295,10 +296,9 @@ const groupBindings: readonly Binding[] = [
     decode: ({ consumerGroup, topic, topicList }) => ({ group: consumerGroup, topic, topics: split(topicList, ';') }),
     encode: async (progress, _header, _identity, clock) =>
       withBody(
-        await encodeLarge(clock, [ConsumeStats, 'offsetTable'], progress.offsetTable, (offsetTable) => ({
-          ...progress,
-          offsetTable,
-        })),
+        await encodeLarge(clock, [ConsumeStats, 'offsetTable'], progress.offsetTable, (offsetTable) =>
+          consumeStatsOf({ ...progress, offsetTable }),
+        ),
       ),
   }),
   bind(adminOperations.listGroupProgress, {
@@ -312,7 +312,10 @@ const groupBindings: readonly Binding[] = [
           clock,
           [ConsumeStatsList, 'consumeStatsList'],
           groups,
-          (rows) => ({ ...totals, consumeStatsList: rows.map((group) => new Map([group])) }),
+          (rows) => ({
+            ...totals,
+            consumeStatsList: rows.map(([group, byTopic]) => new Map([[group, byTopic.map(consumeStatsOf)]])),
+          }),
           ([, byTopic]) => byTopic.reduce((sum, { offsetTable }) => sum + offsetTable.length, 1),
         ),
       )
@@ -533,4 +536,8 @@ function mappingDetailOf(
   const range = { bname, gen: 0, logicOffset: 0, startOffset: 0, endOffset: -1, timeOfStart: -1, timeOfEnd: -1 }
   const hostedQueues = new Map(queueIds.map((queueId) => [queueId, [{ queueId, ...range }]]))
   return { topic, bname, epoch, totalQueues, scope: STATIC_SCOPE, dirty: false, currIdMap: new Map(), hostedQueues }
+}
+
+function consumeStatsOf({ consumeTps, offsetTable }: GroupProgress): ConsumeStats {
+  return { consumeTps, offsetTable: offsetTable.map(([queue, row]) => [queue, { lag: undefined, ...row }]) }
 }

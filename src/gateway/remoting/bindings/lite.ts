@@ -235,7 +235,12 @@ export const liteAdminBindings: readonly Binding[] = [
           earliestUnconsumedTimestamp: earliestUnconsumedMs,
           lagCountTopK: byLag.map(encodeLag),
           lagTimestampTopK: byAge.map(encodeLag),
-          liteTopicOffsetWrapper: offsets && { pullOffset: 0, lastTimestamp: offsets.lastConsumedMs, ...offsets },
+          liteTopicOffsetWrapper: offsets && {
+            lag: undefined,
+            pullOffset: 0,
+            lastTimestamp: offsets.lastConsumedMs,
+            ...offsets,
+          },
         }),
       ),
   }),

@@ -20,6 +20,8 @@ import { nodeSockets } from '../../../../src/net/sockets.ts'
 import { pem, tlsProperties } from '../../../support/certificates.ts'
 import { FrozenClock } from '../../../support/frozen-clock.ts'
 import { until } from '../../../support/until.ts'
+import type { TopicGroup } from '../../../../src/broker/foundation/progress/consumer-kind.ts'
+import type { Backlog } from '../../../../src/broker/foundation/progress/consumer-progress.ts'
 
 const host = '127.0.0.1'
 const notReadyReason = (): Promise<undefined> => Promise.resolve(undefined)
@@ -38,7 +40,13 @@ const runtime = {
   more: {},
 }
 /** No popped messages. */
-const checkpoints = { inFlight: () => 0, firstInFlight: () => undefined }
+const backlogOf = (spans: Backlog['spans']): Promise<Backlog> =>
+  Promise.resolve({
+    group: 'g',
+    messages: spans.reduce((sum, { messages }) => sum + messages, 0),
+    spans,
+    isLocated: true,
+  })
 
 const empty = new Histogram()
 
@@ -63,9 +71,8 @@ const idle: BrokerMetricsDeps = {
   otherConsumers: { keys: () => Promise.resolve([]) },
   groups: { all: () => [] },
   offsets: { all: () => [] },
-  checkpoints,
-  commits: { pending: () => undefined },
-  store: { queueBounds: () => undefined, timeOfQueueOffset: () => Promise.resolve(undefined) },
+  progress: { lagOf: () => backlogOf([]) },
+  store: { timeOfQueueOffset: () => Promise.resolve(undefined) },
   leadership: { isReady: false },
   nodeRuntime: () => Promise.resolve(runtime),
   clock: systemClock,
@@ -116,8 +123,6 @@ async function statusesOf(own: Readonly<Record<string, string>>): Promise<readon
   return responses.map((response) => (response.status === 'fulfilled' ? response.value : 'disconnected'))
 }
 
-const alone = { topics: { get: () => undefined }, otherConsumers: { keys: () => Promise.resolve([]) } }
-
 describe('Prometheus metrics', () => {
   test('put common labels first and escape special characters', async () => {
     const help = 'Messages stored'
@@ -146,33 +151,16 @@ describe('Prometheus metrics', () => {
     expect(text).toContain('\nused{disk="log",node="n0"} 1\n')
   })
 
-  test('compute lag from committed offsets and retained messages', async () => {
+  test('report the store time of the oldest message of each lag', async () => {
+    const spans = [2, 0].map((queueId) => ({ queueId, min: 7, max: 10, messages: 3 }))
     const lags = await consumerLags({
-      ...alone,
-      offsets: {
-        all: () => [
-          [
-            't@g',
-            new Map([
-              [0, 5],
-              [1, 10],
-              [2, 0],
-            ]),
-          ],
-          ['gone@g', new Map([[0, 5]])],
-        ],
-      },
-      checkpoints,
-      commits: { pending: (_topic, _group, queueId) => (queueId === 0 ? 7 : undefined) },
-      store: {
-        // Retention has deleted queue 2 up to queueOffset 8.
-        queueBounds: (topic, queueId) => (topic === 'gone' ? undefined : { min: queueId === 2 ? 8 : 0, max: 10 }),
-        timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset),
-      },
-      clock: systemClock,
+      ...idle,
+      offsets: { all: () => ['t@g', 'gone@g'].map((key) => [key, new Map()] as const) },
+      progress: { lagOf: ({ topic }) => backlogOf(topic === 't' ? spans : []) },
+      store: { timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset) },
     })
     expect(lags).toEqual([
-      { topic: 't', group: 'g', messages: 3 + 0 + 2, sinceMs: 7 },
+      { topic: 't', group: 'g', messages: 6, sinceMs: 7 },
       { topic: 'gone', group: 'g', messages: 0, sinceMs: undefined },
     ])
   })
@@ -180,43 +168,15 @@ describe('Prometheus metrics', () => {
   test('keep the lag of a small tenant when another has too many to report', async () => {
     const rows = Array.from({ length: 25_000 }, (_, at) => [`t@shop-${at}`, new Map([[0, 0]])] as const)
     const deps = {
-      ...alone,
+      ...idle,
       offsets: { all: () => [['t@honest', new Map([[0, 9]])] as const, ...rows] },
-      checkpoints: { inFlight: () => 0, firstInFlight: () => undefined },
-      commits: { pending: () => undefined },
-      store: { queueBounds: () => ({ min: 0, max: 10 }), timeOfQueueOffset: () => Promise.resolve(1) },
-      clock: systemClock,
+      progress: {
+        lagOf: ({ group }: TopicGroup) =>
+          backlogOf([{ queueId: 0, min: 0, max: 10, messages: group === 'honest' ? 1 : 10 }]),
+      },
     }
     const lags = await consumerLags(deps, (key) => key.slice(2, 6))
     expect([lags.length, lags.some(({ group }) => group === 'honest')]).toEqual([10_000, true])
-  })
-
-  test('count popped but unacknowledged messages as lag', async () => {
-    const lags = await consumerLags({
-      ...alone,
-      offsets: {
-        all: () => [
-          [
-            't@g',
-            new Map([
-              [0, 10],
-              [1, 10],
-            ]),
-          ],
-        ],
-      },
-      checkpoints: {
-        inFlight: ({ queueId }) => (queueId === 0 ? 3 : 0),
-        firstInFlight: ({ queueId }) => (queueId === 0 ? 4 : undefined),
-      },
-      commits: { pending: () => undefined },
-      store: {
-        queueBounds: (_topic, queueId) => ({ min: 0, max: queueId === 0 ? 10 : 12 }),
-        timeOfQueueOffset: (_topic, _queueId, queueOffset) => Promise.resolve(1_000 + queueOffset),
-      },
-      clock: systemClock,
-    })
-    expect(lags).toEqual([{ topic: 't', group: 'g', messages: 3 + 2, sinceMs: 1_004 }])
   })
 
   test("report each follower's lag and last contact", async () => {
@@ -318,7 +278,8 @@ describe('Prometheus metrics', () => {
           producers: () => locations.map((location) => ({ ...member, location })),
         },
         offsets: { all: () => [['t@g', new Map([[0, 5]])]] },
-        store: { queueBounds: () => ({ min: 0, max: 9 }), timeOfQueueOffset: () => Promise.resolve(0) },
+        progress: { lagOf: () => backlogOf([{ queueId: 0, min: 5, max: 9, messages: 4 }]) },
+        store: { timeOfQueueOffset: () => Promise.resolve(0) },
         leadership: { isReady },
       })
       const read = text.split('\n').filter((line) => /^rocketmq_(producer_conn|consumer_lag_messages)/.test(line))

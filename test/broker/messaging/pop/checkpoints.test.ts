@@ -39,9 +39,9 @@ test('reports the first in-flight offset, from which consumer lag is computed', 
     const taken = { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] }
     return popChanges.pop(queue, taken)
   }
-  expect(table.firstInFlight(queue)).toBeUndefined()
+  expect(table.unacknowledgedOf(queue)?.first).toBeUndefined()
   table.apply('apply', [[pop(6), pop(4), pop(8)]])
-  expect(table.firstInFlight(queue)).toBe(4)
+  expect(table.unacknowledgedOf(queue)?.first).toBe(4)
   table.apply('apply', [[popChanges.ack('T@CG@3@4@1000', [4])]])
-  expect(table.firstInFlight(queue)).toBe(5)
+  expect(table.unacknowledgedOf(queue)?.first).toBe(5)
 })

@@ -1,7 +1,7 @@
 /** Limits per topic and purges, from the side of operators, tenants and consumers, on secured groups. */
 import { expect, test } from 'vitest'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
-import { Producer } from '../../../../src/client/index.ts'
+import { PopConsumer, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import type { TopicLimits } from '../../../../src/client/admin/topics/topic-limits.ts'
 import { decodeOffsetMessageId } from '../../../../src/message/message-id.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
@@ -307,6 +307,38 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
 })
 
 const allow = (resource: string, actions: string[]) => ({ resource, actions, sourceIps: [], decision: 'Allow' })
+
+test.each([
+  ['push', PushConsumer],
+  ['POP', PopConsumer],
+])('a backlog has only the messages that the filter of a %s consumer passes', { timeout }, async (_kind, Consumer) => {
+  const groups = await SeparateGroups.start(A)
+  const events = await Topic.create(groups, 'Events', { backlogMessages: 30 })
+  const received: string[] = []
+  // It never commits by itself, so only the broker's count can make room.
+  const pacing = Consumer === PushConsumer ? { commitIntervalMs: 3_600_000 } : {}
+  const consumer = opened(
+    new Consumer({ namesrv: groups.namesrv, credentials: () => root, group: 'rare', from: 'first', ...pacing }),
+  )
+  await consumer.subscribe('Events', 'rare').run(({ body }) => void received.push(String(body)))
+  const send = (tag: string) => events.send(tag, { properties: `TAGS\u0001${tag}\u0002` })
+  await send('rare')
+  await until('the first message', () => received.length === 1)
+  for (let at = 1; at <= 240; at++) await send(at % 60 === 0 ? 'rare' : 'common')
+  await until('the rare messages', () => received.length === 5)
+  const [queue] = await groups.admin().groupStats('rare')
+  expect(queue?.lag ?? 0).toBeLessThanOrEqual(5)
+})
+
+test('the lag of a group leaves out expired messages', { timeout }, async () => {
+  const groups = await SeparateGroups.start(A)
+  const events = await Topic.create(groups, 'Events')
+  for (let at = 0; at < 8; at++) await events.send(String(at))
+  await events.commit('late', 1)
+  await groups.call(A, 'purgeTopic', { topic: 'Events', queueId: 0, queueOffset: 6 })
+  expect(await groups.admin().groupStats('late')).toMatchObject([{ consumerOffset: 1, brokerOffset: 8, lag: 2 }])
+  expect(await succeeds(groups, 'group show late')).toMatch(/Events +broker-a +0 +1 +8 +2\n/)
+})
 
 test('a tenant can limit and purge only its own topics, and cannot pin the log', { timeout }, async () => {
   const groups = await SeparateGroups.start(A)

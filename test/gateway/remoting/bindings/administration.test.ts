@@ -263,11 +263,11 @@ describe('a group', () => {
     const expected = [
       [
         { brokerName: 'broker-a', queueId: 0, topic: 'T' },
-        { brokerOffset: 3, consumerOffset: 2, lastTimestamp: timeMs, pullOffset: 2 },
+        { brokerOffset: 3, consumerOffset: 2, lag: 1, lastTimestamp: timeMs, pullOffset: 2 },
       ],
       [
         { brokerName: 'broker-a', queueId: 1, topic: 'T' },
-        { brokerOffset: 0, consumerOffset: 0, lastTimestamp: 0, pullOffset: 0 },
+        { brokerOffset: 0, consumerOffset: 0, lag: 0, lastTimestamp: 0, pullOffset: 0 },
       ],
     ]
     expect(await read()).toEqual(expected)

@@ -46,6 +46,10 @@ export class MemoryStore {
     return this.queueBounds(topic, queueId)?.min ?? 0
   }
 
+  olderPart(_topic: string, _queueId: number, from: number): { bytes: number; end: number } {
+    return { bytes: 0, end: from }
+  }
+
   setFloors(): void {}
 
   topics(): Iterable<string> {

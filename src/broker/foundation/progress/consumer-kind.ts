@@ -1,0 +1,44 @@
+/**
+ * A way of consuming whose progress the committed offsets do not describe completely. Its feature passes it to
+ * `ConsumerProgress.register`. Without any, a group has consumed exactly the messages before its committed offsets.
+ */
+import type { GroupQueue } from '../metadata/consumer-offsets.ts'
+
+export interface TopicGroup {
+  readonly topic: string
+  readonly group: string
+}
+
+/** Messages before a group's position that it has yet to acknowledge. */
+export interface Unacknowledged {
+  readonly count: number
+  /** The lowest queueOffset. */
+  readonly first: number
+  /** All of them, in any order. Iterated only if some lie outside the range that is counted. */
+  readonly queueOffsets: Iterable<number>
+}
+
+/**
+ * Each method returns undefined, or nothing, for the topics and groups of other kinds, and at most one kind answers for a group.
+ * They are called on the leader for every queue of every group, so the synchronous ones must be cheap. A kind that cannot tell must
+ * report less progress, never more, because messages are deleted on its word.
+ */
+export interface ConsumerKind {
+  /** The groups that read `topic` even if they have no offsets in it. A name that no consumer group can have is allowed. */
+  readersOf?(topic: string): Iterable<string>
+  /** Whether the topic's messages are of no use unless a group already reads it. */
+  isTransient?(topic: string): boolean
+  /** The subscriptions that exist in a broker group only while it has their topic. */
+  durableSubscriptions?(): Iterable<TopicGroup>
+  /**
+   * The first message that the group has not been given, in place of its committed offset; Infinity if it needs none. With
+   * `mustBeReplicated`, the answer may rest only on replicated tables.
+   */
+  nextOf?(queue: GroupQueue, mustBeReplicated: boolean): number | undefined
+  /** A position that a consumer has reported, and that only the memory of this leader has. `nextOf` takes precedence. */
+  reportedNextOf?(queue: GroupQueue): number | undefined
+  /** From replicated tables only. */
+  unacknowledgedOf?(queue: GroupQueue): Unacknowledged | undefined
+  /** For a group that consumes out of order: at most how many messages of the topic it has not consumed. */
+  countOf?(reader: TopicGroup): Promise<number> | undefined
+}

@@ -1,0 +1,308 @@
+/**
+ * Who reads a topic, and which of its messages they have yet to consume. Retention, limits, drains, lag reports and metrics all ask
+ * here. Only the leader knows all of this.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { isLightQueue, isLmq } from '../../../message/logical-queues.ts'
+import { recordOffset } from '../../../message/record.ts'
+import { isDlqTopic, isSystemGroup, isSystemTopic, replyTopic, SystemTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../common/budgets.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { IsQueueClosed } from '../common/ports.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
+import { keyParts } from '../metadata/table-rows.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { Clients } from '../sessions/clients.ts'
+import type { ConsumerKind, TopicGroup } from './consumer-kind.ts'
+import type { Span, SubscriptionMatches } from './subscription-matches.ts'
+
+export interface ConsumerProgressDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'all'>
+  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
+  readonly store: Pick<
+    MessageStore,
+    'topics' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset' | 'units' | 'logical'
+  >
+  readonly matches: Pick<SubscriptionMatches, 'count'>
+  readonly isQueueClosed: IsQueueClosed
+  readonly identity: Pick<BrokerIdentity, 'clusterName'>
+  readonly options: Pick<BrokerOptions, 'msgTraceTopicName'>
+  readonly clock: Pick<Clock, 'endOfTurn'>
+}
+
+/**
+ * Which messages a backlog has. Deleted and expired messages are never among them.
+ *
+ * - `replicated`: all that the replicated tables do not show as consumed.
+ * - `reported`: the same, less what consumers have reported to this leader, such as commits that are on their way to the log.
+ * - `receivable`: the same, less what the group's connected consumers filter out or cannot read. This is the group's lag. Nothing
+ *   may be deleted on this basis, because the next consumer may have another filter.
+ */
+export type Basis = 'replicated' | 'reported' | 'receivable'
+
+export interface BacklogQuery {
+  readonly basis: Basis
+  /** Default: the visible messages of the queues that are served here. */
+  readonly spans?: readonly Span[] | undefined
+  /** Default: `readersOf` the topic. */
+  readonly groups?: readonly string[] | undefined
+}
+
+export interface Backlog {
+  readonly group: string
+  readonly messages: number
+  /** For each queue that has any of them, the span that starts at the first, and their number. */
+  readonly spans: readonly (Span & { readonly messages: number })[]
+  /** False if the group consumes out of order. Then the spans may start too early, and only the sum of their numbers is right. */
+  readonly isLocated: boolean
+}
+
+export interface UnconsumedMessage extends TopicGroup {
+  /** At most the message's CommitLog offset. */
+  readonly offset: number
+}
+
+export interface LogQuery {
+  /** Only the log before this CommitLog offset is searched. Default: all of it. */
+  readonly before?: number
+  /** Leaves out topics, such as those whose messages outlive the log. */
+  readonly ignores?: (topic: string) => boolean
+}
+
+/** Stands for the consumers that a topic does not have yet. */
+export const NO_GROUP = ''
+/** The work of reading a unit and a record, in the units of `pace`. */
+export const READ_UNITS = 20
+
+/** Such a message is handled once any group has passed it, such as that of `raftmq dlq resend`. */
+const isDiscarded = (topic: string): boolean => isDlqTopic(topic) || topic === SystemTopic.transactionCheckMax
+
+const applicationGroups = (groups: Iterable<string>): string[] =>
+  [...new Set(groups)].filter((group) => !isSystemGroup(group)).sort()
+
+export class ConsumerProgress {
+  readonly #deps: ConsumerProgressDeps
+  readonly #kinds: ConsumerKind[] = []
+
+  constructor(deps: ConsumerProgressDeps) {
+    this.#deps = deps
+  }
+
+  register(kind: ConsumerKind): void {
+    this.#kinds.push(kind)
+  }
+
+  /** False for traces, the stored copies of replies and the broker's own records, which are written whether or not anybody reads them. */
+  expectsReaders(topic: string): boolean {
+    const { identity, options } = this.#deps
+    if (isSystemTopic(topic)) return isDiscarded(topic)
+    if (topic === replyTopic(identity.clusterName) || topic === options.msgTraceTopicName) return false
+    return this.#ask((kind) => kind.isTransient?.(topic) || undefined) === undefined
+  }
+
+  /** The groups that have begun to read the topic. Without any, those that are connected, such as broadcasting ones, or `NO_GROUP`. */
+  readersOf(topic: string): string[] {
+    if (isDiscarded(topic)) return [NO_GROUP]
+    const groups = this.#knownReaders(topic)
+    if (groups.length > 0 || !this.expectsReaders(topic)) return groups
+    const connected = applicationGroups(this.#deps.clients.consumerGroups(topic))
+    return connected.length > 0 ? connected : [NO_GROUP]
+  }
+
+  /** For a search of many topics: returns every group that has begun to read one, or is connected to it now. */
+  allReaders(): (topic: string) => string[] {
+    const { clients } = this.#deps
+    const connected = new Map<string, Set<string>>()
+    for (const group of clients.consumerGroups())
+      for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? [])
+        connected.set(topic, (connected.get(topic) ?? new Set<string>()).add(group))
+    return (topic) => applicationGroups([...this.#knownReaders(topic), ...(connected.get(topic) ?? [])])
+  }
+
+  /** See `ConsumerKind.durableSubscriptions`. */
+  *durableSubscriptions(): Generator<TopicGroup> {
+    for (const kind of this.#kinds) yield* kind.durableSubscriptions?.() ?? []
+  }
+
+  /** Whether the group's connected consumers receive only some messages of the topic. */
+  isFiltered({ topic, group }: TopicGroup): boolean {
+    const subscription = this.#deps.clients.subscription(group, topic)
+    return (subscription?.tagsCodes ?? subscription?.filter) !== undefined && !isLmq(topic)
+  }
+
+  /** The first message that the group has not been given. It may have been deleted, and earlier ones may be unacknowledged. */
+  nextOf(queue: GroupQueue, basis: Basis): number {
+    const { offsets } = this.#deps
+    const { topic, group, queueId } = queue
+    if (group === NO_GROUP) {
+      const handlers = isDiscarded(topic) ? this.#knownReaders(topic) : []
+      return handlers.reduce((next, one) => Math.max(next, offsets.get(topic, one, queueId) ?? 0), 0)
+    }
+    const own = this.#ask((kind) => kind.nextOf?.(queue, basis === 'replicated'))
+    if (own !== undefined) return own
+    const committed = offsets.get(topic, group, queueId) ?? 0
+    const reported = this.#ask((kind) => kind.reportedNextOf?.(queue)) ?? committed
+    // A consumer that has gone back needs those messages again.
+    return basis === 'replicated' ? Math.min(committed, reported) : reported
+  }
+
+  /** The visible messages of the queues that are served here. Empty queues are left out. */
+  spans(topic: string): Span[] {
+    const { store, isQueueClosed } = this.#deps
+    return (isLmq(topic) ? [0] : store.queueIds(topic)).flatMap((queueId) => {
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      return min === max || isQueueClosed(topic, queueId) ? [] : { queueId, min, max }
+    })
+  }
+
+  /** The messages that the group can still receive. */
+  lagOf(reader: TopicGroup): Promise<Backlog> {
+    return this.#backlogOf(reader, this.spans(reader.topic), 'receivable', workMeter(this.#deps.clock))
+  }
+
+  /** What each group has not consumed. Groups that have consumed everything are left out. */
+  async *backlogs(topic: string, { basis, groups, spans = this.spans(topic) }: BacklogQuery): AsyncGenerator<Backlog> {
+    const spend = workMeter(this.#deps.clock)
+    for (const group of spans.length === 0 ? [] : (groups ?? this.readersOf(topic))) {
+      const backlog = await this.#backlogOf({ topic, group }, spans, basis, spend)
+      if (backlog.messages > 0) yield backlog
+    }
+  }
+
+  /** The largest backlog, and in each queue the span from the first message that any of the groups has not consumed. */
+  async slowest(topic: string, query: BacklogQuery): Promise<Backlog | undefined> {
+    const firsts = new Map<number, Backlog['spans'][number]>()
+    let largest: Backlog | undefined
+    for await (const backlog of this.backlogs(topic, query)) {
+      if (backlog.messages > (largest?.messages ?? 0)) largest = backlog
+      for (const span of backlog.spans)
+        if (span.min < (firsts.get(span.queueId)?.min ?? Infinity)) firsts.set(span.queueId, span)
+    }
+    return largest && { ...largest, spans: [...firsts.values()] }
+  }
+
+  /**
+   * The first message in the log that one of its readers has not consumed according to the replicated tables; undefined if they have
+   * consumed everything. A topic that expects readers and has none counts as unconsumed. Scheduled messages, open transactions and
+   * other records of the broker are not considered. The search takes many turns, and offsets may be reset meanwhile.
+   */
+  async firstUnconsumed({ before = Infinity, ignores }: LogQuery = {}): Promise<UnconsumedMessage | undefined> {
+    const { store, offsets, clock } = this.#deps
+    const [spend, readersOf] = [workMeter(clock), this.allReaders()]
+    let first: UnconsumedMessage | undefined
+    const search = async (topic: string, groups: readonly string[], spans: readonly Span[]): Promise<void> => {
+      const firsts = new Map<number, readonly [queueOffset: number, group: string]>()
+      for await (const backlog of this.backlogs(topic, { basis: 'replicated', groups, spans }))
+        for (const { queueId, min } of backlog.spans)
+          if (min < (firsts.get(queueId)?.[0] ?? Infinity)) firsts.set(queueId, [min, backlog.group])
+      for (const [queueId, [queueOffset, group]] of firsts) {
+        const offset = await this.#offsetOf(topic, queueId, queueOffset)
+        if (offset < (first?.offset ?? before)) first = { offset, topic, group }
+        await spend(READ_UNITS)
+      }
+    }
+    for (const topic of Array.from(store.topics())) {
+      // A closed queue counts too, because its move may be cancelled.
+      const spans = (ignores?.(topic) === true ? [] : store.queueIds(topic)).flatMap((queueId) => {
+        const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+        if (store.oldestOffset(topic, queueId) >= (first?.offset ?? before)) return []
+        return { queueId, min: Math.max(min, store.localMin(topic, queueId)), max }
+      })
+      if (spans.length > 0) {
+        const groups = readersOf(topic)
+        await search(topic, groups.length === 0 && this.expectsReaders(topic) ? [NO_GROUP] : groups, spans)
+      }
+      await spend(spans.length + (spans.length > 0 ? READ_UNITS : 1))
+    }
+    // The readers of a light message queue have their offsets there, not in the topic that stores its messages.
+    for (const [key] of offsets.all()) {
+      const [topic, group] = keyParts(key)
+      if (isLightQueue(topic) && !isSystemGroup(group)) await search(topic, [group], this.spans(topic))
+      const turn = spend()
+      if (turn !== undefined) await turn
+    }
+    return first
+  }
+
+  #ask<Answer>(question: (kind: ConsumerKind) => Answer | undefined): Answer | undefined {
+    for (const kind of this.#kinds) {
+      const answer = question(kind)
+      if (answer !== undefined) return answer
+    }
+    return undefined
+  }
+
+  #knownReaders(topic: string): string[] {
+    const registered = this.#kinds.flatMap((kind) => [...(kind.readersOf?.(topic) ?? [])])
+    return applicationGroups([...this.#deps.offsets.groupsOfTopic(topic), ...registered])
+  }
+
+  async #backlogOf(
+    reader: TopicGroup,
+    spans: readonly Span[],
+    basis: Basis,
+    spend: ReturnType<typeof workMeter>,
+  ): Promise<Backlog> {
+    const { topics, clients, matches } = this.#deps
+    const { topic, group } = reader
+    const isReceivable = basis === 'receivable'
+    const filter = isReceivable && this.isFiltered(reader) ? clients.subscription(group, topic) : undefined
+    const readableQueues = (isReceivable ? topics.get(topic)?.readQueueNums : undefined) ?? Infinity
+    const left: (Span & { messages: number })[] = []
+    for (const { queueId, min, max } of spans) {
+      if (queueId >= readableQueues) continue
+      const queue = { topic, group, queueId }
+      const next = Math.min(max, Math.max(min, this.nextOf(queue, basis)))
+      const held = this.#unacknowledged(queue, min, next)
+      const unread =
+        filter === undefined || next === max
+          ? { messages: max - next, first: next }
+          : await matches.count(filter, { queueId, min: next, max })
+      const messages = held.messages + unread.messages
+      if (messages > 0) left.push({ queueId, min: Math.min(held.first, unread.first), max, messages })
+      const turn = spend(2 + held.visited / 20)
+      if (turn !== undefined) await turn
+    }
+    const isCounted = left.length > 0 && basis !== 'replicated'
+    const counted = await (isCounted ? this.#ask((kind) => kind.countOf?.(reader)) : undefined)
+    let remaining = counted ?? Infinity
+    for (const span of left) remaining -= span.messages = Math.min(span.messages, remaining)
+    return { group, messages: sumOf(left, ({ messages }) => messages), spans: left, isLocated: counted === undefined }
+  }
+
+  /** The unacknowledged messages in `[min, end)`. */
+  #unacknowledged(queue: GroupQueue, min: number, end: number): { messages: number; first: number; visited: number } {
+    const all = this.#ask((kind) => kind.unacknowledgedOf?.(queue))
+    const held = { messages: 0, first: Infinity, visited: 0 }
+    if (all === undefined || all.first >= end) return held
+    if (all.first >= min && this.nextOf(queue, 'replicated') <= end)
+      return { messages: all.count, first: all.first, visited: 0 }
+    for (const queueOffset of all.queueOffsets) {
+      held.visited++
+      if (queueOffset < min || queueOffset >= end) continue
+      held.messages++
+      held.first = Math.min(held.first, queueOffset)
+    }
+    return held
+  }
+
+  /** At most the CommitLog offset of the first message from `queueOffset` on; Infinity if there is none. */
+  async #offsetOf(topic: string, queueId: number, queueOffset: number): Promise<number> {
+    const { store } = this.#deps
+    if (!isLmq(topic)) {
+      const [unit] = await store.units(topic, queueId, { from: queueOffset, count: 1 })
+      return unit?.offset ?? store.oldestOffset(topic, queueId)
+    }
+    for (let from = queueOffset; ; ) {
+      const read = await store.logical.read({ name: topic, queueOffset: from, maxCount: 1, maxBytes: 1 })
+      const [message] = read.messages
+      if (message !== undefined) return recordOffset(message.record, 0)
+      if (read.nextQueueOffset <= from) return Infinity
+      from = read.nextQueueOffset
+    }
+  }
+}

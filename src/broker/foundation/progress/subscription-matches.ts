@@ -1,0 +1,127 @@
+/**
+ * Counts the messages that pass the filter of a subscription (RocketMQ MessageStore.estimateMessageCount). The work is limited, and
+ * a message that has not been examined counts as a match, so the result is never too low.
+ */
+import { Lease } from '../../../lib/buffer-pool.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { recordQueueOffset } from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import type { Command } from '../common/ports.ts'
+import { restartedQueue } from '../replication/queue-restarts.ts'
+import type { Subscription } from '../sessions/subscription.ts'
+
+export interface SubscriptionMatchesDeps {
+  readonly store: Pick<MessageStore, 'units' | 'pull' | 'olderPart'>
+  readonly clock: Pick<Clock, 'endOfTurn' | 'monotonicMs'>
+}
+
+/** The queue offsets `[min, max)` of a queue. */
+export interface Span {
+  readonly queueId: number
+  readonly min: number
+  readonly max: number
+}
+
+const [UNKNOWN, MATCHED, REJECTED] = [0, 1, 2]
+const BLOCK_MESSAGES = 1_024
+const BLOCKS_MAX = 8_192
+/** How far one count looks into a queue. */
+const SPAN_BLOCKS_MAX = 128
+/** For all subscriptions together. Comparing a tag costs 1. */
+const COST_PER_SECOND = 500_000
+/** An SQL92 filter needs the record. */
+const RECORD_COST = 16
+
+export class SubscriptionMatches implements Lifecycle {
+  readonly #deps: SubscriptionMatchesDeps
+  /** A verdict for each message, by subscription, queue and block. */
+  readonly #blocks = new Map<string, Uint8Array>()
+  readonly #ids = new WeakMap<Subscription, number>()
+  #lastId = 0
+  #budget = { untilMs: -Infinity, left: 0 }
+
+  constructor(deps: SubscriptionMatchesDeps) {
+    this.#deps = deps
+  }
+
+  /** The number of matches in `span`, and the queueOffset of the first; that is `span.max` if there is none. */
+  async count(subscription: Subscription, { queueId, min, max }: Span): Promise<{ messages: number; first: number }> {
+    const { store, clock } = this.#deps
+    const spend = workMeter(clock)
+    // Messages that have left the log are not fetched for a count.
+    let from = Math.min(max, store.olderPart(subscription.data.topic, queueId, min).end)
+    let [messages, first] = [from - min, from > min ? min : max]
+    for (let blocks = 0; from < max && blocks < SPAN_BLOCKS_MAX; blocks++) {
+      const start = from - (from % BLOCK_MESSAGES)
+      const verdicts = this.#blockOf(subscription, queueId, start).subarray(from - start, max - start)
+      const known = verdicts.indexOf(UNKNOWN)
+      const cost = known < 0 ? 0 : await this.#examine(subscription, queueId, from + known, verdicts.subarray(known))
+      for (let at = 0; at < verdicts.length; at++) {
+        if (verdicts[at] === REJECTED) continue
+        if (messages++ === 0) first = from + at
+      }
+      from += verdicts.length
+      await spend(2 + cost / 10)
+      if (known >= 0 && cost === 0) break
+    }
+    return { messages: messages + max - from, first: Math.min(first, from) }
+  }
+
+  applied(command: Command): void {
+    if (restartedQueue(command) !== undefined) this.#blocks.clear()
+  }
+
+  topicDeleted(): void {
+    this.#blocks.clear()
+  }
+
+  /** A follower may install a snapshot, whose deletions are not reported. */
+  roleChanged(): void {
+    this.#blocks.clear()
+  }
+
+  #blockOf(subscription: Subscription, queueId: number, start: number): Uint8Array {
+    if (!this.#ids.has(subscription)) this.#ids.set(subscription, ++this.#lastId)
+    const key = `${this.#ids.get(subscription)}@${queueId}@${start}`
+    let block = this.#blocks.get(key)
+    if (block === undefined) this.#blocks.set(key, (block = new Uint8Array(BLOCK_MESSAGES)))
+    if (this.#blocks.size > BLOCKS_MAX) evictOldest(this.#blocks, BLOCKS_MAX / 2)
+    return block
+  }
+
+  /** Fills in the verdicts of the messages from `from` on, and returns the cost. That is 0 if they cannot be examined now. */
+  async #examine(subscription: Subscription, queueId: number, from: number, verdicts: Uint8Array): Promise<number> {
+    const { store, clock } = this.#deps
+    const { data, tagsCodes, filter } = subscription
+    if (clock.monotonicMs() >= this.#budget.untilMs)
+      this.#budget = { untilMs: clock.monotonicMs() + 1_000, left: COST_PER_SECOND }
+    if (this.#budget.left <= 0) return 0
+    const cost = verdicts.length * (filter === undefined ? 1 : RECORD_COST)
+    this.#budget.left -= cost
+    const lease = new Lease()
+    try {
+      if (filter === undefined) {
+        const units = await store.units(data.topic, queueId, { from, count: verdicts.length })
+        units.forEach(({ tagsCode }, at) => (verdicts[at] = tagsCodes?.has(tagsCode) === false ? REJECTED : MATCHED))
+        return cost
+      }
+      const accept = (record: Buffer): boolean => {
+        verdicts[recordQueueOffset(record, 0) - from] = filter.accepts(record) ? MATCHED : REJECTED
+        return false
+      }
+      const maxCount = verdicts.length
+      await store.pull({ topic: data.topic, queueId, queueOffset: from, maxCount, maxBytes: 1, accept, lease })
+      return cost
+    } catch (error) {
+      // The consumers report messages that cannot be read.
+      if (errorCode(error) === undefined || errorCode(error) === 'RMQ_ASSERTION') throw error
+      return 0
+    } finally {
+      lease.end()
+    }
+  }
+}
