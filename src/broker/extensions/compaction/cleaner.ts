@@ -39,12 +39,15 @@ export interface CleanerDeps {
 }
 
 /**
- * A pass may rewrite all survivors, so it waits until they are at most this many times the size of the new messages. That bounds what
- * a send can cost. The second ratio applies when the owner's budget is nearly exhausted.
+ * A pass may rewrite all survivors (the messages that earlier passes kept), so it starts only once they are at most this many times the
+ * size of the new messages. That bounds the write amplification. The second ratio applies when the owner's budget is nearly exhausted.
  */
 const CLEAN_PER_DIRTY = 4
 const CLEAN_PER_DIRTY_NEARLY_FULL = 16
-/** Other queues are cleaned this often, or sooner if their survivors fit in the allowance that all queues share in each round. */
+/**
+ * A queue below that ratio is still cleaned this often, or sooner if its survivors fit in the allowance that all queues share in each
+ * round.
+ */
 const MAX_LAG_MS = 86_400_000
 const ALLOWANCE_BYTES = 16 * 1024 * 1024
 const ALLOWANCE_OF_BUDGET = 1 / 256
@@ -66,7 +69,7 @@ export class Cleaner {
     this.#deps = deps
   }
 
-  /** Has the queue looked at without waiting for the next round. With `to`, it is cleaned up to there whatever that costs. */
+  /** Checks the queue without waiting for the next round. With `to`, it is cleaned up to that queue offset regardless of the cost. */
   consider({ topic, queueId }: Queue, to?: number): void {
     const queue = { topic, queueId }
     const earlier = this.#candidates.get(keyOf(queue))?.to
@@ -141,7 +144,7 @@ export class Cleaner {
       requested !== undefined ||
       cleanBytes <= dirtyBytes * (isNearlyFull ? CLEAN_PER_DIRTY_NEARLY_FULL : CLEAN_PER_DIRTY) ||
       Math.abs(clock.nowMs() - (row?.cleanedMs ?? 0)) >= MAX_LAG_MS ||
-      // Copies arrive in pages of any size, and each page takes memory.
+      // Also clean a queue with many small pages, which copies from another group can leave, because each page takes memory.
       pages.length > 64 + (8 * sumOf(pages, ({ bytes }) => bytes)) / PAGE_BYTES
     if (!isDue && cleanBytes > this.#allowanceBytes) return
     if (!isDue) this.#allowanceBytes -= cleanBytes
@@ -166,7 +169,8 @@ export class Cleaner {
     const to = Math.min(wanted, store.queueBounds(queue.topic, queue.queueId)?.max ?? 0)
     const { latest, cleaned } = await this.#collectKeys(queue, row, to)
 
-    // The grace period started when the keys' earlier messages were removed, so their readers have had time to reach the markers.
+    // Deletion markers are removed only after a grace period. It began when their keys' earlier messages were removed, so a reader that saw
+    // those has had time to reach the markers.
     const isGraceOver = this.#isGraceOver(queue, row)
     if (isGraceOver) {
       row = { ...row, markersFrom: Math.max(row.markersFrom, row.graceEnd) }

@@ -1,4 +1,7 @@
-/** Keeps compacted queues complete: it moves their messages out of the segments that retention deletes, and takes copies with gaps. */
+/**
+ * Keeps compacted queues complete. It rewrites their messages out of the log segments that retention is about to delete, and stores the
+ * copies of compacted queues from other groups, whose queue offsets have gaps.
+ */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { workMeter } from '../../../lib/pacing.ts'
@@ -77,7 +80,7 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
     const { term } = leadership
     if (!compactionTable.isCompacted(topic))
       throw brokerError('BROKER_INVALID_PARAMETER', `the page has gaps, but topic ${topic} is not compacted`)
-    // The new end empties the consume queue, so its messages must be in pages first.
+    // Advancing the end of the queue empties its consume queue, so all earlier messages must be rewritten into pages first.
     const { epoch, end } = await rewriter.open(queue)
     await rewriter.rewrite(queue, epoch, { from: end, to: span.from })
     const isAtEnd = rewriter.rowOf(queue, epoch).end === span.from && counters.peek(topic, queueId) === span.from

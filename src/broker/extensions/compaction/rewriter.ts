@@ -52,9 +52,9 @@ interface Chunk {
   readonly page?: Page
 }
 
-/** Sends wait for at most this much, unless a single message is larger. Two adjacent pages of a pass are larger together. */
+/** The size of a page, unless a single message is larger. It bounds how long a page delays sends. A pass merges adjacent pages that fit. */
 export const PAGE_BYTES = 256 * 1024
-/** The log is shared between owners. With an owner of their own, pages cannot crowd out clients. */
+/** The log's capacity is divided fairly among owners. Pages are written as a separate owner, so they cannot crowd out clients. */
 const OWNER = 'compaction'
 /** The work of reading a record and of looking at a queue, in the units of `workMeter`. */
 const RECORD_UNITS = 5
