@@ -1,6 +1,6 @@
 /**
- * Refuses the writes of clients while the group is draining. It follows from the group's own copy of the cluster-wide metadata, so
- * it survives elections and restarts, and holds while the metadata group is down.
+ * Refuses the writes of clients while the group is draining. The state is read from the group's own copy of the cluster-wide metadata, so
+ * it survives elections and restarts, and applies while the metadata group is down.
  */
 import { withoutStack } from '../../../lib/errors.ts'
 import { IS_DRAINING } from '../../../lib/draining.ts'
@@ -29,18 +29,24 @@ export class DrainGuard {
     return state === 'draining' || state === 'removed'
   }
 
-  /** Whether the topic moves as a whole, and its own feature decides when it stops accepting writes. */
+  /** Whether another feature moves the topic to a new group with its messages. That feature then decides when it stops accepting writes. */
   movesItself(topic: string): boolean {
     return topic === MQTT_TOPIC || isTemporaryTopic(topic) || this.#deps.queueHomes.isStatic(topic)
   }
 
-  /** Whether routes show the topic as read-only in this group. Consumers must still be able to return messages, and to reply. */
+  /**
+   * Whether routes show the topic as read-only in this group. Retry, dead-letter and reply topics stay writable, because consumers need
+   * them.
+   */
   covers(topic: string): boolean {
     if (!this.isActive || isRetryTopic(topic) || isDlqTopic(topic) || this.movesItself(topic)) return false
     return topic !== replyTopic(this.#deps.identity.clusterName)
   }
 
-  /** `BROKER_DRAINING` if a new message for `topic` must not be stored. `topic` is undefined for one that the group already had. */
+  /**
+   * `BROKER_DRAINING` if a new message for `topic` must not be stored. `topic` is undefined for a message that the group already had, such
+   * as one that a consumer returns, which is refused only once the group is closed or removed.
+   */
   refusal(topic: string | undefined): Error | undefined {
     const { cluster, drainTable, identity } = this.#deps
     if (!this.isActive) return undefined

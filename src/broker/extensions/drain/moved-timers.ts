@@ -19,7 +19,7 @@ export interface MovedTimersDeps {
   readonly clock: Clock
 }
 
-/** Two rounds fit the timeout of a stock client. */
+/** Two rounds of calls must fit within the 3 s timeout of a stock client. */
 const ASK_TIMEOUT_MS = 1_000
 const POLL_MS = 20
 
@@ -30,7 +30,9 @@ export class MovedTimers {
     this.#deps = deps
   }
 
-  /** Whether this group answers for the handles of `brokerName`. Clients turn to any group once that one has left the routes. */
+  /**
+   * Whether this group accepts the recall handles that `brokerName` issued. Once a group has been removed, clients send them to any other.
+   */
   standsIn(brokerName: string): boolean {
     return this.#deps.brokerGroups.get(brokerName)?.state === 'removed'
   }
@@ -41,8 +43,9 @@ export class MovedTimers {
   }
 
   /**
-   * Recalls the message from every group. In each round it is found or arrives in the next group, and only draining groups pass it on.
-   * Rejects with `BROKER_OUTCOME_UNKNOWN` if it was not found, nor a copy of it before, and some group did not answer.
+   * Recalls the message from whichever group has it. It may be moving between groups, so all of them are asked in several rounds: in each,
+   * the message is either found or completes one move, and only draining groups move it. Rejects with `BROKER_OUTCOME_UNKNOWN` if some
+   * group did not respond and no copy was found, either now or by the caller (`wasFound`).
    */
   async recall(target: RecallTarget, wasFound: boolean): Promise<boolean> {
     const { brokerGroups, otherGroups } = this.#deps

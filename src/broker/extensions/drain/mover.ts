@@ -53,12 +53,14 @@ interface Job {
 const TICK_MS = 500
 /** A message that is due sooner is delivered here, because it could be late otherwise. */
 const SOON_MS = 3_000
-/** A message in an outbox is not delivered when it is due, so a group that is slow or down gets no more than this. */
+/**
+ * The maximum backlog of a target's outbox. A message cannot be delivered while it waits there, so few may wait for a group that is down.
+ */
 const BACKLOG_MAX = 8_192
-/** A pass reads every timer message, so the pause after it grows with those that could not move. */
+/** Each pass reads every timer message, so the pause before the next one grows with the number of messages that could not be moved. */
 const PAUSE_MS_PER_KEPT = 0.2
 const RETRIES_PERIOD_MS = 5_000
-/** Spares most batches an entry for `movedUntilMs`. */
+/** `movedUntilMs` is raised by this much more than necessary, so that most batches need no log entry to raise it. */
 const MOVED_MARGIN_MS = 3_600_000
 
 export class Mover {
@@ -113,7 +115,7 @@ export class Mover {
     job.dueMs = this.#deps.clock.monotonicMs() + pauseMs
   }
 
-  /** A removal that was interrupted leaves the group closed. */
+  /** Reopens a group that an interrupted removal has left closed, once it is no longer draining. */
   async #reopen(): Promise<void> {
     const { drainTable, drainGuard, proposals } = this.#deps
     if (drainTable.isClosed && !drainGuard.isActive) await proposals.command(drainCommands.open)
@@ -142,7 +144,8 @@ export class Mover {
       },
       move: (message) => {
         const destination = realDestination(message)
-        // Like its delivery, this drops a message whose topic has been deleted, unless the topic has only moved.
+        // A message whose topic has been deleted is dropped, as it would be when it is due. A topic that has moved to another group is not
+        // deleted.
         if (destination === undefined) return undefined
         if (!topics.has(destination.topic) && messageHomes.homeOf({ ...message, ...destination }) === undefined)
           return undefined
@@ -165,11 +168,14 @@ export class Mover {
     // The message follows its queue, and therefore waits until that has moved.
     if (drainGuard.movesItself(topic)) return messageHomes.homeOf({ ...message, topic, queueId })
     const target = successors.of(consumedTopicOf(message) ?? topic, queueId)
-    // Consumers read the retry topic of their group wherever it appears.
+    // Any group can take a retry, because consumers read their retry topic in every group that has it.
     return target ?? (isRetryTopic(topic) ? successors.any() : undefined)
   }
 
-  /** Pops unread retries with no invisible time. Their redelivery then goes where `MessageHomes` says. */
+  /**
+   * Moves unread POP retries to other groups. They are popped with no invisible time, so they are redelivered at once, and `MessageHomes`
+   * routes that redelivery. Resolves with the pause before the next run.
+   */
   async #moveRetries(): Promise<number> {
     const { topics, store, offsets, successors, messageHomes, pops, clock } = this.#deps
     const unreadIn = (topic: string) =>

@@ -62,13 +62,13 @@ export const drainOperations = defineOperations({
     permissions: onCluster('Get'),
   }),
 
-  /** `planDrain` for the metadata group, which knows best which groups are `active`. */
+  /** `planDrain` as the metadata group calls it. It passes the `active` groups, because its list is the most recent. */
   planDrainAmong: operation({
     request: shape({ active: arrayOf(field.name, field.ROWS_MAX) }),
     result: plan,
     ...internal,
   }),
-  /** Returns what remains. With `close`, and if that is nothing, the group stays empty until `reopenGroup`. */
+  /** Returns what remains in this group. If nothing does and `close` is set, the group refuses all messages until `reopenGroup`. */
   checkRemains: operation({ request: shape({ close: isBoolean }), result: Remainders, ...internal }),
   reopenGroup: operation({ request: noFields, result: none, ...internal }),
   /** The number of messages that this group has yet to hand to `target`. */
@@ -79,7 +79,10 @@ export const drainOperations = defineOperations({
     result: arrayOf(shape({ topic: isString, isWritable: isBoolean, groups: arrayOf(isString) })),
     ...internal,
   }),
-  /** Recalls a timer message if it is here, and returns once the messages that have left this group so far have arrived. */
+  /**
+   * Recalls a timer message if it is here. Otherwise returns false, once the messages that this group has moved so far have reached their
+   * targets.
+   */
   recallMoved: operation({
     request: shape({ topic: field.name, uniqueKey: field.propertyValue, dueMs: isCount }),
     result: isBoolean,

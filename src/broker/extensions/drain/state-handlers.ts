@@ -32,7 +32,7 @@ const listed = (names: readonly string[], count = names.length): string =>
 
 export function stateHandlers(deps: StateHandlersDeps) {
   const { cluster, brokerGroups, otherGroups, proposals } = deps
-  // Each of two concurrent drains would count on the other group.
+  // Changes run one at a time. Two concurrent drains would each rely on the other group remaining active.
   const turns = new Semaphore(1)
   return {
     drainBrokerGroup: ({ brokerName, force = false }) => turns.run(() => drain(brokerName, force)),
@@ -58,7 +58,7 @@ export function stateHandlers(deps: StateHandlersDeps) {
       throw refused(`${name} is ${stateOf(name)}, not ${from.join(' or ')}`)
   }
 
-  /** Fails quickly if the group is down. */
+  /** Calls a slow operation. A cheap call comes first, so that a group that is down fails within the usual timeout. */
   async function inspect<Request, Result>(
     name: string,
     operation: Operation<Request, Result>,
@@ -68,7 +68,7 @@ export function stateHandlers(deps: StateHandlersDeps) {
     return otherGroups.call(name, operation, request, INSPECT_TIMEOUT_MS)
   }
 
-  /** A group that misses this reopens by itself once it is active, and is still empty until then. */
+  /** Errors are ignored, because the group also reopens by itself once it is active again. */
   async function reopen(name: string): Promise<void> {
     await otherGroups.call(name, drainOperations.reopenGroup, {}).catch(() => undefined)
   }
@@ -146,7 +146,10 @@ export function stateHandlers(deps: StateHandlersDeps) {
     )
   }
 
-  /** A group takes back what a removed group has not confirmed, which would duplicate the messages that were stored nevertheless. */
+  /**
+   * Counts the messages that other groups are still handing to `target`. They must be confirmed before its removal, because the sender then
+   * stores them elsewhere, which would duplicate those that `target` had already stored.
+   */
   function handOversTo(target: string): Promise<Remainder[]> {
     const count = async (name: string): Promise<Remainder[]> => {
       const messages = await otherGroups.call(name, drainOperations.countHandOvers, { target })

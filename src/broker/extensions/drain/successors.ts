@@ -1,4 +1,7 @@
-/** Finds the active groups that can take over the messages of a topic, by asking them: routes also list other clusters. */
+/**
+ * Finds the active groups that can take over the messages of a topic. It asks the groups rather than the name servers, whose routes may
+ * also list groups of other clusters.
+ */
 import type { Clock } from '../../../lib/clock.ts'
 import { javaHashCode } from '../../../message/tags-code.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
@@ -57,7 +60,7 @@ export class Successors {
     return { found, unreachable: groups.filter((name) => !found.has(name)) }
   }
 
-  /** Makes `of` current for `topics`. Never rejects. */
+  /** Refreshes the cache from which `of` answers for `topics`. Never rejects. */
   async lookUp(topics: Iterable<string>): Promise<void> {
     const { clock } = this.#deps
     const isExpired = clock.monotonicMs() >= this.#expiresMs

@@ -32,7 +32,7 @@ export async function unreadMessages(deps: UnreadDeps): Promise<Remainder[]> {
     holdsClientMessages(deps, topic) && countUnread(deps, topic) > 0 ? topic : undefined,
   )
   const ordinary = stored.filter((topic) => !isRetryTopic(topic) && !isDlqTopic(topic))
-  // A consumer group that is offline, and has never read from this group, is known only to the others.
+  // The other groups are asked too, because only they know a consumer group that is offline and has never read from this group.
   const others = ordinary.length === 0 ? [] : successors.others('active', 'draining')
   const { found, unreachable } = await successors.ask(others, ordinary, true)
   const elsewhere = new Map(stored.map((topic) => [topic, new Set<string>()]))
