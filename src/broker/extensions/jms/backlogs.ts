@@ -1,10 +1,10 @@
 /**
- * The delivery state of JMS consumer groups, a part of `DestinationsTable`. As with POP, consumers compete for single
- * messages. Unlike POP, a message that is returned or that a selector passes over stays at its position, so that it is
- * delivered next and in order (compare Kafka's share groups, KIP-932).
+ * The delivery state of JMS consumer groups, a part of `DestinationsTable`. As with POP, consumers compete for single messages; a *take* is
+ * one request that gives messages to a consumer. Unlike with POP, a message that is returned, or that a selector skips, stays at its
+ * position, so that it is delivered next and in order (compare Kafka's share groups, KIP-932).
  *
- * A queue has a row only while some message before `next` is unacknowledged. The group's committed offset is the first
- * of those, so lag and offset resets work as for any other group.
+ * A queue has a row only while some message before `next` is unacknowledged. The group's committed offset is the first of those, so lag and
+ * offset resets work as for any other group.
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, isCount, isInteger, isString, tupleOf } from '../../../lib/guards.ts'
@@ -19,7 +19,7 @@ const AVAILABLE = ''
 export const DEAD = '!'
 
 export interface Pending {
-  /** A consumer, `AVAILABLE` or `DEAD`. */
+  /** The id of the consumer that has the message, `AVAILABLE` or `DEAD`. */
   holder: string
   attempt: number
   failures: number
@@ -81,8 +81,8 @@ const PAGE_BYTES = 768
 const PENDING_BYTES = 168
 export const REFUSAL_BYTES = 200
 /**
- * The interruptions after which a message is a suspect (`History.isSuspect`). Suspects limit the prefetch of consumers, which a
- * single interruption, such as a node failure, should not do.
+ * A message whose consumers have disconnected this often is suspected of crashing them (`History.isSuspect`). Suspects limit the prefetch
+ * of consumers, which a single interruption, such as a node failure, should not do.
  */
 const SUSPECT_INTERRUPTIONS = 2
 const FAILURES: ReadonlySet<Outcome> = new Set(['fail', 'failAndRefuse', 'abandon'])

@@ -1,6 +1,7 @@
 /**
- * On the leader: the consumers of a subscription that have the same selector, and therefore want the same messages. A take leaves a
- * share for those that are about to take too. They are expected only briefly, so one that does not come cannot hold up the others.
+ * On the leader: divides messages fairly among the consumers of a subscription that have the same selector, and therefore want the same
+ * messages. A take leaves a share for the other consumers that are expected to send a request. The expectation lasts only briefly, so a
+ * consumer that sends none cannot stall the others.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { Rotation, type Seat } from '../../messaging/delivery/rotation.ts'
@@ -30,27 +31,27 @@ export class Competition {
   /** The consumers that have left messages for others. */
   #yielding = new WeakSet<Consumer>()
   #hasYielding = false
-  /** The expected consumer that is furthest behind. Cached, because every long poll asks for it after every take. */
+  /** The expected consumer that has had the fewest messages. It is cached, because every long poll needs it after every take. */
   #next: Competitor | undefined
 
   constructor(deps: CompetitionDeps) {
     this.#deps = deps
   }
 
-  /** The consumer is about to make a request. */
+  /** Notes that the consumer is expected to send a take within `withinMs`. */
   expect(consumer: Consumer, withinMs = EXPECTED_MS): void {
     const competitor = this.#competitorOf(consumer)
     competitor.expectedUntilMs = this.#deps.clock.monotonicMs() + withinMs
     this.#expected.set(consumer, competitor)
   }
 
-  /** The consumer has nothing to examine. */
+  /** Notes that the consumer has no messages to examine, so nothing needs to be left for it. */
   idle(consumer: Consumer): void {
     this.#yielding.delete(consumer)
     if (this.#expected.delete(consumer)) this.#changed()
   }
 
-  /** How long the consumer should wait for another to take what it has left, at most. */
+  /** The maximum time that a consumer which has left messages for others should wait for them to take those. 0 if it may take now. */
   delayMs(consumer: Consumer): number {
     if (!this.#yielding.has(consumer)) return 0
     const nowMs = this.#deps.clock.monotonicMs()
@@ -63,7 +64,7 @@ export class Competition {
     return Math.min(EXPECTED_MS, this.#next.expectedUntilMs - nowMs)
   }
 
-  /** A take has arrived. It may wait for those of other consumers. */
+  /** Notes that a take has arrived. The consumer counts as expected until `end`, because the take may be queued behind those of others. */
   begin(consumer: Consumer, { maxCount }: TakeRequest): void {
     this.#competitorOf(consumer).capacity = maxCount
     this.expect(consumer, Infinity)
@@ -76,7 +77,7 @@ export class Competition {
     return this.#rotation.shareOf(competitor, others, available, maxCount)
   }
 
-  /** A take has used `share` of its share, and has `left` messages for others or not. */
+  /** Records the result of a take. `share` is the number of contested messages that it got, and `left` whether it left any for others. */
   served(consumer: Consumer, { share, left, hasMore }: { share: number; left: boolean; hasMore: boolean }): void {
     this.#rotation.served(this.#competitorOf(consumer), share)
     if (!left && !hasMore) this.#rotation.endRound()
@@ -88,7 +89,8 @@ export class Competition {
 
   /** A take has ended with `count` messages. */
   end(consumer: Consumer, { maxCount, isDraining }: TakeRequest, count: number): void {
-    // A request for the maximum does not show how much credit is left, and a drain for one message is a poll that ends here.
+    // Estimate the consumer's remaining credit. A request for `TAKE_MAX` does not reveal it, so nothing is deducted. A draining request
+    // ends even without messages, so it uses at least one.
     const used = maxCount === TAKE_MAX ? 0 : Math.max(count, Number(isDraining === true))
     this.#competitorOf(consumer).capacity = Math.max(0, maxCount - used)
     this.expect(consumer)

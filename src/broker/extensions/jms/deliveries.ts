@@ -37,7 +37,7 @@ export interface DeliveriesDeps {
   readonly clock: Clock
 }
 
-/** `pass` leaves a message for other consumers, and `drop` removes it from the group. */
+/** Decides about one message. `pass` leaves it for other consumers, and `drop` removes it for the whole group. */
 type Judge = (record: Buffer, pending?: Pending) => 'take' | 'pass' | 'drop'
 
 const RESPONSE_BYTES = 1024 * 1024
@@ -108,7 +108,7 @@ export class Deliveries {
     this.#deps = deps
   }
 
-  /** How long the consumer should wait before it takes, at most. Undefined if it has nothing to examine. */
+  /** The maximum time that the consumer should wait before its next take. Undefined if it has no messages to examine. */
   delayMs(consumer: Consumer, topic: string): number | undefined {
     const competition = this.#competitionOf(consumer)
     if (!this.hasWork(consumer, topic)) {
@@ -213,7 +213,8 @@ export class Deliveries {
       const groupId = isBinding ? properties.get(JmsProperty.groupId) : undefined
       const key = groupId === undefined ? UNGROUPED : messageGroupKey(groupId)
       const groupOwner = table.messageGroups.ownerOf(group, key) ?? id
-      // Nobody would ever get a message that the owner of its group has refused.
+      // The message group is bound to another consumer. If that one has refused this message, no consumer would ever get it, so it is
+      // treated as ungrouped.
       if (groupOwner !== id) return pending?.refusers?.has(groupOwner) === true && keys.push(UNGROUPED) > 0
       return keys.push(key) > 0
     })
@@ -226,13 +227,14 @@ export class Deliveries {
         const take = limits.isSpent ? undefined : await this.#plan(queue, id, judge, limits)
         if (take !== undefined) planned.push(take)
       }
-      // Earlier messages of a released group may have been left for its owner, and later ones must not overtake them.
+      // A message group lost its consumer during the scan. Its earlier messages may have been skipped, and later ones must not overtake
+      // them, so the take starts again.
       if (wereGroupsReleased()) return { messages: [], hasMore: true }
       const { kept, share } = this.#share(consumer, request, keys, limits, all)
       const left = kept.includes(false)
       const records = limits.records.filter((_record, at) => kept[at])
       const queues = this.#keepOnly(consumer, planned, kept, keys)
-      // If it is the turn of another consumer, that one records what has been examined.
+      // If all matches were left for other consumers, nothing is proposed. Their takes record how far the queue has been examined.
       const isEmpty = queues.length === 0 || (left && records.length === 0)
       const taken = isEmpty ? [] : await proposals.command(destinationCommand('take', { queues, ...attempt }, owner))
       if (!Array.isArray(taken)) return { messages: [], hasMore: true }
@@ -246,14 +248,14 @@ export class Deliveries {
       this.#competitionOf(consumer).served(consumer, { share, left, hasMore })
       return (result = { messages, hasMore })
     } finally {
-      // The matches that were not taken must be found again.
+      // The take has failed, so the scan positions are reset. Its matches would otherwise be skipped next time.
       if (result === undefined) for (const queue of all) table.backlogs.get(queue)?.scanned.delete(id)
     }
   }
 
   /**
-   * Decides which matches the consumer keeps. It competes for each message without a group, and for each group without an owner as a
-   * whole. `share` counts those that it has won.
+   * Decides which of the matching messages the consumer keeps. It keeps all messages of the message groups that are bound to it. Each
+   * ungrouped message, and each unbound message group as a whole, is contested with the other consumers; `share` counts those that it gets.
    */
   #share(
     consumer: Consumer,
@@ -271,7 +273,8 @@ export class Deliveries {
       if (!unowned.has(key)) unowned.set(key, contested++)
       return unowned.get(key) ?? -1
     })
-    // The messages that were not examined are assumed to match equally often, but not to begin further groups.
+    // If the scan stopped early, extrapolate: the remaining messages are assumed to match at the same rate, and to start no new message
+    // groups.
     const isEstimated = limits.isSpent && contested > 0 && unowned.size === 0
     const scale = isEstimated ? Math.max(1, sumOf(queues, (queue) => this.#waiting(queue)) / limits.examinedCount) : 1
     const fair = this.#competitionOf(consumer).shareOf(consumer, Math.round(contested * scale), contested)
@@ -279,7 +282,7 @@ export class Deliveries {
     return { kept: ranks.map((rank) => rank < share), share }
   }
 
-  /** Passes over the matches that are not `kept`, so that they remain available, also to this consumer. */
+  /** Marks the matches that are not `kept` as passed over, so that they remain available to all consumers, including this one. */
   #keepOnly(
     { id, group }: Consumer,
     takes: QueueTake[],

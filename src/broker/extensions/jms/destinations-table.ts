@@ -31,9 +31,11 @@ export interface ConnectionLease {
   readonly durationMs: number
   /** By slot, the sequence of the last committed transaction. */
   readonly commits: Record<string, number>
-  /** The `commits` in the groups that held the JMS state before. A transaction that is repeated here may be among them. */
+  /**
+   * The `commits` of this lease in the groups that held the JMS state before. They recognize a transaction that is retried after a move.
+   */
   readonly movedCommits?: Readonly<Record<string, number>>
-  /** It was created by a move, so its connection may not know that it is here. */
+  /** The lease was copied here by a move, so its connection may not know yet that it must renew it in this group. */
   readonly isCopy?: boolean
 }
 

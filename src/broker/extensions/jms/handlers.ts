@@ -98,7 +98,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leadership.readBarrier()
       const existing = table.leases.get(id)
       if (existing !== undefined) {
-        // A move leaves a lease in both groups, and the one that is no longer renewed may be about to expire.
+        // After a move, the lease exists in both groups. The copy that the connection has not renewed may be expiring at this moment.
         if (leases.isClosing(id)) throw brokerError('BROKER_BUSY', 'an earlier copy of the lease is being closed')
         return leases.renew(existing)
       }
@@ -348,8 +348,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
   }
 
   /**
-   * Names the slot and its last applied sequence, not the transaction. While a commit is in flight or its outcome is unknown, a later
-   * transaction of the slot therefore finds the same claim and waits. Applying the commit changes the name, which ends the wait.
+   * The key under which a commit in flight is claimed: the slot and its last applied sequence. A later transaction of the slot gets the
+   * same key, and so cannot start while the commit is in flight or its outcome is unknown. Applying the commit changes the key.
    */
   function claimOf({ lease, slot }: TransactionRequest): string {
     return `${lease}/${slot}/${table.leases.get(lease)?.commits[slot] ?? 0}`
@@ -383,7 +383,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     const prepared = routed(request).map(({ send, home, queueCount }) => {
       if (home !== undefined) {
         checkDestinationName(send.topic)
-        // Nothing would ever take the message from the outbox.
+        // A message for an unknown or removed group would stay in the outbox forever.
         if ((deps.brokerGroups.get(home)?.state ?? 'removed') === 'removed')
           throw brokerError(
             'BROKER_ILLEGAL_OPERATION',
@@ -436,8 +436,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
   }
 
   /**
-   * The holder may be the same client, whose earlier connection was on a failed node. The error is therefore retriable until the
-   * holder renews its lease, which shows that it is alive.
+   * The conflicting lease may belong to the same client, whose earlier connection was on a failed node. The error is therefore retriable
+   * until that lease is renewed, which shows that its connection is alive.
    */
   function inUse(what: string, holder: string, waitedMs: number): Error {
     const code = leases.wasRenewedWithin(holder, waitedMs) ? 'BROKER_ILLEGAL_OPERATION' : 'BROKER_BUSY'

@@ -19,7 +19,7 @@ export interface MessageGroupsDeps {
   readonly isOpen: (consumer: string) => boolean
   /** The keys of the messages that the consumers of a consumer group hold. */
   readonly heldKeys: (group: string) => ReadonlySet<number>
-  /** Messages that consumers have left to an owner may now be theirs. */
+  /** Called when message groups have lost their consumer. Other consumers may now take the messages that they had skipped. */
   readonly released: (group: string) => void
 }
 

@@ -30,8 +30,8 @@ export const jmsOperations = defineOperations({
     permissions: ({ topic, ...request }) => onTopic(topic, request.toSend ? 'Pub' : 'Sub'),
   }),
   /**
-   * Opens the lease that owns a connection's consumers and temporary topics. A client id that is in use fails with
-   * `BROKER_BUSY` until its holder proves to be alive, then with `BROKER_ILLEGAL_OPERATION`.
+   * Opens the lease that owns a connection's consumers and temporary topics. A client id that is in use fails with `BROKER_BUSY` until the
+   * connection that has it proves to be alive, then with `BROKER_ILLEGAL_OPERATION`.
    */
   openLease: operation({
     request: LeaseRequest,

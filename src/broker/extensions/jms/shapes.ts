@@ -89,7 +89,7 @@ export const TakeRequest = shape({
   /** The last attempt whose messages the consumer received, or 0. Those of a later one were lost, and are released. */
   received: isCount,
   maxCount: between(1, TAKE_MAX),
-  /** The client takes an empty result for an empty queue, so it gets a message even if it is another consumer's turn. */
+  /** The client interprets an empty result as an empty queue, so it gets at least one message even if it is another consumer's turn. */
   isDraining: maybe(isBoolean),
 })
 export type TakeRequest = Guarded<typeof TakeRequest>
@@ -97,7 +97,10 @@ export type TakeRequest = Guarded<typeof TakeRequest>
 export const History = shape({
   /** Failed deliveries. At least 1 if an application may have seen the message. */
   failures: isCount,
-  /** Consumers have repeatedly gone away while they held it. It should be delivered without other suspects. */
+  /**
+   * Consumers have repeatedly disconnected while they held it, so it may be what crashes them. It should be delivered without other
+   * suspects.
+   */
   isSuspect: isBoolean,
 })
 export type History = Guarded<typeof History>
@@ -116,7 +119,10 @@ export type SendRoute = Guarded<typeof SendRoute>
 
 export const TransactionRequest = shape({
   atHolder,
-  /** A group that is not listed for a topic hands its sends to the first that is. A topic without a route is the group's own. */
+  /**
+   * If this group is not listed for a topic, it hands the sends to the first group that is. It stores those of topics without a route
+   * itself.
+   */
   routes: maybe(arrayOf(SendRoute, TRANSACTION_MESSAGES_MAX)),
   lease: secretId,
   /** The transactions of a slot commit one at a time, with increasing sequences. That makes a retry recognizable. */
