@@ -114,12 +114,12 @@ export class LiteClients implements Lifecycle {
       const queueOffset = start && (await this.#startOf(request, key, start))
       if (queueOffset !== undefined) starts.push([key, queueOffset])
     }
-    // The difference to a stale set would be wrong.
+    // `replace` computes the difference to the current subscriptions, so they must not be stale.
     if (action === 'replace') await leadership.readBarrier()
     this.heardFrom(id)
     const row = liteSubscriptions.get(id)
     const notified = row && this.#notified.get(row)
-    // A client that still lists a lost key has missed its notification.
+    // A client that still lists a subscription that it has lost has missed the notification, so it is notified again.
     for (const key of keys) notified?.delete(key)
     const known = new Set(action === 'replace' && row !== undefined ? [...row.keys, ...row.displaced] : [])
     const added = action === 'remove' ? [] : [...keys].filter((key) => !known.has(key))

@@ -1,6 +1,6 @@
 /**
- * Decides, on the leader, which keys of one group are delivered next. The keys that are ready take turns, and one that has been served
- * goes to the end. Everything here is derived from the tables, and is checked against them before it is used.
+ * Decides, on the leader, which keys (lite topics) of one consumer group are delivered next. The keys that are ready are served
+ * round-robin. Everything here is derived from the tables, and is checked against them before it is used.
  */
 import { Alarm } from '../../../lib/alarm.ts'
 import { oncePerTurn } from '../../../lib/clock.ts'
@@ -30,18 +30,21 @@ export interface DispatcherDeps extends ScanDeps {
 
 /** What all groups of a node share. */
 export interface SharedLimits {
-  /** The room for messages that were scanned and not yet popped. */
+  /** The remaining memory for copies of messages that were scanned and not yet popped. */
   copyableBytes: number
 }
 
-/** A wildcard group scans until this many keys wait for their first turn, so a key is found however many messages precede it. */
+/**
+ * A wildcard group scans ahead until this many keys are waiting for their first delivery. The limit counts keys and not messages, so a key
+ * with a large backlog cannot hide the others.
+ */
 const UNSERVED_KEYS = 1_024
 const COPIED_BYTES_MAX = 2 << 20
 /** How long a key whose read has failed, or a scan that was refused, is left alone. */
 const PAUSE_MS = 500
 /** The subscriber id of every client of a wildcard group. */
 const ANY = ''
-/** The long polls of the other groups wait under this name, which no topic can have. */
+/** The long polls of groups with explicit subscriptions wait under this name, which no topic can have. */
 const SUBSCRIBERS = '@lite'
 
 /** A queue without duplicates. It keeps its iterator, because a new one would have to skip everything that was removed. */
@@ -79,7 +82,7 @@ export class Dispatcher implements Binding {
   readonly #changed = new Set<string>()
   /** The subscribers that have gained a ready key and are yet to be woken. */
   readonly #gained = new Set<string>()
-  /** The keys that have not had a turn since they were scanned. */
+  /** The keys that have not been served since they were scanned, with copies of their first messages. */
   readonly #unserved = new Map<string, readonly LiteMessage[]>()
   /** By subscriber id: the number of pops that have been woken and have not looked for keys yet. */
   readonly #resuming = new Map<string, number>()
@@ -181,7 +184,7 @@ export class Dispatcher implements Binding {
     return this.#ready.get(this.isWildcard ? ANY : subscriberId)?.ids.size ?? 0
   }
 
-  /** Takes the keys whose turn it is. Pass each to `release` afterwards. */
+  /** Takes up to `count` of the subscriber's ready keys, longest waiting first. Pass each to `release` afterwards. */
   take(subscriberId: string, count: number): string[] {
     const name = this.isWildcard ? ANY : subscriberId
     const [ready, nowMs] = [this.#ready.get(name), this.#deps.clock.nowMs()]
@@ -191,7 +194,7 @@ export class Dispatcher implements Binding {
       if (id === undefined) break
       if (!this.#isReady(id, nowMs)) continue
       this.#taken.add(id)
-      // The other subscribers compute their shares from what is left.
+      // Withdraw the key from its other subscribers, so that they compute their shares from the keys that are left.
       for (const other of this.isWildcard ? [] : this.#deps.liteSubscriptions.subscribersOf(id))
         this.withdraw(other, id)
       ids.push(id)
@@ -213,7 +216,7 @@ export class Dispatcher implements Binding {
     const { liteKeys, store } = this.#deps
     const key = id.slice(this.prefix.length)
     const from = row?.next ?? liteKeys.offsetOf(this, key) ?? 0
-    // A row whose messages have been deleted needs a pop, which removes it.
+    // If the key has a row but its messages have been deleted, the range is made non-empty, because only a pop removes the row.
     return { from, end: store.logical.state(liteQueueName(this.topic, key))?.max ?? (row === undefined ? 0 : from + 1) }
   }
 
@@ -333,7 +336,7 @@ export class Dispatcher implements Binding {
       if (untilMs > nowMs) firstMs = Math.min(firstMs, untilMs)
       else if (this.#blocked.delete(id)) this.changed(id)
     }
-    // The pause grows with the cost of this loop. The upper limit follows a wall clock that jumps.
+    // The minimum delay grows with the cost of this loop. The maximum ensures that a jump of the wall clock is noticed.
     const delayMs = Math.min(Math.max(firstMs - nowMs, 5 + this.#blocked.size / 500), 10 * PAUSE_MS)
     if (firstMs < Infinity) this.#alarm.fireBy(clock.monotonicMs() + delayMs)
   }
@@ -360,7 +363,7 @@ export class Dispatcher implements Binding {
     this.#update()
     const gained = [...this.#gained]
     this.#gained.clear()
-    // The subscribers of a shared key are woken first in turn.
+    // Rotate the order in which subscribers are woken, so that the same one does not always win a shared key.
     const first = this.#rotation++ % Math.max(1, gained.length)
     for (const subscriberId of [...gained.slice(first), ...gained.slice(0, first)]) this.wake(subscriberId)
   }

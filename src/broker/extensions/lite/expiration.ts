@@ -128,7 +128,8 @@ export class Expiration implements Lifecycle {
         const id = prefixOf(binding) + key
         if (liteKeys.get(id) !== undefined) return false
         if (binding.isWildcard || liteProgress.settledIn(binding, key) >= max) return true
-        // A key that only wildcard groups want is theirs.
+        // This group has never subscribed to the key. The key counts as consumed only if a wildcard group exists, whose progress then
+        // decides.
         const isWanted = liteKeys.offsetOf(binding, key) !== undefined || this.#deps.liteSubscriptions.isSubscribed(id)
         return !isWanted && wildcards.length > 0
       })

@@ -42,7 +42,7 @@ interface PendingPop {
   readonly context: RequestContext
   readonly deadlineMs: number
   readonly done: Callback<LitePopResult>
-  /** Whether the messages of an earlier pop with its attempt id would be its own. */
+  /** Whether to look for the messages of an earlier pop with the same attempt id, and return those again. */
   mayRepeat: boolean
 }
 
@@ -127,14 +127,16 @@ export function liteHandlers(deps: LiteHandlersDeps) {
       if (context.session.closed && mayWait) return dispatcher.wake(id)
       liteClients.heardFrom(id)
       consumed(topic)
-      // Of two requests of one attempt, the client may receive only one, so the second must repeat the keys of the first.
+      // The client may receive the response to only one of two requests with the same attempt id. The second therefore waits for the first,
+      // and returns the same messages.
       const name = attemptId === '' || holder !== undefined ? undefined : `${group} ${attemptId}`
       if (name !== undefined && taking.has(name)) {
         await taking.get(name)
         continue
       }
       const repeated = pop.mayRepeat ? litePops.repeat(request, attemptId, holder) : undefined
-      // A poll that outlives its gateway must not take messages back from its retry. Any others that it takes are released.
+      // With a recipient, look only once. A long poll can outlive its gateway, and must not later take over the messages that its retry
+      // got. Any new messages that it takes are released when no gateway reports its recipient.
       pop.mayRepeat = holder === undefined
       if (repeated !== undefined) {
         dispatcher.wake(id)

@@ -1,9 +1,12 @@
-/** An index of `LiteKeys`: the keys in flight by the id of their `PopRecipient`, so that liveness costs nothing for each key. */
+/**
+ * An index of `LiteKeys`: the keys in flight, grouped by the id of their `PopRecipient`. Liveness is then tracked once for each recipient
+ * rather than for each key.
+ */
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { idOf } from '../../messaging/pop/ordered-pops.ts'
 import type { KeyRow } from './keys.ts'
 
-/** The keys for which one id stands. */
+/** The keys that one recipient has in flight. */
 export interface Hold {
   readonly holder: PopRecipient
   readonly rows: Set<KeyRow>

@@ -47,7 +47,9 @@ export interface Flight {
   readonly end: number
   /** As in an ordered pop (decision 49). */
   holder: PopRecipient | undefined
-  /** When the key was released because its recipient was not reported. A sign of life of the consumer undoes that. */
+  /**
+   * When the key was released because no gateway reported its recipient. An acknowledgement or a confirmation from the consumer clears it.
+   */
   releasedMs: number | undefined
 }
 
@@ -88,7 +90,10 @@ export const PER_KEY_MAX = 32
 export const REJECTED = -1
 
 const TABLE = 'liteKeys'
-/** Includes a flight, so that a full budget never prevents the pops that would free it. */
+/**
+ * The size includes a `Flight`, so a pop of an existing row needs no further memory. A full budget then never blocks the pops that would
+ * free it.
+ */
 const ROW_BYTES = 512
 
 export const prefixOf = ({ topic, group }: Binding): string => `${topic}@${group}@`
@@ -449,7 +454,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     this.onChange(row, row.id)
   }
 
-  /** Deletes a row whose messages are not consumed. Without its cursor, a wildcard group finds them again. */
+  /** Deletes a row whose messages are not consumed. For a wildcard group it also deletes the cursor, so that the group scans them again. */
   #drop(id: string): void {
     const row = this.stored.get(id)
     if (row === undefined) return

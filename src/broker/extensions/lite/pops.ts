@@ -173,8 +173,8 @@ export class LitePops implements Lifecycle {
   }
 
   /**
-   * The messages of an earlier pop with this attempt id that are still in flight; undefined if there was none. Such an attempt gets no
-   * others: a poll that went through a failed gateway can outlive its retry, and nobody would receive them. A `recipient`
+   * The messages of an earlier pop with this attempt id that are still in flight; undefined if there was no such pop. The attempt gets no
+   * new messages: a long poll through a failed gateway can outlive its retry, and nobody would receive them. If a recipient is given, it
    * takes the messages over, even if they were released.
    */
   repeat(binding: Binding, attemptId: string, holder?: PopRecipient): Promise<Popped> | undefined {
@@ -222,7 +222,7 @@ export class LitePops implements Lifecycle {
       })
       return poppedOf(popTimeMs, delivered)
     } catch (error) {
-      // Keys for whose offsets there is no room must not keep failing the pops of the others.
+      // The budget has no room for new offsets. Pause the keys that need one, so that they do not keep failing the pops of the other keys.
       for (const { id, key } of errorCode(error) === 'BROKER_LIMIT_EXCEEDED' ? reads : [])
         if (this.#deps.liteKeys.offsetOf(dispatcher, key) === undefined) failed.set(id, toError(error))
       throw error
@@ -261,7 +261,9 @@ export class LitePops implements Lifecycle {
     this.deadLetters += drafts.length
   }
 
-  /** Undefined if the key has nothing to record in this turn. */
+  /**
+   * Reads the next messages of a key. Resolves with undefined if its first message has exhausted its retries and is dead-lettered instead.
+   */
   #read(selection: Selection, id: string, maxPerKey: number, maxBytes: number): Read | Promise<Read | undefined> {
     const { dispatcher, retryMaxTimes, owner } = selection
     const { liteKeys, reader, store } = this.#deps
@@ -287,7 +289,7 @@ export class LitePops implements Lifecycle {
       const { slices, nextQueueOffset } = await reader.pull(dispatcher.group, pull)
       const accepted = new Set(slices.flatMap(splitRecords).map((record) => recordQueueOffset(record, 0)))
       const kept = messages.filter((message) => accepted.has(message.queueOffset))
-      // The filter may have looked further, and what it passed over before its next match is rejected too.
+      // The filter may have read beyond these messages. Those that it rejected there are skipped too, up to its next match.
       const matches = [...accepted].filter((offset) => offset >= next)
       return readOf(kept, Math.max(from, Math.min(nextQueueOffset, end, ...matches)))
     })

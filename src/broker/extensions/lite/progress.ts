@@ -1,6 +1,7 @@
 /**
- * What the groups of a parent topic have consumed. Each group's offsets in the parent follow its first unconsumed message, so that
- * retention, draining, mirrors and the ordinary tools err on the safe side without knowing about keys.
+ * What the consumer groups of a parent topic have consumed. Each group's offset in a queue of the parent topic is kept at or before its
+ * first unconsumed message. Retention, draining, mirrors and the ordinary tools can therefore use those offsets safely without knowing
+ * about keys.
  */
 import { Lease } from '../../../lib/buffer-pool.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
@@ -45,10 +46,10 @@ export interface Behind {
 const PERIOD_MS = 1_000
 const READ_MESSAGES_MAX = 1_024
 const READ_BYTES = 1 << 20
-/** One group's share of a round, in each queue. */
+/** The maximum number of messages by which one round advances a group's offset in one queue. */
 const PASSED_MAX = 65_536
 const PAGE_KEYS = 256
-/** A count is reused for this long for each key that it visited. */
+/** A computed lag is cached for this long for each key that was visited, so expensive counts are repeated less often. */
 const REUSE_MS_PER_KEY = 0.02
 
 export class LiteProgress implements Lifecycle {
@@ -81,8 +82,8 @@ export class LiteProgress implements Lifecycle {
   }
 
   /**
-   * The position in a key up to which a group that is not a wildcard group needs nothing more. A key that it has never subscribed to
-   * is left to the groups that have, and counts as unconsumed as long as there is none.
+   * For a group with explicit subscriptions: the queue offset in a key before which it needs no messages. If the group has never subscribed
+   * to the key, the furthest offset of any other group applies, or 0 if there is none.
    */
   settledIn(binding: Binding, key: string): number {
     const { liteKeys, liteSubscriptions, offsets } = this.#deps

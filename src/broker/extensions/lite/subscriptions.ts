@@ -21,7 +21,10 @@ export interface Subscriber extends Binding {
   readonly id: string
   readonly clientId: string
   readonly keys: Set<string>
-  /** The exclusive subscriptions that it has lost. It cannot regain them by repeating its old set, before it has heard of the loss. */
+  /**
+   * The exclusive subscriptions that it has lost to another client. They are remembered so that it does not take them back by resending its
+   * old set before it has been notified.
+   */
   readonly displaced: Set<string>
   /** The memory of both sets. */
   keyBytes: number
