@@ -25,7 +25,10 @@ export interface ListedSend {
   readonly names?: readonly string[] | undefined
 }
 
-/** A light message queue outlives the topic that created it if it has messages of others. One account keeps that from being a way out. */
+/**
+ * The account for the names whose topic has been deleted. A light message queue outlives the topic that created it if it has messages of
+ * other topics, and deleting that topic must not free its name from the budget.
+ */
 const DELETED_TOPICS = 'deleted topics'
 
 /** The names of a send count as pending for one or two of these periods, after which the index has them. */
@@ -98,7 +101,9 @@ export class NameBudget {
     this.#pending.delete(topic)
   }
 
-  /** Names that have reached the index are no longer pending. Counted twice, one owner's burst would exhaust the budget of all. */
+  /**
+   * Deducts the names that have reached the index from the pending ones. If both counted, one user's burst could exhaust the whole budget.
+   */
   #settle(topic: string, grownBytes: number): void {
     const pending = this.#pending.get(topic)
     if (pending === undefined) return

@@ -57,7 +57,8 @@ function maintain(deps: LogicalQueueDeps, nameBudget: NameBudget): void {
 
   async function tick(): Promise<void> {
     nameBudget.measure()
-    // After a restart the tables may be behind the queues, and the floor of a deleted topic would hide the messages of its successor.
+    // After a restart, the tables may be behind the queues. The floor of a deleted topic would then hide the messages of a new topic of
+    // that name.
     if (isTrimming || machine.appliedIndex < store.appliedIndex) return
     isTrimming = true
     try {
