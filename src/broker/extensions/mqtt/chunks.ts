@@ -131,7 +131,7 @@ export class Chunks {
       this.#chunks.push((chunk = emptyChunk(queueOffsetOf(item))))
     }
     this.#append(chunk, item)
-    // The previous chunk is no longer the last, so it may waste less.
+    // The previous chunk was allowed more dead bytes while it was the last, so it may need compaction now.
     if (chunk.size === item.length) this.#compact(this.#chunks.length - 2)
   }
 

@@ -144,13 +144,15 @@ export class MqttServices implements Lifecycle {
         if (willAction !== undefined) checkAction(willAction)
         if (will !== undefined && isReserved(will.message.topic, request.clientId))
           throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
-        // A will cannot be refused when it is due, so a user who is over its quota has to wait before it sets another.
+        // A will is published even if it exceeds the quota. A user who is over its quota must therefore wait here, before it can set
+        // another.
         if (will !== undefined && throttle.isActive) await throttle.awaitCredit(context, [MQTT_TOPIC])
         await queue.create()
         const previous = table.sessions.get(clientId)
         if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
           await this.#gateways.evict(previous.owner)
-        // The client's messages, and a will that this connect publishes, follow those of its earlier connections.
+        // Learn the current ends of all shards, so that the client's new messages, and any will that this connect publishes, are ordered
+        // after the messages of its earlier connections.
         await shards.refresh()
         await this.#submit(
           clientId,
@@ -228,7 +230,8 @@ export class MqttServices implements Lifecycle {
             },
           })
         const submit = (admitted: Admitted | undefined): void => {
-          // A subscription must not match what was acknowledged before it, in any shard.
+          // Learn the current ends of all shards first, so that a new subscription does not match a message that was acknowledged before
+          // it.
           const refreshed = subscribes ? shards.refresh() : undefined
           if (refreshed === undefined) enqueue(admitted)
           else void refreshed.then(() => enqueue(admitted))

@@ -63,9 +63,9 @@ export const mqttOperations = defineOperations({
     permissions: ({ will }) => (will === undefined ? [toConnectMqtt] : onMqttTopic(will.message.topic, 'Pub')),
   }),
   /**
-   * Applies a connection's actions atomically, once for each `sequence`. Each is authorized on its own: `rejections` are by
-   * position in `actions`. `starts` has one item for each subscription. The publishes follow `after` in other shards.
-   * `BROKER_NOT_FOUND`: the session was taken over.
+   * Applies the actions of a connection atomically, and only once for each `sequence`. Each action is authorized separately, and
+   * `rejections` refers to them by their position in `actions`. `starts` has one item for each subscription. `after` has the positions in
+   * other shards that subscribers must read before these publishes. Fails with `BROKER_NOT_FOUND` if the session was taken over.
    */
   mqttUpdate: operation({
     request: shape({
@@ -79,8 +79,8 @@ export const mqttOperations = defineOperations({
     ...byHandler('a session of the connection, and the permission for each action'),
   }),
   /**
-   * Stores publishes in a shard, once for each `sendId`. `BROKER_QUEUE_MOVED`: they are not stored, and the shard takes no more.
-   * `BROKER_NOT_FOUND`: a later `generation` of the client has published.
+   * Stores publishes in a shard, only once for each `sendId`. Fails with `BROKER_QUEUE_MOVED`, without storing them, if the shard accepts
+   * no more messages, and with `BROKER_NOT_FOUND` if a later connection of the client (`generation`) has published here.
    */
   mqttPublish: operation({
     request: shape({
@@ -96,8 +96,9 @@ export const mqttOperations = defineOperations({
     ...byHandler('the permission for each message'),
   }),
   /**
-   * The holder asks a shard for its end, and waits up to `waitMs` while that is `queueOffset`. With `closing`, it also asks whether the
-   * end is final, and whether the shard's consumer groups or `groups` have unread messages. `remedy` is for the shard's operator.
+   * The holder asks a shard for the end of its queue, and waits up to `waitMs` while that is still `queueOffset`. With `closing`, it also
+   * asks whether the end is final, and whether `groups` or the shard's own consumer groups have unread messages. The shard shows `remedy`
+   * to an operator who asks why it has not closed yet.
    */
   mqttPollShard: operation({
     request: shape({

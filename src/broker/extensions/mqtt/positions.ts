@@ -17,7 +17,7 @@ export interface Cursors {
   readonly cursors?: Positions | undefined
 }
 
-/** The end of a shard's queue, as it was at the time `endAtMs` or later. */
+/** The end of a shard's queue. It includes every message that was stored before the time `endAtMs`. */
 export interface KnownEnd {
   readonly end: number
   readonly endAtMs: number
@@ -45,8 +45,8 @@ export function advanced(positions: Positions | undefined, position: number): Po
 }
 
 /**
- * The queue offset that a reader of a shard must have reached before it takes a message that comes `after` a position in it. A group
- * that was restored from a backup may not have that position any more, and nothing must wait for it then.
+ * How far a reader must have read a shard before it may deliver a message that is ordered `after` a position in that shard. If the shard is
+ * still shorter long after the message was stored, it has been restored from a backup. The reader then waits only for its end.
  */
 export function awaitedQueueOffset(after: number, storedMs: number, { end, endAtMs }: KnownEnd): number {
   return storedMs + CLOCK_SKEW_MS < endAtMs ? Math.min(end, queueOffsetOf(after)) : queueOffsetOf(after)

@@ -58,7 +58,8 @@ export class MqttQueue {
         let bytes = 0
         for (const queueOffset of queueOffsets) {
           if (bytes >= READ_BYTES) break
-          // A shard that has lost the end of its queue closes, and its deliveries must not wait for those messages.
+          // A shard that has lost the end of its queue is closed. Its missing messages are reported as deleted, so that no delivery waits
+          // for them.
           if (queueOffset >= this.end && this.#deps.placements.ownShard?.state === 'closing')
             await this.#deps.leadership.readBarrier()
           else if (queueOffset >= this.end)
@@ -92,7 +93,10 @@ export class MqttQueue {
     return this.#deps.store.queueBounds(MQTT_TOPIC, 0)?.min ?? 0
   }
 
-  /** Runs a read of the holder's queue or of a shard. The queue may be deleted meanwhile, and that must not look like a result. */
+  /**
+   * Runs a read of the holder's queue or of a shard, and checks afterwards that the queue is still here. A move may delete it during the
+   * read, which would look like an empty result.
+   */
   async #reading<Result>(shard: number | undefined, read: () => Promise<Result>): Promise<Result> {
     const { placements } = this.#deps
     if (shard === undefined) return placements.reading('mqtt', read)
@@ -130,7 +134,8 @@ export class MqttQueue {
       await spend(FILTER_UNITS)
     }
     if (SEARCH_RECORDS * lists.length > maxCount) {
-      // Searching for this many names pays only if it skips more records than that would cost.
+      // With this many names, searching the index is cheaper than a plain read only if few records match. One page is read to estimate
+      // that.
       const page = await this.read(queueOffset, maxCount)
       const names = new Set(lists.map(([name]) => name))
       const records = [...recordsIn(page.slices)]

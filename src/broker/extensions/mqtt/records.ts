@@ -29,7 +29,10 @@ const Name = {
   /** JSON, because RocketMQ properties have no order, duplicates or empty values. */
   userProperties: 'MQTT_USER_PROPERTIES',
   headerBytes: MQTT_HEADER_PROPERTY,
-  /** `shard:queueOffset` of the ends of other shards, before which the publisher's earlier messages are. Never in the body. */
+  /**
+   * A list of `shard:queueOffset`. The publisher's earlier messages in other shards lie before these positions. Unlike the other fields, it
+   * is never moved into a header in the body.
+   */
   after: 'MQTT_AFTER',
 } as const
 

@@ -242,7 +242,7 @@ export class RetainedMessages implements BudgetedRows {
     const code = topicHash(row.key)
     const previous = this.#itemAt(row.key, code)
     const old = previous && rowOf(previous)
-    // As in `RowOwners`, a message changes its owner only when a client enlarges it.
+    // As in `RowOwners`, a retained message is charged to a new owner only if that client makes it larger.
     const owner = old !== undefined && (row.bytes <= old.bytes || row.owner === BROKER_OWNER) ? old.owner : row.owner
     this.#items.append(owner === row.owner ? given : withOwner(given, owner))
     if (previous !== undefined) this.#remove(previous, code, old)

@@ -24,9 +24,12 @@ export interface Entry {
 export interface Job {
   /** The session that it changes, if any. */
   readonly clientId: string | undefined
-  /** It depends on the deduplication window, which the keyed jobs of other clients change too. */
+  /**
+   * Whether it publishes a message with an idempotency key. Such jobs read and change the deduplication window, so they wait for each other
+   * even if they are of different clients.
+   */
   readonly isKeyed?: boolean
-  /** Who is charged for what it adds. Owners share the queue and each entry equally. */
+  /** The user who is charged for what it adds. Each user gets an equal share of the waiting jobs and of each entry. */
   readonly owner?: string | undefined
   readonly bytes: number
   /** Adds to `entry`. It may throw only before it has done so. */
@@ -45,7 +48,7 @@ export interface SequencerDeps {
 }
 
 const ENTRY_BYTES = 1 << 20
-/** Makes small jobs count, so that an entry's size bounds the time to plan it. */
+/** Added to the size of every job, so that the size limit of an entry also bounds the time to plan many small jobs. */
 const JOB_BYTES = 512
 /** Every entry has a fixed cost on each replica, so a deeper pipeline only makes them smaller. */
 const ENTRIES_MAX = 2
@@ -76,7 +79,10 @@ export class Sequencer {
     this.#schedule()
   }
 
-  /** An entry that is much smaller than the one in flight would cost more than it saves. */
+  /**
+   * A second entry starts only once it would be as large as the one in flight, because the fixed cost of a small entry outweighs the lower
+   * latency.
+   */
   get #mayStart(): boolean {
     if (this.#inFlight.size >= (this.#isUncertain ? 1 : ENTRIES_MAX)) return false
     const [first] = this.#inFlight

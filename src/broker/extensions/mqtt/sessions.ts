@@ -103,7 +103,7 @@ export class SessionRules {
     const { authorizer } = this.#deps
     if (!authorizer.isEnforced) return true
     const plain = plainFilter(filter)
-    // A wildcard must not bypass a rule for a more specific topic, so each restricted topic that it matches is checked too.
+    // An ACL rule for a specific topic must also apply to a wildcard that matches it, so each such topic is checked too.
     const overlapping = authorizer
       .restrictedTopics(context.principal.username)
       .filter(({ name }) => name.startsWith(ACL_PREFIX))
@@ -296,7 +296,7 @@ export class SessionRules {
   ): PreparedSend | MqttRejection {
     const { authorizer, topics, uniqueId } = this.#deps
     const topic = topics.get(MQTT_TOPIC)
-    // The write permission is checked here, because it reaches other producers through their routes and MQTT clients have none.
+    // The topic's write permission is checked here. Other producers learn it from their routes, but MQTT clients do not use routes.
     if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
     if (isReserved(message.topic, publisher.clientId)) return 'notAuthorized'
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
@@ -337,7 +337,7 @@ export class SessionRules {
     return true
   }
 
-  /** Throws if the will could not be published now, because nobody can be told of that later. */
+  /** Throws if the will could not be published now, because the client can no longer be told when it is due. */
   #willOf(message: MqttMessage, publisher: Publisher, delaySeconds: number): Omit<Will, 'owner'> {
     const encoded = encodeMessage(message, publisher, this.#deps.uniqueId())
     const send = this.#prepare(encoded, this.#deps.identity.storeHost)
@@ -356,7 +356,7 @@ export class SessionRules {
     entry.changes.push(['dropWill', clientId])
     if (send instanceof Error)
       return warnings.warn({ clientId, reason: send.message }, 'discarded an MQTT will that is no longer valid')
-    // Nobody can be told of a refusal, so a will above the quota is still published.
+    // The client is gone and cannot be told of a refusal, so the will is published even if it exceeds the quota.
     const isRetained = will.retain && this.#mayRetain(entry, will.topic, send, will.body === '')
     writePath.throttle.charge(will.owner, { topic: MQTT_TOPIC, messages: 1, bytes: draftLength(send.draft) })
     // Wills are not deduplicated: a client sets the same will on every connection, and each one reports a different disconnect.

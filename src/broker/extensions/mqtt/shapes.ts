@@ -44,7 +44,7 @@ export const MqttMessage = shape({
 })
 export type MqttMessage = Guarded<typeof MqttMessage>
 
-/** Whether any shard may store the message. The others depend on the state of the holder: packet ids, retained messages or keys. */
+/** Whether any shard may store the message. QoS 2, retained and deduplicated messages need state that only the holder has. */
 export const isSpreadable = ({ qos: level, retain, userProperties }: MqttMessage): boolean =>
   level < 2 && !retain && !hasIdempotencyKey(userProperties)
 

@@ -1,4 +1,7 @@
-/** The part of a group that is a shard: it stores publishes in its own queue, and has no session state (`shard-watcher.ts`). */
+/**
+ * What a group does as an MQTT shard: it stores publishes in its own queue, and has no session state. The holder follows it with
+ * `shard-watcher.ts`.
+ */
 import { createHash } from 'node:crypto'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
@@ -46,7 +49,7 @@ export interface ShardHostDeps {
 type Publish = typeof mqttOperations.mqttPublish
 
 const CLIENTS_MAX = 50_000
-/** Longer than a gateway repeats a request. */
+/** How long the latest connection of a client is remembered. It is longer than a gateway retries a request. */
 const FENCE_MS = 60_000
 
 const notAShard = (shard: number): Error =>
@@ -57,7 +60,7 @@ export class ShardHost {
   /** The latest connection of each client that has published here, by a digest of its session's key. */
   readonly #connections = new Map<string, { readonly generation: Attempt; readonly seenMs: number }>()
   readonly #writes = new Set<Promise<unknown>>()
-  /** Resolves when the closing shard has got its last message. */
+  /** Resolves once the closing shard can receive no further message. */
   #seal: { readonly key: string; readonly done: Promise<unknown> } | undefined
   #remedy: string | undefined
 
@@ -115,7 +118,7 @@ export class ShardHost {
       checkAction({ kind: 'publish', packetId: 0, message })
       if (!isSpreadable(message)) throw brokerError('BROKER_INVALID_PARAMETER', 'only the holder stores this message')
       const send = rules.preparePublish(message, publisher, after, context)
-      // Other groups will refer to its position, so it must be committed in every durability mode.
+      // Messages in other groups will refer to its position, so it is acknowledged only once it is committed, in every durability mode.
       if (typeof send !== 'string') sends.push(Object.assign(send, { part, ackWhen: 'applied' } as const))
       else rejections.push([part, send])
     }
@@ -131,7 +134,9 @@ export class ShardHost {
     return { rejections, end, batchLimit: writePath.throttle.batchLimit(context, MQTT_TOPIC) }
   }
 
-  /** A delayed request of a connection that was taken over must not follow the messages of its successor. */
+  /**
+   * Rejects a delayed request of a connection that has been taken over. Its messages must not be stored after those of the new connection.
+   */
   #fence(sessionKey: string, generation: Attempt): void {
     const key = createHash('sha256').update(sessionKey).digest('base64')
     const [latest, seenMs] = [this.#connections.get(key), this.#deps.clock.monotonicMs()]
@@ -141,7 +146,10 @@ export class ShardHost {
     evictOldest(this.#connections.set(key, { generation, seenMs }), CLIENTS_MAX)
   }
 
-  /** The repetition of a stored request must succeed after the shard has closed, or the gateway would store it again elsewhere. */
+  /**
+   * A closing shard accepts only retries of requests that it has stored. Those must succeed, or the gateway would store the messages again
+   * in another shard.
+   */
   async #requireStored(shard: number, { producerId, sequence }: SendId, sends: readonly PreparedSend[]): Promise<void> {
     await this.#sealed(shard)
     const { sessions } = this.#deps.sends
@@ -164,7 +172,10 @@ export class ShardHost {
     }
   }
 
-  /** The empty entry follows the writes whose outcome is unknown. */
+  /**
+   * Resolves once the end of the queue is final. It waits for the running writes, and then for an empty entry, which follows any whose
+   * outcome is unknown.
+   */
   #sealed(shard: number): Promise<unknown> {
     const { leadership, proposals } = this.#deps
     const key = `${shard} ${leadership.term}`

@@ -1,6 +1,6 @@
 /**
- * On the holder's leader: follows the ends of the other shards, at which new subscriptions start, and finds out when a closing shard
- * is no longer needed. Nothing here is replicated.
+ * On the holder's leader: tracks the end of each shard's queue, which is where new subscriptions start, and detects when the messages of a
+ * closing shard are no longer needed. Nothing here is replicated.
  */
 import { type Clock, sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
@@ -48,7 +48,7 @@ type Wanted = Pick<MqttSubscription, 'filter' | 'qos' | 'from'>
 
 const POLL_MS = 1_000
 const PAUSE_MS = 250
-/** Covers an election, and leaves a request time for its own entry. */
+/** Long enough for an election in the shard, and short enough that a request that waits for the poll can still commit its own entry. */
 const TIMEOUT_MS = 2_000
 const GROUPS_MAX = 10_000
 
@@ -174,7 +174,7 @@ class WatchedShard implements ShardQueue {
         request,
         waitMs + TIMEOUT_MS,
       )
-      // Its next messages would get queue offsets that sessions have already passed.
+      // The shard has lost messages. It is closed, because its new messages would get queue offsets that sessions have already passed.
       if (status.end < known && closing === undefined) {
         warnings.warn(
           { brokerName: this.#brokerName },
@@ -189,7 +189,7 @@ class WatchedShard implements ShardQueue {
       if (status.end > known) this.#deps.onArrival()
       return status
     } catch (error) {
-      // A group that was just added may not know of it yet.
+      // A group that was just made a shard may not know that yet. It is reachable nevertheless.
       this.isReachable = errorCode(error) === 'BROKER_QUEUE_MOVED'
       if (!this.isReachable) this.#failed(error)
       return undefined
@@ -263,7 +263,10 @@ class WatchedShard implements ShardQueue {
     return false
   }
 
-  /** Takes one turn, because messages move between sessions and shared subscriptions. Those before `start` are deleted. */
+  /**
+   * Describes a session or shared subscription with an unacknowledged message of this shard. Messages before `start` have been deleted. The
+   * search is synchronous, because it could otherwise miss a message that moves between a session and a shared subscription.
+   */
   #findUnacknowledged(start: number): string | undefined {
     const { shares, sessions } = this.#deps.table
     const isHere = ({ queueOffset }: { queueOffset: number }): boolean =>

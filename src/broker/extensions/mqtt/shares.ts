@@ -1,4 +1,4 @@
-/** On the leader: assigns the messages of each shared subscription to its connected members in turn (MQTT 5 §4.8.2). */
+/** On the leader: assigns the messages of each shared subscription (a *share*) to its connected members, round-robin (MQTT 5 §4.8.2). */
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { forEachPaced, pace } from '../../../lib/pacing.ts'
@@ -44,7 +44,7 @@ interface Topics {
   readonly next: number
 }
 
-/** Assignments that a member has not taken yet. A slow member holds back no more than these. */
+/** The maximum number of messages that are assigned to a member and not yet sent to it. A slow member delays no more than these. */
 const ASSIGNMENTS_MAX = 64
 /** Limits the size of an `assign` change, which repeats the client id for each message. A client id may have 65,535 bytes. */
 const CHANGE_BYTES = 65_536
@@ -165,7 +165,8 @@ export class ShareDispatcher {
       const at = free.findIndex(({ packetBytesMax }) => packetBytesMax >= bytes)
       return at >= 0 && messages.push([free.splice(at, 1)[0]?.clientId ?? '', queueOffset]) > 0
     }
-    // A returned message waits for a member whose packet size limit allows it. If none is left, another member discards it.
+    // A returned message waits for a member whose packet size limit allows it. If no such member is connected, it is assigned to another
+    // one, which discards it.
     const bytesMax = share.returned.length === 0 ? 0 : this.#deps.table.packetBytesMaxOf(key)
     const isBlocked = !share.returned.every(([queueOffset, bytes]) => assign(queueOffset, Math.min(bytes, bytesMax)))
     const filter = plainFilter(filterOfShare(key))
@@ -210,7 +211,7 @@ export class ShareDispatcher {
     return topics
   }
 
-  /** For a share that is far behind, and so has no use for what the others have read. */
+  /** Searches the index instead of reading every message. A share that is far behind gains nothing from the cache of the others. */
   async #findTopics(queue: Queue, from: number, filter: string, wanted: number): Promise<Topics> {
     const count = Math.min(SCAN_COUNT, Math.max(ASSIGNMENTS_MAX, wanted))
     const { slices, nextQueueOffset } = await queue.readMatching(from, [filter], count)

@@ -81,7 +81,7 @@ type SessionRow = Omit<Session, 'subscriptions' | 'unreleased' | 'inflight'> & {
   readonly inflight: readonly MqttDelivery[]
 }
 
-/** A shared subscription. Its messages before the cursors were assigned to members, which gave back those in `returned`. */
+/** A shared subscription. Its messages before the cursors have been assigned to members. `returned` has those that members gave back. */
 export interface Share extends Cursors {
   /** `bytes` is the size of the packet if that was too large for the member, and otherwise 0. */
   readonly returned: (readonly [queueOffset: number, bytes: number])[]
@@ -140,8 +140,8 @@ const willBytes = (will: Will | undefined): number =>
   will === undefined ? 0 : 128 + textBytes(will.topic) + textBytes(will.properties) + will.body.length
 
 /**
- * Not charged to a session, because most of the estimate for a subscription is its part of the `FilterTree`, which only connected
- * sessions have.
+ * The size of a session's subscriptions that is free of charge. Most of the estimate is for the gateway's `FilterTree`, which disconnected
+ * sessions do not use.
  */
 const FREE_SUBSCRIPTION_BYTES = 576
 export const SHARE_BYTES = 512
@@ -318,7 +318,7 @@ export class MqttTable implements ReplicatedTable, Movable {
     this.sessions.set(session.clientId, session)
   }
 
-  /** Connections are not told of a discarded session, because it lives on in another group. */
+  /** Discarding a session does not close its connection, because the session has moved to another group. */
   readonly leftovers = {
     keys: () => this.#keys(),
     discard: (key: string): void => {
@@ -456,7 +456,7 @@ export class MqttTable implements ReplicatedTable, Movable {
     this.shares.delete(key)
   }
 
-  /** The leader chose the members before earlier changes were applied, so everything is checked again. */
+  /** The leader chose the members before the entries ahead of this one were applied, so each choice is checked again. */
   #assign(key: string, from: number, to: number, messages: readonly (readonly [string, number])[]): void {
     const filter = filterOfShare(key)
     const share = this.shares.get(key)
