@@ -1,4 +1,7 @@
-/** Which group holds the MQTT and JMS state of a cluster. The feature `placement` changes that. */
+/**
+ * Records which broker group holds the MQTT state and which the JMS state. Each of the two is called a placement, and exists once in a
+ * cluster. The feature `state-moves` moves them between groups.
+ */
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { Holdings, type HoldingsDeps } from './holdings.ts'
 import { protocolStateOperations } from './operations.ts'

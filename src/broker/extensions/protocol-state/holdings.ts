@@ -1,8 +1,8 @@
 /**
- * The replicated table of what this group does with each placement (`HoldingState`), and the contract with the tables that move.
+ * The replicated table of this group's role in each placement (`HoldingState`), and the interface of the tables whose rows move with it.
  *
- * Only the holder starts a new epoch, and it names the next holder in its own log before that one serves anything. There is
- * therefore at most one holder at any time, however stale the cluster-wide table is.
+ * The epoch of a placement increases with each move. Only the holder starts a move, and it commits the name of its successor in its own log
+ * before the successor serves anything. There is therefore at most one holder at any time, however stale the cluster-wide table is.
  */
 import { assert, present } from '../../../lib/assert.ts'
 import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
@@ -11,12 +11,12 @@ import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from './shapes.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 
-/** `value` is JSON data. `owner` is charged for it. */
+/** A row on its way to another group. `value` is JSON data, and the target charges it to the budget of `owner`. */
 export type MovedRow = readonly [key: string, owner: string, value: unknown]
 
 /**
- * Starts the keys of the rows that carry what other features keep for a topic, such as consumer offsets. The topic and a space
- * follow. The keys of a `Movable` must sort after these.
+ * The prefix of the moved rows that carry the state of a topic's consumers, such as their offsets. The topic and a space follow it. Rows
+ * are imported in key order, so the keys of a `Movable` must sort after this prefix.
  */
 export const QUEUE_ROW = '0'
 
@@ -29,13 +29,13 @@ export interface HoldingsDeps {
 export interface Movable {
   /** Whether a topic of this name is part of the state. */
   ownsTopic(topic: string): boolean
-  /** Every such name starts with it. */
+  /** The common prefix of the names of those topics. */
   readonly topicPrefix: string
   /** The rows whose key is above `after`, in key order, which is also the order in which they are imported. */
   exportRows(after: string, ownerOf: TableDeps['owners']['ownerOf']): Iterable<MovedRow>
   /** Called during apply, after the topics are copied. */
   importRow(key: string, value: unknown, timestampMs: number): void
-  /** The rows that do not disappear with the topics. */
+  /** The rows that deleting the topics does not remove. A group that gives the state away discards them one by one. */
   readonly leftovers?: { keys(): Iterable<string>; discard(key: string): void }
 }
 
@@ -57,7 +57,7 @@ interface Row extends Holding {
   readonly partial?: readonly string[] | undefined
 }
 
-/** A part of a page of `MovedRow`s in JSON. A page has several parts if a single row is too large for an entry. */
+/** A part of a page, which is a JSON list of `MovedRow`. A page has several parts if a single row is too large for a log entry. */
 export interface PagePart {
   readonly name: PlacementName
   readonly epoch: number
@@ -121,7 +121,9 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
     return present(this.#movables.get(name), 'the state of a placement')
   }
 
-  /** The placement of which the topic is a part. A topic with several queues is an ordinary one that only has such a name. */
+  /**
+   * The placement to which the topic belongs. Placements have only topics with one queue, so one with more is ordinary, whatever its name.
+   */
   placementOf(topic: string): PlacementName | undefined {
     for (const [name, state] of this.#movables) {
       if (!state.ownsTopic(topic)) continue
@@ -137,7 +139,7 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
     return state !== 'held' && state !== 'copying'
   }
 
-  /** Undefined if this group has taken part in no move. */
+  /** Undefined if this group has never been the source or the target of a move. */
   get(name: PlacementName): Row | undefined {
     return this.stored.get(name)
   }

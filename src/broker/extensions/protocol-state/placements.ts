@@ -1,4 +1,4 @@
-/** Tells features whether this group may serve the state of a placement, and who does otherwise. */
+/** Tells features whether this group may serve the state of a placement, and otherwise which group does. */
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Holding, Holdings } from './holdings.ts'
@@ -14,7 +14,7 @@ export interface PlacementsDeps {
   readonly options: { readonly brokerName: string }
 }
 
-/** A sealed group still serves what changes nothing, so that clients stay connected during a move. */
+/** A group whose state is sealed for a move still serves reads, so that clients stay connected. */
 export type Access = 'read' | 'write'
 
 export class Placements {
@@ -28,14 +28,20 @@ export class Placements {
     this.#deps = deps
   }
 
-  /** The cluster-wide row. Until it is recorded, the founding group is the holder. The names are empty before this group has joined. */
+  /**
+   * The placement as the cluster-wide table lists it, which may lag behind a move. Without a row, the group that founded the cluster is the
+   * holder. The names are empty until this group has joined a cluster.
+   */
   listed(name: PlacementName): Placement {
     const { placementTable, cluster } = this.#deps
     const founder = cluster.founder ?? ''
     return placementTable.get(name) ?? { brokerName: founder, epoch: 0, origin: founder, target: founder }
   }
 
-  /** The MQTT shard that this group is. A group that has a copy of the holder's queue is none yet. */
+  /**
+   * The MQTT shard that this group stores, if any. A group has only one MQTT queue, so it cannot act as a shard while that queue still
+   * contains a copy of the holder's.
+   */
   get ownShard(): Shard | undefined {
     const { placementTable, options } = this.#deps
     const shard = placementTable.get('mqtt')?.shards?.find(({ brokerName }) => brokerName === options.brokerName)
@@ -47,7 +53,10 @@ export class Placements {
     return this.#used.has(name)
   }
 
-  /** Whether removing this group would lose the state, or make the cluster believe so. */
+  /**
+   * Whether this group has the state or is still listed as its holder. In both cases, removing the group would count as a loss of the
+   * state.
+   */
   dependsOnGroup(name: PlacementName): boolean {
     const { state } = this.holdingOf(name)
     return (
@@ -55,7 +64,7 @@ export class Placements {
     )
   }
 
-  /** What this group does with the placement now. */
+  /** This group's current role in the placement: its own row, unless the cluster-wide table shows that row to be outdated. */
   holdingOf(name: PlacementName): Holding {
     const { holdings, options } = this.#deps
     const [own, { brokerName, epoch, origin }] = [holdings.get(name), this.listed(name)]
@@ -63,7 +72,8 @@ export class Placements {
       return { state: brokerName === options.brokerName ? 'held' : 'vacant', epoch, origin, target: brokerName }
     const isCurrent = own.state === 'copying' || own.state === 'sealed' ? epoch < own.epoch : epoch <= own.epoch
     if (isCurrent || brokerName === options.brokerName) return own
-    // The move was given up, or this group was restored from a backup or removed by force.
+    // Another group is listed with a later epoch, so this copy is obsolete: the move to this group was cancelled, or this group was
+    // restored from a backup or removed by force.
     return { state: own.state === 'vacant' ? 'vacant' : 'discarding', epoch, origin, target: brokerName }
   }
 
@@ -72,7 +82,7 @@ export class Placements {
     const { state, epoch, origin, target } = this.holdingOf(name)
     const { options } = this.#deps
     const listed = this.listed(name)
-    // The epoch of a move belongs to its target only once the source has released the state.
+    // During a move, the row already has the target's epoch. Until it releases the state, this group is the holder under the previous one.
     if (state === 'copying' || state === 'sealed') return { brokerName: options.brokerName, epoch: epoch - 1, origin }
     const isKnown = (state === 'held' || state === 'released') && epoch > listed.epoch
     return isKnown
@@ -102,7 +112,9 @@ export class Placements {
     this.onFirstUse()
   }
 
-  /** Runs a read. The state may be discarded meanwhile, and its absence must not be reported as a result. */
+  /**
+   * Runs a read, and checks access again afterwards. A move may discard the state during the read, which would look like an empty result.
+   */
   async reading<Result>(name: PlacementName, read: () => Promise<Result>): Promise<Result> {
     this.require(name, 'read')
     try {
@@ -112,7 +124,9 @@ export class Placements {
     }
   }
 
-  /** Runs a change that may wait before it proposes. A move copies nothing until it has ended. */
+  /**
+   * Runs a change that may wait before it proposes its command. A move waits for such changes before it copies the rows (`changesEnded`).
+   */
   async changing<Result>(name: PlacementName, change: () => Promise<Result>): Promise<Result> {
     this.require(name, 'write')
     const running = this.#running.get(name) ?? new Set()
@@ -149,7 +163,7 @@ export class Placements {
     return name && this.refusal(name, 'write')
   }
 
-  /** The other group that must store the messages of `topic`, if it belongs to a placement that is held there. */
+  /** The holder of the placement to which `topic` belongs. Undefined if it belongs to none, or if this group is the holder. */
   homeOf(topic: string): string | undefined {
     const name = this.#deps.holdings.placementOf(topic)
     if (name === undefined) return undefined

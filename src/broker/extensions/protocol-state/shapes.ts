@@ -6,19 +6,23 @@ export const PlacementName = literal(...PLACEMENT_NAMES)
 export type PlacementName = Guarded<typeof PlacementName>
 
 /**
- * The group that holds a placement. Of two claims, the one with the higher `epoch` is the later. `origin` is the first holder: epochs
- * of different origins cannot be compared, because they are from clusters that were founded separately and merged afterwards.
+ * The group that holds a placement. `epoch` increases with each move, so the record with the higher epoch is the more recent. `origin` is
+ * the first holder. Records with different origins come from clusters that were founded separately and merged later, and their epochs
+ * cannot be compared.
  */
 export const Holder = shape({ brokerName: isString, epoch: isCount, origin: isString })
 export type Holder = Guarded<typeof Holder>
 
-/** One run of a copy: the term of the source's leader, and a number that it counts up. The target follows only the latest. */
+/**
+ * Identifies one attempt to copy the state: the term of the source's leader, and a counter of that leader. The target accepts only the
+ * steps of the latest attempt.
+ */
 export const Attempt = tupleOf(isCount, isCount)
 export type Attempt = Guarded<typeof Attempt>
 
 export const compareAttempts = (a: Attempt, b: Attempt = [0, 0]): number => a[0] - b[0] || a[1] - b[1]
 
-/** Every message and subscription has a position in each shard. */
+/** Bounds the number of positions that every message and subscription carries, which is one for each shard. */
 export const SHARDS_MAX = 15
 /** A shard's id is a part of the positions of its messages, so it is never used again. */
 export const SHARD_ID_MAX = 1_023
@@ -30,7 +34,10 @@ export const SHARD_ID_MAX = 1_023
 export const Shard = shape({ id: isCount, brokerName: isString, state: literal('open', 'closing', 'consumed') })
 export type Shard = Guarded<typeof Shard>
 
-/** While `target` is not the holder, a move is due. Only `mqtt` has shards. */
+/**
+ * The cluster-wide row of a placement. `target` is the group that should hold it; if that is not the holder, a move is pending. Only `mqtt`
+ * has shards.
+ */
 export const Placement = shape({
   ...Holder.fields,
   target: isString,
@@ -40,8 +47,8 @@ export const Placement = shape({
 export type Placement = Guarded<typeof Placement>
 
 /**
- * What one group does with a placement. A move takes its source through `copying`, `sealed`, `released`, `discarding` and `vacant`,
- * and its target through `receiving` to `held`.
+ * The role of one group in a placement. A move takes its source through `copying`, `sealed`, `released`, `discarding` and `vacant`, and its
+ * target through `receiving` to `held`.
  *
  * | State | Meaning |
  * | --- | --- |
