@@ -49,7 +49,8 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
       return copier.exclusively(queue, async () => {
         receiving(move, topic)
         const changes = Object.fromEntries(Object.entries(attributes).map(([key, value]) => [`+${key}`, value]))
-        // Even an update that changes nothing is proposed: it follows any step of an earlier attempt that is still in the log.
+        // The update is proposed even if it changes nothing. Once it is applied, so are the pending steps of any earlier attempt, and the
+        // position that is returned is final.
         await propose(
           restartAt === undefined
             ? chargedTo(owner, topics.commands.update([config], [changes]))
@@ -97,7 +98,8 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
     await leadership.readBarrier()
     const own = holdings.get(name)
     if (own?.epoch === epoch) return
-    // A move starts from the listed epoch. This also refuses one that its source has given up.
+    // A valid move has the epoch that follows the one in the cluster-wide table. Otherwise this group's copy of that table is behind, or
+    // the request is a late one of a move that its source has cancelled.
     if (deps.placementTable.get(name)?.epoch !== epoch - 1)
       throw busy(`${brokerName} does not have the current cluster-wide metadata`)
     if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
@@ -109,7 +111,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
     if (used !== undefined) throw inTheWay(used)
     const [leftover] = holdings.movable(name).leftovers?.keys() ?? []
     if (leftover === undefined) return change(name, 'receiving', epoch)
-    // These rows are from before the group joined the cluster, and no client has been able to reach them since.
+    // This group has rows of its own from before it joined the cluster. No client has been able to reach them since, so they are discarded.
     await change(name, 'discarding', epoch - 1)
     throw busy(`${brokerName} has not discarded its own state yet`)
   }

@@ -1,9 +1,9 @@
 /**
- * On the leader: takes the next step that the replicated state calls for, until each placement is where it should be. Nothing else
- * is remembered, so a new leader of any group resumes a move.
+ * Drives the moves of placements on the leader of each group. Every step is derived from replicated state, so a new leader resumes a move
+ * where its predecessor stopped.
  *
- * The source copies the messages while it still serves, seals the state, copies the rest and releases it (`HoldingState`). The
- * target then reports itself to the metadata group, which is needed only to start a move and to record its end.
+ * The source copies the messages while it still serves clients. It then seals the state, copies the rest and releases it (`HoldingState`).
+ * Finally the target reports itself to the metadata group, which is needed only to start a move and to record its end.
  */
 import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -47,16 +47,22 @@ interface Progress {
   completedEpoch?: number
   /** Why the last step failed. */
   problem?: string | undefined
-  /** Monotonic. Set while the steps of a sealed move fail without copying anything. */
+  /** The monotonic time since which the copy of the sealed state has failed without progress. */
   stalledSinceMs?: number | undefined
 }
 
 const RETRY_MS = 250
-/** A sealed source serves again after this time without progress. It covers an election in the target. */
+/**
+ * The source cancels the move and accepts writes again if the state has been sealed for this long without progress. It is long enough for
+ * an election in the target.
+ */
 const STALL_MS = 5_000
 const DISCARDED_ROWS_MAX = 1_000
 const DISCARDED_KEY_BYTES_MAX = 256 * 1024
-/** A holder starts a move only from the listed epoch, and giving it up takes one more. A forced change must outrank both. */
+/**
+ * How far the metadata group raises the epoch when it replaces a holder that was removed by force. That holder may have used two epochs
+ * that it never reported: one to start a move, and the next to cancel it. The new holder's epoch must be higher than both.
+ */
 const FORCED_EPOCHS = 3
 
 export class Mover implements Lifecycle {
@@ -122,13 +128,13 @@ export class Mover implements Lifecycle {
     progress.isRunning = false
   }
 
-  /** The metadata group's part. Undefined if there is nothing to do. */
+  /** In the metadata group: starts the next update of the cluster-wide row, such as choosing a new target. Undefined if none is needed. */
   #decide(name: PlacementName): Promise<unknown> | undefined {
     const { cluster, placementTable, placements, brokerGroups, proposals } = this.#deps
     if (!cluster.isMetadataGroup) return undefined
     const row = placementTable.get(name)
     if (row === undefined) {
-      // Recorded as late as possible, because a cluster without changes can still merge into another.
+      // The row is created only once it is needed, because a cluster whose metadata has never changed can join another one automatically.
       const isDue =
         placements.wasUsed(name) ||
         brokerGroups.namesIn('draining', 'removed').includes(placements.listed(name).brokerName)
@@ -139,7 +145,7 @@ export class Mover implements Lifecycle {
     for (const { id, brokerName, state } of shards) {
       if (brokerGroups.get(brokerName)?.state === 'removed')
         return proposals.command(placementCommands.advanceShard(id, 'deleted'))
-      // A group has one MQTT queue, so its shard must end before it can receive the holder's.
+      // A group has only one MQTT queue, so its shard must be closed before the holder's queue can move there.
       if (state === 'open' && (!isActive(brokerName) || brokerName === row.target))
         return proposals.command(placementCommands.advanceShard(id, 'closing'))
     }
@@ -159,7 +165,7 @@ export class Mover implements Lifecycle {
     )
   }
 
-  /** Every group's part. Undefined if there is nothing to do. */
+  /** In every group: starts the next step of its own role in the placement. Undefined if there is nothing to do. */
   #step(name: PlacementName, progress: Progress): Promise<unknown> | undefined {
     const { placementTable, placements, holdings, cluster, otherGroups, brokerGroups, proposals, clock, options } =
       this.#deps
@@ -175,13 +181,15 @@ export class Mover implements Lifecycle {
 
     if (state === 'discarding') return this.#discard(name).then(() => change({ state: 'vacant' }))
     if (row.epoch > epoch) {
-      // The holder was removed by force. Whatever part of a copy has arrived here is not a consistent state.
+      // The metadata group has made this group the holder, because the previous one was removed by force. A partial copy is inconsistent,
+      // so it is discarded first.
       const isUsable = state !== 'receiving'
       return isUsable
         ? change({ state: 'held', epoch: row.epoch, target: brokerName })
         : change({ state: 'discarding' })
     }
-    // Only the loss of the end of the log, in an asynchronous mode, leaves a listed holder in this state.
+    // The cluster lists this group as the holder, so it had completed the move. It has since lost that entry with the end of its log, which
+    // is possible in an asynchronous durability mode.
     if (state === 'receiving' && row.epoch === epoch) return change({ state: 'held' })
     if (state === 'vacant' && name === 'mqtt') return this.#stepOfShard(holding)
     if (state === 'vacant' || state === 'receiving') return undefined
@@ -193,7 +201,8 @@ export class Mover implements Lifecycle {
       return row.target === brokerName ? undefined : change({ state: 'copying', epoch: epoch + 1, target: row.target })
     }
     if (state === 'released') {
-      // The state is kept until the metadata group lists the new holder, because only then can nothing bring it back here.
+      // The source keeps its copy until the metadata group lists the new holder. Until then, the removal of the target would make the
+      // source the holder again.
       if (row.epoch === epoch) return change({ state: 'discarding' })
       if (brokerGroups.get(target)?.state === 'removed')
         return change({ state: 'held', epoch: epoch + 1, target: brokerName })
@@ -231,7 +240,7 @@ export class Mover implements Lifecycle {
     const { placements, holdings, cluster, proposals } = this.#deps
     const shard = placements.ownShard
     if (shard === undefined) return undefined
-    // The row from an earlier move would keep the queue closed.
+    // A row that is left from an earlier move would keep the MQTT queue closed (`closesQueue`), so it is deleted.
     if (shard.state !== 'consumed')
       return holdings.get('mqtt') && proposals.command(holdings.commandToChange('mqtt', undefined))
     if (placements.topicsOf('mqtt').length > 0) return this.#change('mqtt', { ...holding, state: 'discarding' })
@@ -241,7 +250,9 @@ export class Mover implements Lifecycle {
     })
   }
 
-  /** Throws while the cache lacks the report, so that it is repeated only after a pause. */
+  /**
+   * Throws if this group's copy of the cluster-wide table does not show the report yet, so that the caller pauses before it reports again.
+   */
   #untilListed(name: PlacementName, epoch: number): void {
     if ((this.#deps.placementTable.get(name)?.epoch ?? -1) < epoch)
       throw busy('the cluster-wide metadata has not arrived yet')
@@ -259,7 +270,7 @@ export class Mover implements Lifecycle {
     if (holdings.get(name)?.state !== 'discarding') await this.#change(name, placements.holdingOf(name))
     await forEachTopic(placements.topicsOf(name), async (topic) => {
       await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
-      // This form is never forwarded to a later leader, which may be receiving the topic again.
+      // Unlike `command`, `commandWithRecords` is never forwarded to a later leader, which may already be receiving the topic again.
       if (holdings.get(name)?.state === 'discarding')
         await proposals.commandWithRecords(topics.commands.delete(topic, []), [])
     })

@@ -65,7 +65,7 @@ export const stateMoveOperations = defineOperations({
 
   // The steps of a move, which its source calls on its target. Each is safe to repeat.
 
-  /** Starts or resumes the move. `cursor` is the key of the last row that has arrived. */
+  /** Starts or resumes the move. `cursor` is the key of the last row that the target has imported. */
   beginPlacementMove: operation({
     request: shape(move),
     result: shape({ cursor: isString }),
@@ -81,7 +81,7 @@ export const stateMoveOperations = defineOperations({
     ...internal,
   }),
 
-  /** Returns false unless the records continue the queue. */
+  /** Appends records to the copy of the topic. Returns false unless they start at the end of that copy. */
   copyPlacedMessages: operation({
     request: shape({ ...move, topic: field.name, body: field.payload }),
     result: isBoolean,
@@ -89,7 +89,7 @@ export const stateMoveOperations = defineOperations({
     ...internal,
   }),
 
-  /** Returns false unless the `PagePart` continues the copy. */
+  /** Imports a `PagePart`. Returns false unless it is the part that the target expects next. */
   copyPlacedRows: operation({
     request: shape({ ...move, after: field.longText, position: isCount, isLast: isBoolean, bytes: field.payload }),
     result: isBoolean,

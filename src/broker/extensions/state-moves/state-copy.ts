@@ -30,7 +30,7 @@ export interface StateCopyDeps {
 /** Applying a page takes a few milliseconds. */
 const PAGE_BYTES = 256 * 1024
 const TOPICS_AT_A_TIME = 64
-/** A queue with at most this many messages left is copied while the state is sealed. */
+/** `copyAhead` leaves up to this many messages of each queue, which are copied after the state is sealed. */
 const TAIL_MESSAGES = 1_000
 
 export class StateCopy {
@@ -54,7 +54,10 @@ export class StateCopy {
     this.#progressed = progressed
   }
 
-  /** Copies the bulk of the messages while clients are served. The topics have no permissions, so no client finds the copies. */
+  /**
+   * Copies most of the messages while the source still serves clients. The copied topics have no permissions yet, so clients cannot use
+   * them.
+   */
   async copyAhead(): Promise<void> {
     await this.#begin()
     await this.#forEachTopic((config) => this.#copyTopic({ ...config, perm: 0 }, TAIL_MESSAGES))
@@ -128,10 +131,11 @@ export class StateCopy {
     for (const [position, topic] of placements.topicsOf(name).entries()) {
       const prefix = `${QUEUE_ROW}${topic} `
       if (prefix < after && !after.startsWith(prefix)) continue
-      // Leaders list these rows in different orders, so a copy that resumes among them repeats them all, under later keys.
+      // The order of a topic's rows differs between leaders, so a copy cannot resume in the middle of them. It sends all of them again,
+      // with keys that continue after the cursor.
       let serial = after.startsWith(prefix) ? Number(after.slice(prefix.length)) : 0
       for (const row of queueState.rows({ topic, queueId: 0 }, clock.nowMs())) {
-        // The sends come last, and are the same for every topic.
+        // The rows of producers' sends come last and are not specific to a topic, so they are sent only with the first topic.
         if (row.kind === 'send' && position > 0) break
         yield [prefix + String(++serial).padStart(12, '0'), row.owner, row]
       }
@@ -150,7 +154,7 @@ export class StateCopy {
     }
   }
 
-  /** Throws unless the copy may go on. The next attempt asks the target where it stands. */
+  /** Throws unless the copy may continue. After a failure, the next attempt asks the target for its position. */
   #continue(isStored: boolean): void {
     if (!isStored) throw busy(`the copy in ${this.#target} is at another position`)
     if (!this.#progressed()) throw busy('the move was interrupted')
