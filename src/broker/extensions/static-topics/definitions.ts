@@ -71,9 +71,9 @@ type Handled =
   | 'confirmQueueHome'
 
 const DEFAULT_QUEUES = 8
-/** A request waits for the groups up to three times, and must end within the 3 s of a client. */
+/** A request may call the other groups three times in a row, and must still end within a stock client's timeout of 3 s. */
 const SYNC_TIMEOUT_MS = 800
-/** mqadmin has no way to follow a move, so its request waits this long for the small ones. */
+/** mqadmin cannot watch the progress of a move, so its request waits this long, which is enough for small queues to arrive. */
 const MAPPING_WAIT_MS = 1_000
 const POLL_MS = 25
 const PLAN_PERIOD_MS = 1_000
@@ -117,7 +117,8 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     },
 
     async applyQueueMapping({ topic, queueCount, brokerName, homes }, context) {
-      // The request names only the queues of one group. The others start there too, and the next requests move them while they are empty.
+      // mqadmin sends one request for each group, with only that group's queues. All new queues therefore start in the group of the first
+      // request, and the following requests move them while they are still empty.
       if (staticTopics.live(topic)?.config.readQueueNums !== queueCount) {
         const brokerNames = brokerGroups.get(brokerName)?.state === 'active' ? [brokerName] : undefined
         await define({ topic, queueCount, brokerNames }, ownerOf(context))
@@ -236,7 +237,10 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     if (targets.length > 0) await proposals.command(commands.target(targets))
   }
 
-  /** A group that does not respond is given the queues anyway. It then keeps its log for as long as they need (`log-guard.ts`). */
+  /**
+   * Throws if one of the groups cannot keep messages for the topic's maximum age. A group that does not respond gets its queues anyway, and
+   * then keeps its log for as long as they need (`topic-limits/log-guard.ts`).
+   */
   async function requireLimitsAccepted(config: TopicConfig | undefined, names: readonly string[]): Promise<void> {
     if (config === undefined || limitsOf(config).maxAgeMs === undefined) return
     const request = { topic: config.topicName, attributes: config.attributes }
@@ -250,7 +254,10 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     if (state !== 'active') throw invalid(`broker group ${name} cannot take queues, because it is ${state}`)
   }
 
-  /** An ordinary topic that is overlooked would be hidden behind the static one, with its messages. */
+  /**
+   * Finds the groups that have an ordinary topic of this name. Throws if a group that may have one cannot be asked, because the static
+   * topic would hide that topic and its messages.
+   */
   async function findOrdinary(topic: string) {
     const [found, listed] = await Promise.all([syncGroups(topic), deps.brokersOf(topic)])
     const members = brokerGroups.namesIn('active', 'draining')
@@ -262,7 +269,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     return found
   }
 
-  /** A group that does not respond catches up by itself. */
+  /** Asks every group to apply the current definition of the topic. A group that does not respond applies it later on its own. */
   async function syncGroups(topic: string) {
     const [ordinary, unreachable]: [(readonly [name: string, TopicConfig, obstacle: string | undefined])[], string[]] =
       [[], []]
@@ -319,7 +326,7 @@ export class Evacuation implements Lifecycle {
     const leaving = brokerGroups.namesIn('draining', 'removed')
     const hasQueues = (name: string): boolean => staticTopics.byHome.count(name) + staticTopics.byTarget.count(name) > 0
     if (!leadership.isReady || !leaving.some(hasQueues)) return
-    // This group may become the metadata group, and a round may fail, without a change of any row.
+    // Keep polling, because no row changes to wake this task when a round fails or when this group becomes the metadata group.
     this.#alarm.fireBy(clock.monotonicMs() + PLAN_PERIOD_MS)
     if (this.#isRunning || !cluster.isMetadataGroup) return
     this.#isRunning = true
@@ -348,7 +355,7 @@ export class Evacuation implements Lifecycle {
       if (queue === undefined) return []
       const choose = choosers.get(topic) ?? homeChooser(staticTopics, topic, active)
       choosers.set(topic, choose)
-      // The target of a move that was interrupted may already hold the queue.
+      // Prefer the current home, and then the target of the interrupted move, which may already have the queue.
       const to = [queue.home, queue.target].find((group) => active.includes(group)) ?? choose()
       return { key, queue, to, isLost: isRemoved && queue.home === name }
     })

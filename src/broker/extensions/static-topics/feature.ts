@@ -36,7 +36,7 @@ export interface StatusDeps extends Pick<ReconcilerDeps, 'staticTopics' | 'queue
   readonly retentionPolicy: Pick<RetentionPolicy, 'ageProblem'>
 }
 
-/** Rows, of topics and their queues. A page ends with the topic that reaches this number. */
+/** The size of a page of `listStaticTopics`, in rows. A topic has one row, and one for each queue. */
 const ROWS_PER_LISTING = 8_192
 const MOVES_LISTED_MAX = 1_000
 

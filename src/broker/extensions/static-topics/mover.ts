@@ -36,12 +36,12 @@ export interface QueueMoveDeps {
 
 /** The queue is sealed once no more than this many messages are left to copy, or a page has reached its end. */
 const TAIL_MESSAGES = 256
-/** A call of a sealed queue is given up after this time, and the queue is opened again. */
+/** While the queue is sealed, a call to the target times out after this long, and the source opens the queue again. */
 const SEALED_CALL_MS = 1_000
 const ROWS_WHILE_SEALED = 200
 const PAGE_BYTES = 512 * 1024
 
-/** One attempt, within one term. */
+/** One attempt to move a queue. It ends with the term of this leader. */
 export class QueueMove {
   /** The queue offset that the target needs next. */
   position = 0
@@ -53,7 +53,7 @@ export class QueueMove {
   readonly #knownGroups = new Set<string>()
   /** The target has the deduplication keys that were stored before this time. */
   #keysFromMs = -Infinity
-  /** `QueueCopier.markersFrom` before the copy was opened. */
+  /** `QueueCopier.markersFrom` when this attempt began. If compaction advances it past the copy, the copy has missed deletion markers. */
   readonly #markersFrom: number
   #timeoutMs: number | undefined
 
@@ -163,7 +163,10 @@ export class QueueMove {
     return { pages, ...request }
   }
 
-  /** Sends large numbers of consumer groups and deduplication keys while the queue is still open. Returns whether it did. */
+  /**
+   * If the queue has many consumer groups and deduplication keys, sends them before it is sealed, to shorten the pause. Returns whether it
+   * did.
+   */
   async #copyEarlyState(): Promise<boolean> {
     const { queueHomes, clock } = this.#deps
     const offsets = [...queueHomes.state.offsetRows(this.#move)]
@@ -180,7 +183,10 @@ export class QueueMove {
     return true
   }
 
-  /** The queue keeps its end, so that a consumer's late request does not look like evidence of lost messages. */
+  /**
+   * Empties the queue in this group. It keeps its end offset, because a consumer's late request for a higher offset would be taken as
+   * evidence of lost messages.
+   */
   async #drop(): Promise<void> {
     const { id, generation } = this.#move
     this.#requireState('released')
@@ -204,7 +210,10 @@ export class QueueMove {
     return this.#deps.proposals.commandWithRecords(command, [])
   }
 
-  /** Between two terms of this node, another leader may have opened the queue and stored more messages. */
+  /**
+   * Throws once the term has ended, even if this node leads again: another leader may have reopened the queue and stored more messages in
+   * between.
+   */
   #requireTerm(): void {
     const { leadership } = this.#deps
     if (!leadership.isReady || leadership.term !== this.#term) throw notLeader(`term ${this.#term} has ended`)

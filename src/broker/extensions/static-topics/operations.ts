@@ -23,12 +23,12 @@ import { STATIC_QUEUES_MAX } from './static-topics.ts'
 import { BROKER_GROUPS_MAX } from '../../foundation/cluster/broker-groups.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
 
-/** The rows of consumers' state in one request and one log entry. */
+/** The maximum number of `QueueRow`s in one request, and thus in one log entry. */
 export const ROWS_PER_PAGE = 1_000
 
 const queueId = between(0, STATIC_QUEUES_MAX - 1)
 const ofTopic = shape({ topic: field.name })
-/** `id` is that of the topic, and `generation` that of the queue at its next home. */
+/** `id` is the id of the static topic, and `generation` the one that the queue will have at the target. */
 const move = { topic: field.name, id: isCount, queueId, generation: isCount }
 const Move = shape(move)
 export type Move = Guarded<typeof Move>
@@ -130,7 +130,7 @@ export const staticTopicOperations = defineOperations({
     permissions: onNamed('Get'),
   }),
 
-  /** For `updateTopics` and `deleteTopic`, once they are authorized. */
+  /** These two execute `updateTopics` and `deleteTopic` for a static topic, after the receiving group has authorized the request. */
   changeStaticTopic: operation({
     ...betweenGroups,
     request: shape({ topic: field.name, ...settings }),
@@ -144,7 +144,7 @@ export const staticTopicOperations = defineOperations({
     result: none,
     runsOn: 'cluster',
   }),
-  /** Brings a group's part of a static topic up to date. Returns its ordinary topic of that name, if it has one. */
+  /** Makes a group apply the current definition of a static topic. Returns the group's ordinary topic of that name, if it has one. */
   syncStaticTopic: operation({
     ...betweenGroups,
     request: ofTopic,
@@ -163,8 +163,9 @@ export const staticTopicOperations = defineOperations({
     result: none,
   }),
   /**
-   * Asks how far the copy has come. With `start`, it begins again there. Without a position, there is no copy yet. With
-   * `outlivesLog`, the queue has messages from before the source's log, and the target must be able to keep them.
+   * Returns the position of the target's copy, or none if there is no copy yet. With `start`, the copy is emptied and restarts at that
+   * queue offset. `outlivesLog` means that the queue has messages older than the source's log, so the target must be able to keep such
+   * messages too.
    */
   openQueueCopy: operation({
     ...betweenGroups,

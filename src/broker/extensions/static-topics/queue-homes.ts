@@ -33,19 +33,22 @@ export interface QueueHomesDeps extends QueueStateDeps {
 
 export const QUEUE_HOMES_TABLE = 'queueHomes'
 
-/** `self` is recorded because applying an entry may not read an option. */
+/**
+ * The version of a static topic that this group has applied. `self` is the name of this group, which is stored because applying an entry
+ * must not depend on an option.
+ */
 const Adoption = shape({ id: isCount, version: isCount, self: isString })
 type Adoption = Guarded<typeof Adoption>
 
 const Holding = shape({
-  /** That of the topic. */
+  /** The id of the static topic. */
   id: isCount,
   state: literal('incoming', 'held', 'sealed', 'released', 'gone'),
-  /** Once it is released, that of its next home. */
+  /** The generation of the queue. Once it is released, this is the generation that it has at its next home. */
   generation: isCount,
   /** Once it is released, its next home. */
   peer: maybe(isString),
-  /** While it is incoming: the attempt whose consumers' state is arriving, and how many pages of that have. */
+  /** While it is incoming: the attempt that is sending the consumers' state, and the number of its pages that have arrived. */
   attempt: maybe(isString),
   pages: maybe(isCount),
 })
@@ -55,7 +58,7 @@ const Row = either(Holding, Adoption)
 type Row = Guarded<typeof Row>
 
 export const HERE = 0
-/** Nobody serves the queue for a moment. */
+/** No group serves the queue at the moment, so requests must wait. */
 export const MOVING = 1
 /** A string is the name of another group. */
 export type Place = typeof HERE | typeof MOVING | string
@@ -91,7 +94,7 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
     return row !== undefined && 'state' in row ? row : undefined
   }
 
-  /** An ordinary topic of the same name stays an ordinary topic here until it is adopted. */
+  /** If this group has an ordinary topic of the same name, that one remains in effect until the command `adopt` converts it. */
   isStatic(topic: string): boolean {
     const { staticTopics, topics } = this.#deps
     return this.stored.has(topic) || (staticTopics.live(topic) !== undefined && !topics.has(topic))

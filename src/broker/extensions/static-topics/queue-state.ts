@@ -58,7 +58,7 @@ const OffsetRow = shape({
   isReset: isBoolean,
   settings: maybe(isSubscriptionGroup),
 })
-/** Messages may have been removed after they were copied. */
+/** The floor of the queue. A limit or a purge may have removed messages at the source after they were copied. */
 const RemovedRow = shape({ kind: literal('removed'), owner, queueOffset: isCount })
 const LockRow = shape({ kind: literal('lock'), ...ofGroup, clientId: field.clientId })
 const PopRow = shape({ kind: literal('pop'), ...ofGroup, ...popped, start: isCount, isUncounted: isBoolean })
@@ -98,11 +98,14 @@ export const QueueRow = either(
 export type QueueRow = Guarded<typeof QueueRow>
 
 /**
- * Sessions do not say which topic a send was for, so those of other topics with the same queue id come along, which is harmless. The
- * limit keeps them from prolonging a move. A send that can still be retried is among the latest.
+ * The number of recent sends whose results move with a queue, so that the target recognizes their retries. Only the latest sends can still
+ * be retried, and more would prolong the move. Producer sessions do not record topics, so sends to the same queue id of other topics are
+ * included, which is harmless.
  */
 const SENDS_MAX = 20_000
-/** An attempt that is still on its way comes from a producer that was active seconds ago. */
+/**
+ * The number of recently active producers whose minimum sequence moves with a queue. Only they can have a delayed request still in transit.
+ */
 const MIN_SEQUENCES_MAX = 5_000
 
 export class QueueState {
@@ -128,8 +131,8 @@ export class QueueState {
   }
 
   /**
-   * What a standby needs besides the offsets. Its consumers acquire new locks. Sends are recorded by queue id alone, so they
-   * are needed for only one topic.
+   * The rows that a mirror's standby needs besides the offsets. Locks are omitted, because its consumers acquire new ones. Sends are
+   * recorded by queue id and not by topic, so the caller sets `withSends` for only one topic.
    */
   *carriedRows(queue: Queue, nowMs: number, withSends: boolean): Generator<QueueRow> {
     yield* this.#popRows(queue)
@@ -190,7 +193,7 @@ export class QueueState {
     this.#deps.owners.chargeTo(BROKER_OWNER)
   }
 
-  /** Removes the consumers' rows while an entry is applied. What is known about earlier sends stays true. */
+  /** Removes the consumers' rows while an entry is applied. The rows that recognize retried sends are kept, because they remain valid. */
   forget(queue: Queue): void {
     const { offsets, locks, checkpoints } = this.#deps
     offsets.forgetQueue(queue)

@@ -38,14 +38,15 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
   return {
     async recallStaticMessage({ owner, ...target }) {
       const windowMs = Number(staticTopics.live(target.topic)?.config.attributes[DEDUPLICATION_WINDOW] ?? 0)
-      // The recall is marked even without the message, whose key may be here or on its way.
+      // The recall is recorded even if the message is not here, because its deduplication key may be here or about to arrive with its
+      // queue.
       await deps.timers.recall(target, () => deps.deduplicator.recallReceipt(target, windowMs), owner)
     },
 
     openQueueCopy: (move) =>
       queueCopier.exclusively(move, async () => {
         const { id, generation, start } = move
-        // An activation that has timed out may still be in the log, and a restart after it would empty a live queue.
+        // An `activateQueue` that timed out may still be waiting in the log. Let it apply first, or the restart would empty a live queue.
         await (start === undefined ? deps.leadership.readBarrier() : propose(queueHomeCommands.barrier()))
         if (wasActivated(move)) return { isActive: true }
         const { state = 'gone' } = queueHomes.holding(keyOfQueue(move)) ?? {}
@@ -61,7 +62,7 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
     copyQueueRecords: (move) =>
       queueCopier.exclusively(move, async () => {
         if (incoming(move) === undefined) throw queueMoved(move)
-        // Copies bypass the write path, which would refuse a send now.
+        // Copied records bypass the write path, so its check for a full disk is repeated here.
         if (deps.retention.rejectsSends)
           throw brokerError('BROKER_DISK_FULL', 'the disks of the target are nearly full')
         await queueCopier.append(move, decodeRecords(move.body), move)
@@ -78,7 +79,7 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
     activateQueue: (request) =>
       queueCopier.exclusively(request, async () => {
         if (wasActivated(request)) return
-        // After a restart or a page that has timed out, the row is not yet what the activation will find.
+        // A restart or a page that timed out may still be waiting in the log. Let it apply first, so that the checks see the final row.
         await propose(queueHomeCommands.barrier())
         if (wasActivated(request)) return
         requireDelivered(request, request.pages)
@@ -86,7 +87,7 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
       }),
   }
 
-  /** Whether this or a later generation has begun. Throws unless both groups mean the same topic. */
+  /** Whether the queue has already been activated for this move or a later one. Throws unless this group has the topic with the same id. */
   function wasActivated(move: Move): boolean {
     const { topic, id, generation } = move
     if (queueHomes.adoption(topic)?.id !== id) throw busy(`this group does not have the static topic ${topic} yet`)

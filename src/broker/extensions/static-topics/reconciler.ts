@@ -49,13 +49,14 @@ type Step = () => Promise<unknown>
 
 const STEPS_MAX = 64
 const KEYS_PER_TURN = 500
-/** Each has one page in flight. A group that is down therefore delays only the moves to itself. */
+/** Each move has one page in flight. The limit is per target, so that a group that is down delays only the moves to itself. */
 const MOVES_PER_TARGET = 2
 const RETRY_MS = 500
 
 /**
- * Where a queue continues after it has lost its messages. A consumer that is ahead of the queue would be sent to its end, past new
- * messages, so this is beyond every offset that the queue can have reached. It has at most 15 digits until 2055, as gRPC receipts require.
+ * The queue offset at which a queue continues after it has lost its messages. It must exceed every offset that the queue can have reached,
+ * because a consumer that is ahead of a queue is reset to its end and would skip new messages. It has at most 15 digits until 2055, as gRPC
+ * receipts require.
  */
 const startAfterLoss = (nowMs: number): number => Math.max(1, Math.floor(nowMs / 1_000) - 1.7e9) * 1e6
 
@@ -118,7 +119,7 @@ export class Reconciler implements Lifecycle {
     const { queueHomes, polls } = this.#deps
     const queue = restartedQueue(command) ?? { topic: String(command.args[0]), queueId: Number(command.args[1]) }
     const { state } = queueHomes.holding(keyOfQueue(queue)) ?? {}
-    // Held requests for a queue that has left return at once, and are passed on when they are repeated.
+    // Wake the long polls of a queue that has left. Their clients repeat them, and the new requests are passed on to its home.
     if (state === 'held' || state === 'gone') polls.wakeAll(queue.topic, state === 'held')
     if (state === 'held' && this.#term !== 0) this.#restoreResets(queue)
     if (state === 'held') this.#changed([keyOfQueue(queue)])
@@ -157,7 +158,7 @@ export class Reconciler implements Lifecycle {
   #run(): void {
     let left = KEYS_PER_TURN
     for (const target of Array.from(this.#waiting.targets())) {
-      // A queue whose move was cancelled while it waited takes no turn.
+      // A queue whose move was cancelled while it waited starts no step, so the loop continues with the next one.
       while (this.#hasRoomFor(target) && left > 0) {
         const key = this.#waiting.take(target)
         if (key === undefined) break
@@ -166,7 +167,7 @@ export class Reconciler implements Lifecycle {
       }
     }
     for (const key of this.#due) {
-      // A step that ends marks its key, which runs this again.
+      // When a running step ends, it marks its key as due, which resumes this loop.
       if (this.#running.size >= STEPS_MAX) return
       if (left-- <= 0) break
       this.#due.delete(key)
@@ -220,7 +221,7 @@ export class Reconciler implements Lifecycle {
   #topicStep(topic: string): Step | undefined {
     const { staticTopics, queueHomes, topics, store, identity, deleteHere } = this.#deps
     const [defined, adoption] = [staticTopics.get(topic), queueHomes.adoption(topic)]
-    // Without a definition nothing is deleted: the metadata may have been taken over by a group that had not seen it yet.
+    // A missing definition does not delete the topic, because a group with outdated metadata may have taken over as the metadata group.
     if (defined === undefined || defined.id < (adoption?.id ?? 0) || this.#failed.has(topic)) return undefined
     if (adoption !== undefined && (defined.isDeleted || defined.id > adoption.id)) return () => deleteHere(topic)
     if (defined.isDeleted) return undefined
@@ -260,7 +261,8 @@ export class Reconciler implements Lifecycle {
     const { state = isHome && listed.generation === 0 ? 'held' : 'gone', generation = 0, peer = '' } = holding ?? {}
     const set = (changed: Omit<Holding, 'id'>) => () => this.#propose(queueHomeCommands.set(queue, { id, ...changed }))
 
-    // A queue is sealed without a running move after a failure or a change of leader. It is opened without waiting for a retry.
+    // The queue is sealed but no move is running, so the move has failed or the leader has changed. Reopen it at once, without the retry
+    // delay.
     if (state === 'sealed') return set({ state: 'held', generation })
     if (this.#failed.has(key)) return undefined
     const isOutdated = generation < listed.generation || (generation === listed.generation && state !== 'held')
@@ -298,7 +300,10 @@ export class Reconciler implements Lifecycle {
     }
   }
 
-  /** The cluster has made this group the home of a queue whose previous home was removed, or this group has lost its rows. */
+  /**
+   * Starts serving a queue that the cluster-wide table assigns to this group without a completed move. Either its previous home was
+   * removed, or this group has lost its rows. The queue starts empty unless this group has a copy.
+   */
   async #takeOver(queue: Queue, { id, generation }: StaticQueue, holding: Holding | undefined): Promise<void> {
     const { queueCopier, clock, log } = this.#deps
     const held = { id, state: 'held', generation } as const
@@ -313,7 +318,7 @@ export class Reconciler implements Lifecycle {
     )
   }
 
-  /** Empties a copy, or a queue that the cluster knows to live elsewhere. */
+  /** Empties the local queue, or an unfinished copy of it, because the cluster-wide table has a later generation in another group. */
   #abandon(queue: Queue, { id, generation, home }: StaticQueue, holding: Holding | undefined): Promise<void> {
     const { queueCopier, store } = this.#deps
     const end = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
@@ -322,7 +327,10 @@ export class Reconciler implements Lifecycle {
     )
   }
 
-  /** An earlier step that timed out may still be in the log, and may open the queue. */
+  /**
+   * Empties the queue unless its row has changed. The barrier first applies any earlier step that timed out, which may still open the
+   * queue.
+   */
   async #restart(queue: Queue, expected: Holding | undefined, start: number, holding: Holding): Promise<void> {
     const { queueHomes } = this.#deps
     await this.#propose(queueHomeCommands.barrier())

@@ -79,16 +79,16 @@ export interface QueueRouterDeps {
 }
 
 interface RouteOptions<Request, Result> {
-  /** Whether a result stands although the queue has closed meanwhile. Otherwise the request is repeated at the next home. */
+  /** Whether a result is valid even if the queue was closed while the request ran. Otherwise the request is repeated at the next home. */
   readonly isFinal?: (result: Result) => boolean
-  /** The request that another group needs. */
+  /** Adapts the request before it is passed on to another group. */
   readonly forOthers?: (request: Request) => Request
 }
 
 /** Below the 3 s timeout of stock clients, so that they learn that a send was not stored. */
 const HOLD_MS = 2_500
 const HELD_MAX = { count: 65_536, bytes: 128 * 1024 * 1024 }
-/** These share one connection to each group with the other clients, and with the work of this group itself. */
+/** Bounds the requests that are being passed on, because all clients and this group's own calls share one connection to each group. */
 const PASSED_ON_MAX = { count: 16_384, bytes: 64 * 1024 * 1024 }
 /** `Retrier` holds a call that fails with this code. */
 const WAIT = notLeader('the queue is moving')
@@ -132,9 +132,10 @@ export class QueueRouter implements Lifecycle {
     const { topic, queueId } = queue
     const { runsOn, isOrdered, storesMessages } = operation
     const generation = (): number => queueHomes.holding(keyOfQueue(queue))?.generation ?? 0
-    // A request can outlast this node's leadership. Its command would then go to the next leader, where the queue may have left.
+    // A waiting request can outlast this node's leadership. It must not run then, because its command would be forwarded to the next
+    // leader, which may already have moved the queue.
     const isDeposed = (): boolean => dispositionOf(operation, leadership) === 'forward'
-    // Every outcome of the operation, errors included, is a result for the retrier, which is only to wait for moves.
+    // The retrier must wait only for moves. Errors of the operation are therefore wrapped as results, which it does not retry.
     const done: Callback<CallOutcome<Result>> = (...[error, outcome]) => {
       if (outcome !== undefined) callback(...outcome)
       else callback(error === WAIT || errorCode(error) === 'BROKER_NOT_LEADER' ? queueMoved(queue) : toError(error))
@@ -147,7 +148,7 @@ export class QueueRouter implements Lifecycle {
       if (place === MOVING) return settle(WAIT)
       if (place === HERE)
         return invoke(next, current, attempt, (...outcome) => {
-          // What was applied after the seal may be missing from the state that the next home got.
+          // If the queue was sealed while the request ran, its effect may be missing from the state that was copied to the next home.
           const hasLeft =
             queueHomes.closesQueue(topic, queueId) ||
             generation() !== before ||
@@ -166,7 +167,7 @@ export class QueueRouter implements Lifecycle {
         release()
         const code = errorCode(outcome[0])
         if (code === 'BROKER_QUEUE_MOVED') return settle(WAIT)
-        // The caller would take that code for a statement about this group.
+        // `BROKER_NOT_LEADER` is replaced, because the caller would conclude that this node, rather than the home, has lost its leadership.
         if (code !== 'BROKER_NOT_LEADER') return settle(undefined, outcome)
         settle(undefined, [busy(`${place}, the home of queue ${queueId} of topic ${topic}, has no reachable leader`)])
       })
@@ -278,7 +279,7 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
       )
     })
 
-  /** The client may not have sent its heartbeat to the home yet. */
+  /** Adds the consumer's filter to a pull that is passed on, because the home may not have received that consumer's heartbeat yet. */
   function withSubscription(request: PullRequest): PullRequest {
     const { group, topic, filter } = request
     const known = filter === undefined ? deps.clients.subscription(group, topic)?.data : undefined
@@ -288,7 +289,7 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
     return { ...request, filter: { type: known.expressionType, expression } }
   }
 
-  /** The parts of a request as sends of their own, with the ids that they have in it. */
+  /** Executes each part of a `sendMany` as a separate send, with the send id that the part has within the request. */
   async function sendEach(request: RequestOf<typeof produceOperations.sendMany>, context: RequestContext) {
     const { defaultTopic, defaultTopicQueueNums } = request
     const id = request.sendId === undefined ? undefined : parseSendId(request.sendId)
@@ -305,7 +306,8 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
             ...send,
           })
           isIdempotent &&= result.isIdempotent === true
-          // The response cannot name another group's log, and an offset in it would be that of another message here.
+          // The response has one message id prefix, that of this group. An offset in another group's log would identify the wrong message
+          // here.
           const offsetOf = (messageId: string): number =>
             messageId.startsWith(messageIdPrefix) ? decodeOffsetMessageId(messageId).offset : IN_OTHER_LOG
           const offsets = result.messageId.split(',').map(offsetOf)
@@ -381,8 +383,9 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
       }))
       return Promise.all(parts).then(() => undefined)
     }),
-    // A timer message stays where it was stored, but its deduplication key moves with its queue. The handle that the sender of a
-    // duplicate gets therefore names the wrong group, and that group must learn of the recall before the message is sent again.
+    // A recall is applied in every group. A timer message stays in the group that stored it, but its deduplication key moves with its
+    // queue, so the two can be in different groups. The group with the key must know of the recall, or it would drop the message as a
+    // duplicate when it is sent again.
     intercept(produceOperations.recall, (next) => (request, context, done) => {
       if (!isStatic(request)) return next(request, context, done)
       return promised<ResultOf<typeof produceOperations.recall>>((settle) =>
@@ -405,7 +408,7 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
         return result
       })
     }),
-    // The moves of a drain end with it. Those that are past their point of no return still finish.
+    // Cancelling a drain also cancels the moves of the group's queues. A queue that has already been released still completes its move.
     intercept(drainOperations.undrainBrokerGroup, (next) => async (request, context) => {
       const { brokerName } = request
       const wasDraining = deps.brokerGroups.namesIn('draining').includes(brokerName)
@@ -436,7 +439,7 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
       if (moving >= 0) throw busy(`queue ${moving} of topic ${topic} is moving; reset the offsets when it has arrived`)
       return next(request, context, done)
     }),
-    // A log keeps the records of a queue that has left, and has them twice after its return.
+    // The log still has the records of a queue that has left this group, and has them twice if it has returned. Both are filtered out.
     intercept(adminOperations.queryMessages, (next) => async (request, context) => {
       const found = await promised<ResultOf<typeof adminOperations.queryMessages>>((done) =>
         invoke(next, request, context, done),

@@ -36,19 +36,19 @@ export const STATIC_QUEUES_MAX = 4_096
 export const TARGETS_PER_ENTRY = 2_000
 
 export const StaticTopic = shape({
-  /** Greater for each topic of the same name. */
+  /** Distinguishes topics that have had the same name. A later one has a greater id. */
   id: isCount,
   version: isCount,
-  /** What every group has in its table of topics. Both queue counts are the number of logical queues. */
+  /** The entry that every group has in its table of topics. Both queue counts are the number of queues in the whole cluster. */
   config: isTopicConfig,
-  /** The group in which it was an ordinary topic, whose messages it keeps. */
+  /** If it was converted from an ordinary topic: the group that had that topic. Its messages are kept. */
   convertedIn: maybe(isString),
   isDeleted: isBoolean,
 })
 export type StaticTopic = Guarded<typeof StaticTopic>
 
 const StaticQueue = shape({
-  /** That of its topic. */
+  /** The id of its topic. */
   id: isCount,
   home: isString,
   /** Increases whenever the queue gets another home. */

@@ -1,7 +1,10 @@
-/** Queues that wait to be moved, by target. Their owners take turns, so that one with many queues does not delay the others. */
+/**
+ * The queues that wait to be moved, by target group. They are taken round-robin by owner (user), so that an owner with many queues does not
+ * delay the others.
+ */
 
 export class MoveTurns {
-  /** By target and then by owner, in the order of their turns. No collection is empty. */
+  /** By target and then by owner, with the next owner first. No collection is empty. */
   readonly #waiting = new Map<string, Map<string, Set<string>>>()
 
   add(target: string, owner: string, key: string): void {
