@@ -18,7 +18,7 @@ const TABLE = 'brokerGroups'
 export const BROKER_GROUPS_MAX = 1_024
 const exemption = { exempt: `only nodes add rows, and at most ${BROKER_GROUPS_MAX}` }
 
-/** A group has a `generation` once it has the metadata. */
+/** `generation` is absent while the group is joining, and has no copy of the metadata yet. */
 export const GroupRegistration = shape({ name: field.name, generation: maybe(isCount), ...GroupAddresses.fields })
 export type GroupRegistration = Guarded<typeof GroupRegistration>
 

@@ -1,6 +1,6 @@
 /**
- * Which cluster-wide rows the recent log entries have changed, so that a change costs only its own rows to copy. It is kept in
- * memory: a group whose position it does not cover compares all rows instead.
+ * Remembers which cluster-wide rows each recent log entry has changed, so that another group can copy just those. It is kept only in
+ * memory. A group that is further behind than the journal reaches compares all rows instead.
  */
 import { PAGE_ROWS, type SharedTables } from './shared-tables.ts'
 import type { Position, SharedRow } from './shapes.ts'
@@ -12,11 +12,11 @@ interface Step {
 
 export interface ChangePage {
   readonly rows: readonly SharedRow[]
-  /** Where the rows bring the reader. Absent if they are only a part of one entry's changes. */
+  /** The position that the reader has after it applies the rows. Absent if they are only a part of one entry's changes. */
   readonly reached?: Position | undefined
 }
 
-/** In rows. A step costs as much memory as `STEP_ROWS` more. */
+/** The maximum size of the journal, in rows. Each step counts as `STEP_ROWS` additional rows. */
 const SIZE_MAX = 65_536
 const STEP_ROWS = 4
 
@@ -47,14 +47,14 @@ export class ChangeJournal {
   }
 
   /**
-   * The current values of rows that have changed since `stamp`; undefined if those are not known. `after` is the last id of a page
-   * that reached no position.
+   * The current values of the rows that have changed since the position `stamp`. Undefined if the journal does not reach back that far. If
+   * the previous page ended within one entry's changes, `after` is its last id.
    */
   pageSince(stamp: string, after: string, tables: SharedTables): ChangePage | undefined {
     const first = this.#steps.get(stamp)
     if (first === undefined) return undefined
     const ids = new Set([...first.ids].filter((id) => id > after).sort())
-    /** The positions that the first `count` ids reach. */
+    /** Each candidate end of the page: a reader that applies the first `count` rows is at `position`. */
     const reachable = [{ count: ids.size, position: first.to }]
     for (let step = this.#steps.get(first.to.stamp); step !== undefined; step = this.#steps.get(step.to.stamp)) {
       if (after !== '' || ids.size + step.ids.size > PAGE_ROWS) break

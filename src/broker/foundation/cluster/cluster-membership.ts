@@ -50,10 +50,12 @@ export class ClusterMembership {
   readonly #deps: ClusterMembershipDeps
   readonly #name: string
   readonly #addresses: () => Promise<GroupAddresses>
-  /** A position that another group was at, ahead of this one while it was the metadata group. */
+  /** A position that another group has reported, and that was ahead of this group's although this one was the metadata group. */
   #supersededBy: Position | undefined
   #sourceHeardMs = -Infinity
-  /** When the listing of the name servers can be trusted. Undefined until one of them has failed to respond. */
+  /**
+   * The monotonic time from which the name servers can be assumed to list every running group. Undefined while all of them have responded.
+   */
   #listingSettledMs: number | undefined
 
   constructor(deps: ClusterMembershipDeps) {
@@ -96,13 +98,16 @@ export class ClusterMembership {
     return this.#deps.replica.clusterId ?? ''
   }
 
-  /** Whether another group has taken over by force, or has changes that this one had lost at `position`. */
+  /** Whether another group is ahead of `position`, because it has taken over by force or has changes that this group has lost. */
   isSuperseded(position: Position): boolean {
     const newer = this.#supersededBy
     return newer?.clusterId === position.clusterId && comparePositions(newer, position) > 0
   }
 
-  /** Brings this group up to date. With `asksAll`, a metadata group that responds is not taken at its word. */
+  /**
+   * Brings this group's metadata up to date. Normally only the metadata group is asked; with `asksAll`, every group is, in case one is
+   * newer.
+   */
   async refresh(asksAll: boolean): Promise<void> {
     const { clusterState } = this.#deps
     if (clusterState.generation === undefined) await this.#bootstrap()
@@ -131,7 +136,10 @@ export class ClusterMembership {
     await this.#catchUp(await this.contacts.survey([position.metadataGroup]))
   }
 
-  /** In the metadata group: looks for groups that have founded a cluster of the same name. */
+  /**
+   * In the metadata group: looks for groups that have founded a separate cluster with the same name. Joins theirs if this cluster has never
+   * changed, and otherwise records the conflict.
+   */
   async checkStrangers(): Promise<void> {
     const { clusterState, otherGroups, listGroups, proposals, log } = this.#deps
     const { names, responded } = await listGroups()
@@ -158,9 +166,11 @@ export class ClusterMembership {
       )
   }
 
-  /** Replaces this group's metadata, if it is still at `stamp`, with that of the cluster of `holder`. */
+  /**
+   * Joins the cluster of the given group, and replaces this group's metadata with a copy of theirs. Fails unless it is still at `stamp`.
+   */
   async join({ name, position }: Holder, stamp: string): Promise<void> {
-    // A metadata group that has lost its data has nobody to register with.
+    // This group was the metadata group and has lost its data, so there is no other group to register with.
     if (position.metadataGroup === this.#name) return this.copier.join(name, position, stamp)
     await this.#registerAt(position, await this.#addresses(), undefined)
     const [source] = holdersIn(await this.contacts.survey([position.metadataGroup]))
@@ -190,7 +200,7 @@ export class ClusterMembership {
     return position !== undefined && position.clusterId !== this.#deps.clusterState.position?.clusterId
   }
 
-  /** Completes a sentence about a group that has not served a request. */
+  /** Why a group has not served a request, as a phrase that follows its name in an error message. */
   silenceOf(name: string): string {
     const refusal = this.#deps.otherGroups.refusalOf(name)
     if (refusal !== undefined) return `refuses this node (${refusal})`
@@ -216,7 +226,10 @@ export class ClusterMembership {
     if (newest !== undefined) await this.copier.catchUp(newest.name, newest.status)
   }
 
-  /** A metadata group that was restored or has lost its data must not undo the changes that the other groups have cached. */
+  /**
+   * Resumes as the metadata group after a restore or a loss of data. Every other group must have responded first, because it may have a
+   * copy of changes that this group has lost.
+   */
   async #resume(statuses: Statuses): Promise<void> {
     const { position } = this.#deps.clusterState
     if (position === undefined || this.isSuperseded(position)) throw unavailable('the metadata group is changing')

@@ -60,7 +60,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
     this.#groups = groups
   }
 
-  /** Undefined until this group has founded or found a cluster. */
+  /** Undefined until this group has founded a cluster or begun to join one. */
   get position(): Position | undefined {
     return this.#state?.position
   }

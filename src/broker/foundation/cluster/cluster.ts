@@ -30,7 +30,10 @@ export type RowListener = (keys: readonly string[] | undefined) => void
 const ROUND_MS = 2_000
 /** While this group waits to join. */
 const JOIN_ROUND_MS = 200
-/** Addresses and separately founded clusters are checked in each of a leader's first rounds, and then in every this many. */
+/**
+ * A new leader checks its group's addresses and looks for separately founded clusters in each of its first `SLOW_ROUNDS` rounds, and after
+ * that once in every `SLOW_ROUNDS`.
+ */
 const SLOW_ROUNDS = 5
 /** Leaves time for the response to reach the caller. */
 const RESPONSE_MARGIN_MS = 300
@@ -51,7 +54,7 @@ export class Cluster implements Lifecycle {
   #isInRound = false
   /** Pending until this leader has tried to reach the other groups. */
   #firstContact: Deferred<void> | undefined
-  /** The group has been down, and has not checked yet what it has missed. */
+  /** True from startup until this node knows that its group has checked for changes that it missed while it was down. */
   #isReturning = true
   #failure: string | undefined
   #published = ''
@@ -90,7 +93,7 @@ export class Cluster implements Lifecycle {
     return (ownState === 'active' || ownState === 'draining') && !(this.#isReturning && this.#hasOthers)
   }
 
-  /** Why this group is not a member that takes traffic. */
+  /** Why this group takes no traffic: it has not joined a cluster, or was removed. Undefined for a member. */
   get absence(): string | undefined {
     const { brokerName } = this.#deps.identity
     if (this.ownState === 'removed')
@@ -100,7 +103,7 @@ export class Cluster implements Lifecycle {
     return undefined
   }
 
-  /** `absence`, or why the metadata group accepts no changes if it is this one. */
+  /** Like `absence`, but also explains why this group accepts no cluster-wide changes although it is the metadata group. */
   get problem(): string | undefined {
     const isSuspended = this.metadataGroup === this.#deps.identity.brokerName && !this.isMetadataGroup
     return this.absence ?? (isSuspended ? (this.#failure ?? 'the metadata group is catching up') : undefined)
@@ -115,7 +118,9 @@ export class Cluster implements Lifecycle {
     this.#watchers.set(table, [...(this.#watchers.get(table) ?? []), listener])
   }
 
-  /** Has a group that joins or returns await `prepare`, with the latest rows, before it takes traffic. */
+  /**
+   * Registers `prepare`, which runs when this group joins or restarts: after it has copied the latest rows, and before it takes traffic.
+   */
   beforeServing(prepare: () => Promise<void>): void {
     this.#preparations.push(prepare)
   }
@@ -210,7 +215,8 @@ export class Cluster implements Lifecycle {
   roleChanged(): void {
     const { leadership, clock } = this.#deps
     const { role, leader } = leadership.view
-    // A failover must not wait for other groups. The previous leader has kept this group up to date.
+    // A node that follows a leader can rely on that leader to keep the group up to date. If it is elected later, it serves clients without
+    // waiting for other groups.
     if (role === 'follower' && leader !== null && this.#isReturning) {
       this.#isReturning = false
       this.#publish()
@@ -252,8 +258,9 @@ export class Cluster implements Lifecycle {
     request: Request,
   ): Promise<Result> {
     const { otherGroups, leadership, identity, clock } = this.#deps
-    // If this leader is deposed, a follower may repeat the request through its successor, and this copy could then undo a later change.
-    // The barrier covers the time until it is sent, and the term its time in transit. A group's own requests are not repeated that way.
+    // If this leader is deposed, a follower may repeat the request through the next leader, and this attempt could arrive late and undo a
+    // later change. The read barrier prevents that until it is sent, and the term in `sender` while it is in transit (`SenderTerms`).
+    // Internal requests are not repeated that way.
     const sender =
       operation.isInternal === true ? undefined : { brokerName: identity.brokerName, term: leadership.term }
     await leadership.readBarrier()
@@ -266,7 +273,7 @@ export class Cluster implements Lifecycle {
       )
     if (this.membership.hasLeft(metadataGroup))
       throw unavailable(`the metadata group ${metadataGroup} ${this.membership.silenceOf(metadataGroup)}`)
-    // A request to a leader that hangs would have an unknown outcome.
+    // Probe a group that was unreachable before sending the request, because a timeout of the request itself would have an unknown outcome.
     if (contacts.isUnreachable(metadataGroup) && (await contacts.survey([metadataGroup])).size === 0) throw noLeader()
     try {
       return await callAsync(
@@ -321,7 +328,7 @@ export class Cluster implements Lifecycle {
   #failed(error: unknown): void {
     if (errorCode(error) === 'RMQ_ASSERTION') return this.#deps.fatal(toError(error))
     const reason = errorMessage(error)
-    // Groups that start together wait for each other as a matter of course.
+    // It is normal for groups that start together to wait for each other, so the first failures are not warnings.
     const level = this.ownState === undefined && this.#rounds <= SLOW_ROUNDS ? 'debug' : 'warn'
     if (reason !== this.#failure || (this.ownState === undefined && this.#rounds === SLOW_ROUNDS + 1))
       this.#deps.log[level]({ reason }, 'cannot update the cluster-wide metadata')

@@ -60,9 +60,9 @@ export class GroupContacts {
     return new Map(others.flatMap((name, at) => (statuses[at] === undefined ? [] : [[name, statuses[at]] as const])))
   }
 
-  /** Has a group copy this one's changes, unless it is known to be unreachable. Concurrent calls share exchanges. */
+  /** Asks a group to copy this group's changes, unless it is known to be unreachable. Concurrent calls share one request. */
   async notify(name: string, hasThem: () => boolean): Promise<void> {
-    // The exchange in flight may have started before the change.
+    // A second attempt is needed if the shared request had started before the change.
     for (let attempt = 0; attempt < 2 && !hasThem() && !this.isUnreachable(name); attempt++) {
       let exchange = this.#notifying.get(name)
       exchange ??= this.#exchange(name, true, NOTIFY_TIMEOUT_MS).finally(() => this.#notifying.delete(name))

@@ -46,13 +46,13 @@ export async function mergeInto(
   const differing = await send(true, new Set())
   const result = { differing: differing.slice(0, REPORTED_MAX), differingCount: differing.length }
   if (differing.length > 0 && force !== true) return { isMerged: false, ...result }
-  // The ACL of a user who gives way must not pass to the other user of that name.
+  // If both clusters have a user of the same name, the other cluster's user is kept, and must not inherit the ACL of this cluster's.
   await send(false, new Set(differing.map((id) => id.replace(/^users\//, 'acls/'))))
   await membership.join(holder, position.stamp)
   return { isMerged: true, ...result }
 }
 
-/** The other half, in the metadata group. */
+/** The receiving side of a merge, in the metadata group of the cluster that is being joined. */
 export async function importRows(
   { clusterState: { shared }, proposals }: ClusterMembershipDeps,
   { body, isDryRun }: RequestOf<typeof clusterOperations.importMetadataRows>,

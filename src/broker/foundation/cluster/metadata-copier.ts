@@ -18,7 +18,7 @@ export interface MetadataCopierDeps {
   readonly log: Log
 }
 
-/** Positive if `a` supersedes `b`. Of two groups that were forced to take over at once, the first by name prevails. */
+/** Positive if `a` supersedes `b`. If two groups have taken over by force with the same epoch, the one whose name sorts first wins. */
 export function compareEpochs(a: Position, b: Position): number {
   return a.epoch - b.epoch || Number(a.metadataGroup < b.metadataGroup) - Number(a.metadataGroup > b.metadataGroup)
 }
@@ -49,12 +49,12 @@ export class MetadataCopier {
     if (own.version === 0 || status.isRemoved) return false
     const order = compareEpochs(position, own)
     if (order !== 0) return order > 0
-    // This includes a metadata group that has lost entries in an async mode: it gets them back from a cache.
+    // This also applies to a metadata group that has lost entries in an asynchronous mode. It gets them back from another group's copy.
     if (position.version > own.version || own.stamp === '') return true
     return isSource && position.version === own.version && position.stamp !== own.stamp
   }
 
-  /** Copies what `from`, whose status was `status`, has ahead of this group. */
+  /** Copies the changes that the group `from` has and this group lacks. `status` is the last status of that group. */
   catchUp(from: string, status: GroupStatus): Promise<void> {
     return this.#turns.run(async () => {
       if (this.isBehind(status)) await this.#copyChanges(from)

@@ -76,7 +76,7 @@ export const clusterOperations = defineOperations({
   /** `moveMetadata` for other features. */
   handOverMetadata: operation({ request: target, result: none, ...betweenGroups, runsOn: 'cluster' }),
 
-  /** The receiver copies what the sender has ahead of it, and with `waits` responds only afterwards. */
+  /** Exchanges `GroupStatus`. If the sender is ahead, the receiver copies its changes, and with `waits` responds only after that. */
   exchangeMetadataStatus: operation({
     request: shape({ from: field.name, status: GroupStatus, waits: isBoolean }),
     result: GroupStatus,

@@ -7,8 +7,9 @@ const SENDER_TERM_MS = 60_000
 const SENDERS_MAX = 4_096
 
 /**
- * A follower repeats a request at the successor of a leader that does not respond. If that leader's copy reaches another group later,
- * it could undo what the client has done since, such as committing a higher offset or changing a quota again.
+ * Rejects requests that a deposed leader of another group has passed on. If a leader does not respond, its follower repeats the request
+ * through the next leader. The first attempt may still arrive later, and would undo what the client has done since, such as committing a
+ * higher offset.
  */
 export class SenderTerms {
   readonly #clock: Pick<Clock, 'monotonicMs'>

@@ -20,12 +20,12 @@ export const Position = shape({
 export type Position = Guarded<typeof Position>
 
 export const GroupStatus = shape({
-  /** Absent until the group has founded or found a cluster. */
+  /** Absent until the group has founded a cluster or begun to join one. */
   position: maybe(Position),
   logId: field.shortText,
-  /** The group accepts cluster-wide changes. */
+  /** The group is the metadata group, and accepts cluster-wide changes. */
   isSource: isBoolean,
-  /** It has recently heard from a group that does. */
+  /** It has recently heard from such a group. */
   hasSource: isBoolean,
   /** It is alone in a cluster that was never changed, so it loses nothing by joining another. */
   isPristine: isBoolean,

@@ -84,7 +84,7 @@ export class SharedTables {
     const [table, key] = splitId(id)
     const rows = this.#rowsOf(table)
     this.#owners.chargeTo(owner)
-    // A row keeps its owner unless it grows, so it is deleted first.
+    // Writing a row changes its owner only if the row grows. To change the owner in any case, the row is deleted first.
     if (value !== undefined && this.read(id).owner !== owner) rows.write(key, undefined)
     rows.write(key, value)
   }
