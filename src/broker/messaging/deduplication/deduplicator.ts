@@ -30,7 +30,7 @@ export interface CandidateSend extends Pick<StoredSend, 'queueId' | 'timerMs'> {
   readonly draft: MessagesDraft
   /** The topic that it was sent to. The draft of a delayed or transactional message names a system topic. */
   readonly topic?: { readonly topicName: string } | undefined
-  /** Its position in the request, which is added to the sequence of the send id. */
+  /** Its position among the sends of the request. Its sequence is that of the request's send id plus this number. */
   readonly part: number
   /** Present if its topic has a deduplication window. */
   readonly window: SendWindow | undefined
@@ -52,7 +52,10 @@ export interface SendOutcome extends StoredSend {
   readonly messages?: readonly Pick<SendOutcome, 'queueOffset' | 'uniqueKey'>[]
 }
 
-/** An unresolved proposal. Its waiters are called when it is applied or can no longer commit in this term. */
+/**
+ * The send ids and deduplication keys of a proposal that is still in flight. A request with one of them waits until the proposal is applied
+ * or can no longer commit in this term.
+ */
 export class Claim {
   waiters: Set<() => void> | undefined = undefined
   readonly runs: readonly ReceiptRun[]
@@ -143,9 +146,9 @@ export class Deduplicator {
   }
 
   /**
-   * The receipt for the entry that recalls a timer message, after which the same message is new again. Undefined if its
-   * topic has no window. Must be proposed in the same turn. With `windowMs`, the recall also applies to a key that has yet to arrive
-   * from another group.
+   * The receipt for the entry that recalls a timer message. It invalidates the message's deduplication key, so that the message can be sent
+   * again. Undefined if the topic has no window. Must be proposed in the same turn. With `windowMs`, the recall also applies to a key that
+   * has yet to arrive from another group.
    */
   recallReceipt({ topic, dueMs, uniqueKey }: RecalledMessage, windowMs = 0): SendReceipt | undefined {
     if (windowMs === 0 && !this.#deps.table.windows.has(topic)) return undefined

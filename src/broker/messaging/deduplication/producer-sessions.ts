@@ -1,7 +1,7 @@
 /**
- * The results of the sends that each producer may still retry (client sessions, Raft thesis §6.3). Producers report the
- * first sequence that is still pending, so a session normally holds only what is in flight. Nothing depends on a clock:
- * at the limits, the least recently active producers of the owners that hold the most give way.
+ * The results of the sends that each producer may still retry (client sessions, Raft thesis §6.3). Producers report the first sequence that
+ * is still pending, so a session normally holds only what is in flight. Nothing depends on a clock: at the limits, the least recently
+ * active producers of the users that hold the most memory are evicted.
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isNumber, shape } from '../../../lib/guards.ts'
@@ -34,7 +34,7 @@ const SessionRow = shape({ usedAt: isNumber, floor: isNumber, runs: arrayOf(Run)
 interface Session {
   /** Orders the sessions by their last send. */
   usedAt: number
-  /** The minimum sequence, under its name in snapshots. Sends below it are forgotten. */
+  /** The minimum sequence: sends below it are forgotten. The name of the field is part of the snapshot format. */
   floor: number
   /** `sizeOf(runs)`. */
   size: number
@@ -127,7 +127,10 @@ export class ProducerSessions {
     return sessions.filter(({ floor }) => floor > 0).slice(-max)
   }
 
-  /** Takes over the minimum sequence of another group, so that a late attempt of a send that it has forgotten is not stored here either. */
+  /**
+   * Adopts the minimum sequence that the producer has in another group. A delayed copy of a send that that group has forgotten then fails
+   * here too, instead of being stored a second time.
+   */
   raiseMinSequence(producerId: string, minSequence: number): void {
     if (minSequence <= (this.rows.get(producerId)?.floor ?? 0)) return
     this.#forget(this.#use(producerId), minSequence)

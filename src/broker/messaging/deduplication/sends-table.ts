@@ -25,8 +25,8 @@ export type ReceiptRun = readonly [
 ]
 
 /**
- * The `record` of a key that marks a recall (`recallDigest`). The mark has the offset of its entry, and outlives the key
- * of the recalled message because a window forgets in order.
+ * The `record` of a key that marks a recall (`recallDigest`). The mark has the offset of its log entry. A window drops its keys in order,
+ * so the mark is kept at least as long as the key of the recalled message.
  */
 export const NO_RECORD = -1
 
@@ -108,7 +108,7 @@ export class SendsTable implements ReplicatedTable {
         this.sessions.add({ producerId, sequence, firstPending }, sends.length / 3, results)
       }
       for (const [record, topic, windowMs, digest, queueId, timerMs, uniqueKey] of keys) {
-        // The record of a delayed message is not in its topic, so it can follow the topic's deletion.
+        // A delayed message is stored in a system topic, so its entry can be applied after its destination topic has been deleted.
         if (!this.#hasTopic(topic)) continue
         const { offset, queueOffset } =
           record === NO_RECORD ? { offset: frameOffset(frame, 0), queueOffset: 0 } : placed.seek(first + record)

@@ -98,7 +98,7 @@ export class TopicWindows {
       const [largest, ...rest] = this.#ranked(ownerOf)
       const { windows, size } = present(largest, 'an owner of entries')
       const end = Math.max(targetEntries, this.#size - Math.max(CHUNK_ENTRIES, size - (rest[0]?.size ?? 0)))
-      // Each topic that is nearly as large as the largest gives up one chunk.
+      // Each topic that has at least half as many entries as the largest drops its oldest chunk.
       const smallest = (windows[0]?.byDigest.size ?? 0) / 2
       for (const window of windows) if (this.#size > end && window.byDigest.size >= smallest) this.#dropOldest(window)
     }
