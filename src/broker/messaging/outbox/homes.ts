@@ -29,9 +29,9 @@ export class MessageHomes {
   }
 
   /**
-   * The record to store for `message`: the message itself, or an envelope for the group that must store it. Undefined if its topic
-   * has been deleted. The result must be proposed with a command and without an `await` in between, because a queue is sealed by
-   * changing its home and then proposing a command.
+   * The record to store for `message`: the message itself, or an envelope for the group that must store it. Undefined if its topic has been
+   * deleted. The caller must propose the result with a command, and without an `await` in between. Sealing a queue changes its home and
+   * then proposes a command, so only this keeps the record ahead of the seal in the log.
    */
   place(message: RecordDraft): RecordDraft | undefined {
     if (isSendForbidden(message.topic)) return message

@@ -1,4 +1,7 @@
-/** Stores the messages that another broker group hands over, in one entry with their position, so that each is stored once. */
+/**
+ * Stores the messages that another broker group hands over. The same log entry records their position in the sender's outbox, so a repeated
+ * batch is recognized and each message is stored once.
+ */
 import { realDestination } from '../../../message/real-destination.ts'
 import type { Host, RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
@@ -55,7 +58,8 @@ export class Inbox {
     if (this.#proposals.isPending(source))
       throw brokerError('BROKER_BUSY', `earlier messages of ${request.brokerName} are waiting for the log`)
     const rerouted = new Set(request.rerouted)
-    // While a queue changes hands, each side takes the other for its home. Returning a message would let later ones overtake it.
+    // During a move, the source and the target may each consider the other to be the home of the queue. The message then waits in the
+    // sender's outbox, because handing it back would let later messages overtake it.
     const mustWait = ({ message, position }: Envelope): boolean =>
       this.#deps.drainTable.isClosed ||
       (messageHomes.homeOf(message) === request.brokerName && !rerouted.has(position[1]))
@@ -77,7 +81,7 @@ export class Inbox {
     return { accepted: accepted.length }
   }
 
-  /** A retry topic exists only in the groups in which a message has failed. */
+  /** Creates the retry topics that the messages need. A retry topic is created on demand, so this group may not have it yet. */
   async #createRetryTopics(envelopes: readonly Envelope[]): Promise<void> {
     const { autoCreate, topics, messageHomes } = this.#deps
     const queueCounts = new Map<string, number>()

@@ -12,7 +12,7 @@ export const outboxOperations = defineOperations({
   receiveHandOver: operation({
     request: shape({
       brokerName: field.name,
-      /** A restored or recreated group has a new one, and its positions start again. */
+      /** Identifies the sender's log. A restored or recreated group has a new log, whose positions start again. */
       logId: field.name,
       rerouted: arrayOf(isCount, field.LIST_LENGTH_MAX),
       body: field.payload,

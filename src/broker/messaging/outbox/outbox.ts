@@ -170,7 +170,7 @@ export class Outbox {
     return next > from && accepted === envelopes.length ? undefined : `${target} does not accept the next message yet`
   }
 
-  /** Stores the messages for a removed group where they belong now. */
+  /** Empties the outbox of a group that was removed, by storing each message wherever it belongs now. */
   async #takeBack(target: string, envelopes: readonly Envelope[]): Promise<string | undefined> {
     const { messageHomes, proposals, outboxTable, leadership } = this.#deps
     const pending = envelopes.filter(({ position }) => position[1] >= outboxTable.shipped(target))
