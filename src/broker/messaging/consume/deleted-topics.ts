@@ -26,7 +26,7 @@ const READERS_MAX = 1_000
 /** Applying a deletion visits every queue of every group that it resets. */
 const RESETS_MAX = 16_384
 
-const resettable = (groups: readonly string[], queues: number): string[] =>
+export const resettable = (groups: readonly string[], queues: number): string[] =>
   groups.slice(0, RESETS_MAX / Math.max(1, queues))
 
 /**

@@ -23,6 +23,7 @@ import { PullResets } from './pull-resets.ts'
 import { type PullDeps, pullHandlers, SUBSCRIPTIONS } from './pull.ts'
 import { needsResetNotification } from './pulling-groups.ts'
 import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
+import { StalePositions } from './stale-positions.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
@@ -41,7 +42,7 @@ type ConsumeDeps = Pick<BasicDeps, 'listen'> &
     readonly polls: Pick<LongPolls, 'wake'>
     readonly clients: Pick<Clients, 'onGroupChanged'>
     readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
-    readonly budgets: Pick<RegistryBudgets, 'offsetResets' | 'pullOffsets'>
+    readonly budgets: Pick<RegistryBudgets, 'offsetResets' | 'pullOffsets' | 'stalePositions'>
     readonly leadership: Pick<Leadership, 'term'>
     readonly replica: { status(): { readonly electedUncleanly: boolean } }
     readonly options: { readonly stableAddress?: unknown }
@@ -80,6 +81,7 @@ function consumeServices(deps: ConsumeDeps) {
     commits,
     inheritance,
     pullOffsets,
+    stalePositions: listen(new StalePositions({ ...deps, commits }, budgets.stalePositions)),
     missingTopics: new MissingTopics(resets, budgets.offsetResets),
     followerResets: options.stableAddress === undefined ? undefined : listen(new FollowerResets({ ...deps, resets })),
     truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),

@@ -16,6 +16,7 @@ import type { OffsetCommits } from './offset-commits.ts'
 import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { ConsumeHandlers } from './operations.ts'
 import type { PullResets } from './pull-resets.ts'
+import type { StalePositions } from './stale-positions.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
@@ -32,6 +33,7 @@ export interface OffsetHandlersDeps {
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
   readonly jmsTable: { readonly subscriptions: { get(group: string): { readonly kind: string } | undefined } }
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
+  readonly stalePositions: Pick<StalePositions, 'addReader' | 'isStaleCommit'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
@@ -42,8 +44,9 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
   const boundsOf = (topic: string, queueId: number) => store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
 
   return {
-    async getConsumerOffset({ group, topic, queueId, committedOnly }) {
+    async getConsumerOffset({ group, topic, queueId, committedOnly }, { session }) {
       await leadership.readBarrier()
+      if (committedOnly !== true) deps.stalePositions.addReader({ topic, group, queueId }, session)
       const read = () => commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
       if (read() === undefined) await deps.inheritance.complete(topic)
       const committed = read()
@@ -95,7 +98,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         )
       }
       const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
-      if (deps.resets.isStaleCommit(offset)) return { wasReset: true }
+      if (deps.resets.isStaleCommit(offset) || deps.stalePositions.isStaleCommit(offset, context.session)) return { wasReset: true }
       deps.truncatedQueues.observe({
         topic,
         queueId,

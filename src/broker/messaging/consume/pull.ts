@@ -46,6 +46,7 @@ import type { ConsumeHandlers } from './operations.ts'
 import type { PullOffsets } from './pull-offsets.ts'
 import type { PullResets } from './pull-resets.ts'
 import { ownRetries } from './retry-topics.ts'
+import type { StalePositions } from './stale-positions.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 
@@ -62,6 +63,7 @@ export interface PullDeps {
   /** Only in a group with a stable address. */
   readonly followerResets?: Pick<FollowerResets, 'resetTarget'> | undefined
   readonly missingTopics: MissingTopics
+  readonly stalePositions: Pick<StalePositions, 'resetTarget' | 'isStaleCommit'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
@@ -193,7 +195,8 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     // consumers also commit every few seconds.
     if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
       const offset = { topic, group, queueId, queueOffset: commitOffset, owner: ownerOf(context) }
-      if (!deps.resets.isStaleCommit(offset)) deps.commits.offer(offset)
+      const isStale = deps.resets.isStaleCommit(offset) || deps.stalePositions.isStaleCommit(offset, context.session)
+      if (!isStale) deps.commits.offer(offset)
     }
     run(pull, pull.deadlineMs !== undefined)
   }
@@ -223,7 +226,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     const { topic, queueId } = request
     // Resets compare with the client's offset, not with the position after skipped messages.
     const resetTo =
-      pendingReset ?? deps.missingTopics.resetTarget(request, pull.context.session) ?? resumeTarget(request)
+      pendingReset ?? deps.missingTopics.resetTarget(request, pull.context.session) ?? resumeTarget(request) ?? deps.stalePositions.resetTarget(request, pull.context.session)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)

@@ -411,6 +411,51 @@ describe('a consumer of a deleted and re-created topic', () => {
   })
 })
 
+describe('a consumer that is paused while another member starts on the re-created topic', () => {
+  const pull = (harness: Harness, origin: FakeOrigin, queueOffset: number) =>
+    harness.sendRequest(11, pullHeader('T', { queueOffset }), '', { origin })
+  const commitAs = (harness: Harness, origin: FakeOrigin, commitOffset: number) =>
+    committed(harness, harness.sendRequest(15, { ...position, commitOffset }, '', { origin, oneway: false }))
+  const position = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
+
+  /** The paused member is at 3. The other one has pulled all five new messages, and committed one. */
+  async function takenOver() {
+    const harness = await withMessages(3)
+    const [paused, other] = [await consumer(harness, 'CONSUME_PASSIVELY'), new FakeOrigin('10.0.0.8')]
+    await commitAs(harness, paused, 3)
+    await harness.sendRequest(215, { topic: 'T' })
+    for (let n = 0; n < 5; n++) await harness.sendRequest(10, sendHeader('T'), `new ${n}`)
+    await harness.sendRequest(14, position, '', { origin: other })
+    await pull(harness, other, 0)
+    await commitAs(harness, other, 1)
+    return { harness, paused, other }
+  }
+
+  test.each([false, true])("continues at the group's offset (after an election: %s)", async (isElected) => {
+    const { harness, paused } = await takenOver()
+    if (isElected) harness.elected()
+    await commitAs(harness, paused, 3)
+    await harness.sendRequest(11, pullHeader('T', { queueOffset: 3, commitOffset: 3, sysFlag: 1 }))
+    expect(await pull(harness, paused, 3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 1 } })
+    expect([(await pull(harness, paused, 1)).code, (await pull(harness, paused, 3)).code]).toEqual([0, 0])
+    await commitAs(harness, paused, 3)
+    expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
+  })
+
+  test('does not disturb the other member at the same offset', async () => {
+    const { harness, other } = await takenOver()
+    expect((await pull(harness, other, 3)).code).toBe(0)
+    await commitAs(harness, other, 3)
+    expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
+  })
+
+  test('does not disturb new connections at other offsets', async () => {
+    const { harness } = await takenOver()
+    for (const queueOffset of [2, 4])
+      expect((await pull(harness, new FakeOrigin('10.0.0.9', queueOffset), queueOffset)).code).toBe(0)
+  })
+})
+
 test('cloning a group copies all its offsets, or those of one topic', async () => {
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
