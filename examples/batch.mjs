@@ -20,4 +20,5 @@ while (booked.length < items.length) {
   for (const message of await consumer.poll()) booked.push(message.body.toString())
 }
 console.log(`booked: ${booked.join(', ')}`)
+await consumer.commit()
 await consumer.close()

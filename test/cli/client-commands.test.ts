@@ -1,3 +1,4 @@
+import { Writable } from 'node:stream'
 import { PassThrough } from 'node:stream'
 import { describe, expect, test } from 'vitest'
 import { Producer } from '../../src/client/producer/producer.ts'
@@ -125,6 +126,19 @@ describe('consume', () => {
       const { out, error } = await run([...args, '-n', fake.namesrv, '-t', 'T'])
       expect([error, ...out.trim().split('\n')]).toEqual([undefined, malformed, intact])
     }
+  })
+
+  test('does not commit a message whose output fails after it was buffered', async () => {
+    const fake = await clusterWithTopic()
+    for (const body of ['written', 'lost']) fake.put('T', 0, body)
+    const at = terminal()
+    const output = new Writable({
+      write: (chunk: Buffer, _encoding, done) =>
+        void setImmediate(done, chunk.includes('lost') ? new Error('no space left') : undefined),
+    }).on('error', () => undefined)
+    const args = ['consume', '-n', fake.namesrv, '-t', 'T', '-g', 'G', '--count', '2']
+    const { error } = await run(args, { ...at, io: { ...at.io, output } })
+    expect([error, fake.committed('G', 'T', 0)]).toEqual(['no space left', 1])
   })
 
   test('shuts down gracefully on interrupt', async () => {

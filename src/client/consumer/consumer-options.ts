@@ -31,11 +31,11 @@ export interface PushConsumerOptions extends GroupOptions {
   readonly clientRebalance?: boolean | undefined
   /** Visibility timeout of popped messages, in milliseconds; see `PopConsumerOptions.invisibleMs`. Default 60,000. */
   readonly invisibleMs?: number | undefined
-  /** Ordered mode only: delay before a failed message is retried, 10 to 30,000 ms. Default 1,000. */
+  /** Ordered and broadcast modes only: delay before a failed message is retried, 10 to 30,000 ms. Default 1,000. */
   readonly retryPauseMs?: number | undefined
   /**
    * Maximum redeliveries before a message moves to the dead-letter topic. Default 16, or 2,147,483,647 in ordered mode,
-   * as in RocketMQ.
+   * as in RocketMQ. A broadcast consumer has the higher default too, because it skips the message instead.
    */
   readonly maxReconsumeTimes?: number | undefined
   /**
@@ -60,9 +60,9 @@ export const handlerFields = {
   closeTimeoutMs: withDefault(integer(0, 3_600_000), 10_000),
 }
 
-/** Ordered consumers retry indefinitely by default, as in RocketMQ, so that no message is skipped. */
-export function defaultMaxReconsumeTimes(ordered: boolean): number {
-  return ordered ? INT32_MAX : 16
+/** Consumers that retry locally do so indefinitely by default, so that no message is skipped. */
+export function defaultMaxReconsumeTimes(retriesLocally: boolean): number {
+  return retriesLocally ? INT32_MAX : 16
 }
 
 const schema = z.strictObject({
@@ -82,7 +82,8 @@ export function resolveConsumerOptions(options: PushConsumerOptions): ResolvedCo
   const resolved = {
     ...parsed,
     ...resolveGroupOptions(options),
-    maxReconsumeTimes: parsed.maxReconsumeTimes ?? defaultMaxReconsumeTimes(parsed.ordered),
+    maxReconsumeTimes:
+      parsed.maxReconsumeTimes ?? defaultMaxReconsumeTimes(parsed.ordered || parsed.model === 'broadcast'),
     commitsAutomatically: true,
     retainsHandled: !autoCommit,
   }

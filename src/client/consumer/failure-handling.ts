@@ -2,6 +2,7 @@
  * Handles messages whose handler failed. In concurrent mode the message is sent back to the broker for redelivery
  * (RocketMQ ConsumeMessageConcurrentlyService). In ordered mode it is retried locally and blocks its queue, until it
  * succeeds or is dead-lettered after `maxReconsumeTimes` retries (ConsumeMessageOrderlyService.checkReconsumeTimes).
+ * Brokers redeliver nothing to a broadcast consumer, so it retries locally too, where RocketMQ drops the message.
  */
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -15,6 +16,7 @@ export type RetryDelayMs = number | undefined
 
 export interface FailureHandlingDeps {
   readonly ordered: boolean
+  readonly model: 'cluster' | 'broadcast'
   readonly maxReconsumeTimes: number
   readonly log: Log
   readonly sendBack: SendBack
@@ -35,10 +37,10 @@ export class FailureHandling {
 
   /** Never rejects. */
   async handle(delivery: Delivery, context: Context): Promise<RetryDelayMs> {
-    const { ordered, maxReconsumeTimes } = this.#deps
+    const { ordered, model, maxReconsumeTimes } = this.#deps
     // Retrying a corrupt body cannot succeed and would block an ordered queue forever.
     if (delivery.message.isBodyCorrupt) return this.#sendBack(delivery, TO_DEAD_LETTERS, LOCAL_RETRY_MS)
-    if (!ordered) return this.#sendBack(delivery, context.delayLevel, LOCAL_RETRY_MS)
+    if (!ordered && model === 'cluster') return this.#sendBack(delivery, context.delayLevel, LOCAL_RETRY_MS)
     const pauseMs = Math.max(PAUSE_MS.shortest, Math.min(context.retryPauseMs, PAUSE_MS.longest))
     if (context.verdict === 'rollback') return pauseMs
     const isExhausted = context.delayLevel < 0 || context.deliveries >= maxReconsumeTimes
@@ -70,7 +72,7 @@ export function sendBackVia(core: ClientCore, options: SendBackOptions): SendBac
   return async (message, delayLevel) => {
     const { brokerName, offset, queueOffset, messageId, storedTopic } = message
     if (model === 'broadcast') {
-      // Broadcast mode has no redelivery, as in RocketMQ.
+      // A broadcast group has no dead-letter topic.
       log.warn({ topic: message.topic, queueOffset }, 'handler failed in broadcast mode; skipping the message')
       return
     }

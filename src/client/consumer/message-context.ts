@@ -19,7 +19,7 @@ export interface MessageContext {
   readonly signal: AbortSignal
   /**
    * RocketMQ delay level for redelivery if the handler fails. 0 (default) lets the broker choose by retry count. A
-   * negative value dead-letters the message immediately; ordered mode ignores other values. Assigning a non-integer
+   * negative value dead-letters the message immediately; ordered and broadcast modes ignore other values. Assigning a non-integer
    * throws `CLIENT_OPTION`.
    */
   delayLevel: number

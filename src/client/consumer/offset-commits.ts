@@ -154,8 +154,9 @@ export class OffsetCommits {
   }
 
   /**
-   * If another member has committed a later offset, moves the feed there rather than rewinding the group. Returns false
-   * if the check was skipped because nothing was due; the feed must then wait for the next commit.
+   * If another member has committed an offset, moves the feed there. Ignoring a later one would rewind the group, and
+   * ignoring an earlier one, which follows a reset or a recreated topic, would skip messages. Returns false if the check
+   * was skipped because nothing was due; the feed must then wait for the next commit.
    */
   async #verify(feed: QueueFeed, signal: AbortSignal): Promise<boolean> {
     if (!this.#unverified.has(feed)) return true
@@ -165,10 +166,13 @@ export class OffsetCommits {
     const untilMs = Math.min(this.#unverified.get(feed) ?? nowMs, nowMs + CONVERGENCE_MS)
     if (untilMs > nowMs) this.#unverified.set(feed, untilMs)
     else this.#unverified.delete(feed)
-    if (stored === undefined || stored === this.#stored.get(feed) || stored <= feed.messages.commitOffset) return true
+    const known = this.#stored.get(feed)
+    // An offset between these two may be a commit of this feed whose response was lost.
+    if (stored === undefined || stored === known || (stored >= (known ?? 0) && stored <= feed.messages.commitOffset))
+      return true
     this.#deps.log.info(
       { queue: feed.queue, queueOffset: stored },
-      'another member committed a later offset; skipping ahead',
+      'another member committed an offset; continuing there',
     )
     feed.reset(stored)
     this.track(feed, stored)

@@ -41,11 +41,12 @@ const ITERATION_MS = 60_000
  *   const messages = await consumer.poll({ timeoutMs: 1_000 })
  *   await store(messages)
  * }
+ * await consumer.commit()
  * await consumer.close()
  * ```
  *
  * `subscribe` shares a topic's queues with the group; `assign` reads specific queues regardless of other members.
- * Delivery is at least once: messages count as consumed at the next `poll`, `commit` or `close`.
+ * Delivery is at least once: messages count as consumed at the next `poll` or `commit`, and never at `close`.
  */
 export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedPullOptions
@@ -62,8 +63,6 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   #joining: Promise<void> | undefined
   #closed: Promise<void> | undefined
   #isPolling = false
-  /** Whether a `for await` body is processing a message. */
-  #isInLoop = false
 
   /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PullConsumerOptions) {
@@ -216,12 +215,10 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     try {
       while (this.#state !== 'closed') {
         const [message] = await this.poll({ maxMessages: 1, timeoutMs: ITERATION_MS })
-        this.#isInLoop = message !== undefined
         if (message !== undefined) yield message
       }
       return undefined
     } finally {
-      this.#isInLoop = false
       this.#polled.releaseAll()
     }
   }
@@ -298,8 +295,8 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   /**
    * Ends a pending poll, commits (with `autoCommit`), leaves the group and disconnects. Idempotent.
    *
-   * Messages from the last poll count as consumed, so call this after the polling loop has exited, not concurrently
-   * from a signal handler. A message still being processed by `for await` is redelivered.
+   * The messages of the last poll are redelivered, because they may not have been handled. If they were, call
+   * {@link commit} first.
    */
   close(): Promise<void> {
     this.#closed ??= this.#close()
@@ -309,8 +306,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   async #close(): Promise<void> {
     const wasStarted = this.#state === 'started'
     this.#state = 'closed'
-    if (this.#isInLoop) this.#polled.releaseAll()
-    else this.#polled.settle()
+    this.#polled.releaseAll()
     this.#membership.stop()
     this.#polled.wake()
     if (wasStarted) await Promise.all([this.#membership.leave(), this.#observed.close()])

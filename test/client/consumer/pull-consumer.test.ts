@@ -115,8 +115,8 @@ test('stops buffering at maxBytesPerQueue, but always buffers one message', asyn
 })
 
 describe('polled messages', () => {
-  test('are consumed at the next poll and committed on close', async () => {
-    const fake = await clusterWith(4)
+  test('are consumed at the next poll or commit, and not by close', async () => {
+    const fake = await clusterWith(6)
     const consumer = pullConsumer(fake).subscribe('T')
     await consumer.poll({ maxMessages: 2 })
     await consumer.poll({ maxMessages: 1 })
@@ -124,10 +124,12 @@ describe('polled messages', () => {
       await consumer.commit()
       return fake.committed('G', 'T', 0) === 3
     })
+    await consumer.poll({ maxMessages: 1 })
     await consumer.poll()
     await consumer.close()
     expect(fake.committed('G', 'T', 0)).toBe(4)
     expect(fake.unregistered).toEqual([consumer.clientId])
+    expect(bodies(await pullConsumer(fake).subscribe('T').poll())).toEqual(['4', '5'])
   })
 
   test('are committed only explicitly without autoCommit', async () => {

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
+import { Connection } from '../../../src/remoting/connection.ts'
 import type { Call } from '../../../src/remoting/route.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
@@ -70,4 +71,22 @@ test('discards a seek on a queue assigned to another member', async () => {
   await until('the other queue is reassigned', () => second.assigned.length === 2)
   fake.put('T', 1 - own, 'new')
   expect((await second.poll()).map(({ body }) => body.toString())).toEqual(['new'])
+})
+
+test('returns to an earlier offset that another member committed while it was disconnected', async () => {
+  const fake = await clusterWithMessages()
+  const queue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
+  const consumer = pullConsumer(fake).assign([queue])
+  await consumer.poll()
+  await consumer.commit()
+  const heartbeats = (): number => fake.requests.filter((code) => code === RequestCode.HEART_BEAT).length
+  const before = heartbeats()
+  for (const connection of fake.connections()) if (connection instanceof Connection) connection.close()
+  await until('the consumer reconnects', () => heartbeats() > before)
+  // The topic was recreated, and the other member consumed two of its messages.
+  fake.offsets.set('G T 0', 2)
+  fake.put('T', 0, 'new')
+  await consumer.poll()
+  await consumer.commit()
+  expect([fake.committed('G', 'T', 0), consumer.position(queue)]).toEqual([2, 2])
 })

@@ -398,6 +398,21 @@ describe('broadcast', () => {
     await got.count(1)
     expect(got.bodies).toEqual(['new'])
   })
+
+  test.each([
+    ['until it succeeds', {}, 20, 0],
+    ['only as often as maxReconsumeTimes allows', { maxReconsumeTimes: 1 }, 2, 1],
+  ])('retries a failed message %s', async (_how, options, deliveries, committed) => {
+    const offsetFile = join(temporaryDirectory(), 'offsets.json')
+    const fake = await clusterWithTopic()
+    fake.put('T', 0, 'failing')
+    const consumer = consumerOf(fake, { model: 'broadcast', offsetFile, retryPauseMs: 10, ...options })
+    const received = collector(() => Promise.reject(new Error('the database is down')))
+    await consumer.subscribe('T').run(received.handler)
+    await received.count(deliveries)
+    await consumer.close()
+    expect(JSON.parse(readFileSync(offsetFile, 'utf8'))).toMatchObject({ offsets: { 'T@broker-a@0': committed } })
+  })
 })
 
 describe('leader failover', () => {

@@ -176,7 +176,7 @@ test('traces iterated and polled messages until they are settled or released', a
     ['consume started', 'P', undefined, 0],
     ['consume finished', 'P', true, undefined],
     ['consume started', 'P', undefined, 0],
-    ['consume finished', 'P', true, undefined],
+    ['consume finished', 'P', false, undefined],
   ])
 })
 

@@ -98,7 +98,8 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         )
       }
       const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
-      if (deps.resets.isStaleCommit(offset) || deps.stalePositions.isStaleCommit(offset, context.session)) return { wasReset: true }
+      if (deps.resets.isStaleCommit(offset) || deps.stalePositions.isStaleCommit(offset, context.session))
+        return { wasReset: true }
       deps.truncatedQueues.observe({
         topic,
         queueId,

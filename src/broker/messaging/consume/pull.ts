@@ -226,7 +226,10 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     const { topic, queueId } = request
     // Resets compare with the client's offset, not with the position after skipped messages.
     const resetTo =
-      pendingReset ?? deps.missingTopics.resetTarget(request, pull.context.session) ?? resumeTarget(request) ?? deps.stalePositions.resetTarget(request, pull.context.session)
+      pendingReset ??
+      deps.missingTopics.resetTarget(request, pull.context.session) ??
+      resumeTarget(request) ??
+      deps.stalePositions.resetTarget(request, pull.context.session)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)

@@ -14,7 +14,6 @@ import {
   findTopic,
   namesrvOption,
   pluralize,
-  print,
   printStatus,
   processIo,
   stderrLog,
@@ -92,14 +91,22 @@ async function printMessages(
   interrupted.addEventListener('abort', () => void consumer.close(), { once: true })
   const messages = consumer[Symbol.asyncIterator]()
   let printed = 0
-  while (printed < count) {
-    const { done, value } = await messages.next()
-    if (done === true) break
-    await print(io, json ? `${messageJson(value)}\n` : Buffer.concat([bodyBytes(value), LINE_END]))
-    printed += 1
+  try {
+    while (printed < count) {
+      const { done, value } = await messages.next()
+      if (done === true) break
+      await write(io, json ? `${messageJson(value)}\n` : Buffer.concat([bodyBytes(value), LINE_END]))
+      printed += 1
+    }
+    // Requesting the next message acknowledges the last printed one. Any message it yields remains unacknowledged.
+    if (!interrupted.aborted) void messages.next()
+  } finally {
+    await consumer.close()
   }
-  // Requesting the next message acknowledges the last printed one. Any message it yields remains unacknowledged.
-  if (!interrupted.aborted) void messages.next()
-  await consumer.close()
   return printed
+}
+
+/** Resolves when the line has left this process, because a message that is only buffered must not be committed. */
+function write({ output }: ClientIo, line: string | Uint8Array): Promise<void> {
+  return new Promise((resolve, reject) => output.write(line, (error) => (error ? reject(error) : resolve())))
 }
