@@ -20,6 +20,7 @@ import { ProvingClient } from '../remoting/node-proof.ts'
 import { isModeCommand } from '../broker/foundation/metadata/group-mode.ts'
 import { Leadership } from '../broker/foundation/replication/leadership.ts'
 import type { KnownLeader } from '../broker/foundation/group/leader-locator.ts'
+import { GroupClock } from '../broker/foundation/peers/group-clock.ts'
 import { isNameMismatch } from '../broker/foundation/peers/peer-handshake.ts'
 import { type RegistryBudgets, registryBudgets } from '../broker/foundation/limits/registries.ts'
 import { advertisedRole } from './advertised-role.ts'
@@ -56,7 +57,9 @@ export class BrokerNode implements RunningBroker {
   readonly #configuration: LiveConfiguration
   /** Live options: some values change at run time. */
   readonly #options: BrokerOptions
+  /** Its clock has the group's time. */
   readonly #parts: BrokerParts
+  readonly #groupClock: GroupClock
   readonly #leadership: Leadership
   /**
    * The tables are empty until recovery. They are created with the node because their ledger also covers the listeners'
@@ -82,11 +85,17 @@ export class BrokerNode implements RunningBroker {
   #loggedRole = ''
   #publishedStatus = ''
 
-  constructor(configuration: LiveConfiguration, parts: BrokerParts) {
+  constructor(configuration: LiveConfiguration, hostParts: BrokerParts) {
     this.#configuration = configuration
     const { options } = configuration
     this.#options = options
-    this.#parts = parts
+    const groupClock = (this.#groupClock = new GroupClock({
+      local: hostParts.clock,
+      ownId: options.nodeId,
+      isLeader: () => this.#core !== undefined && this.#leadership.isReady,
+      log: hostParts.log,
+    }))
+    const parts = (this.#parts = { ...hostParts, clock: groupClock.clock })
     const incarnation = `${parts.clock.nowMs().toString(36)}-${parts.random.integer(0, 2 ** 31).toString(36)}`
     this.#leadership = new Leadership({
       readIndex: () => this.#openCore().replica.readIndex(),
@@ -107,6 +116,7 @@ export class BrokerNode implements RunningBroker {
       budgets,
       options,
       parts,
+      groupClock,
       identity: () => ({
         group: options.dLegerGroup,
         brokerName: options.brokerName,
@@ -272,6 +282,7 @@ export class BrokerNode implements RunningBroker {
     const leadership = this.#leadership
     const options = this.#options
     const network = this.#network
+    this.#groupClock.logOpened(state.log.end.timestampMs)
     const core = new NodeCore({
       options,
       parts: this.#parts,
@@ -292,10 +303,12 @@ export class BrokerNode implements RunningBroker {
       fatal: (error) => this.#fatal(error),
     })
     this.#core = core
+    this.#groupClock.votersChanged(core.replica.status().members.voters)
     const authThrottle = new AuthThrottle({ clock, log })
     const services = startServices({
       budgets: this.#budgets,
       authThrottle,
+      localClock: this.#groupClock.local,
       options,
       parts: this.#parts,
       state,

@@ -26,6 +26,7 @@ import { RequestDispatcher } from '../gateway/remoting/request-dispatcher.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { LeaderLocator } from '../broker/foundation/group/leader-locator.ts'
 import type { Leadership, LeaderView } from '../broker/foundation/replication/leadership.ts'
+import type { GroupClock } from '../broker/foundation/peers/group-clock.ts'
 import type { Identity } from '../broker/foundation/peers/peer-handshake.ts'
 import type { PeerAddress } from '../broker/foundation/peers/peer-link.ts'
 import { type PeerMembers, Peers } from '../broker/foundation/peers/peers.ts'
@@ -45,6 +46,7 @@ import { WAITING_BYTES_MAX } from '../broker/foundation/quotas/write-throttle.ts
 export interface NodeNetworkDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
+  readonly groupClock: GroupClock
   readonly budgets: RegistryBudgets
   readonly identity: () => Omit<Identity, 'peerAddress' | 'maxUnflushedBytes' | 'nowMs'>
   readonly operations: ReadonlyMap<string, Operation>
@@ -116,13 +118,13 @@ export class NodeNetwork {
         ...deps.identity(),
         peerAddress: this.#addresses.own,
         maxUnflushedBytes: options.maxUnflushedBytes,
-        nowMs: clock.nowMs(),
+        nowMs: deps.groupClock.local.nowMs(),
       }),
       addresses: this.#addresses.configured,
       listen: options.peerListen,
       auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
       network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: PEER_SOCKET_LIMITS }),
-      clock,
+      clock: deps.groupClock.local,
       log,
       link: { ...LINK_OPTIONS, maxInFlight: PEER_REQUESTS_MAX },
     })
@@ -211,6 +213,7 @@ export class NodeNetwork {
 
   /** Opens the peer, client and metrics ports. Rejects if one cannot be bound. */
   async start(): Promise<void> {
+    this.#deps.groupClock.attach(this.peers)
     await this.peers.start()
     await this.server.listen()
     await this.metrics?.listen()
@@ -231,6 +234,7 @@ export class NodeNetwork {
   /** Updates the peer connections after a membership change. */
   membersChanged(current: MembershipEntry, committed: MembershipEntry): void {
     this.#link(this.#addresses.membersChanged(current, committed))
+    this.#deps.groupClock.votersChanged(current.membership.voters)
   }
 
   /** Overrides the address of `peer`. Used when a slave discovers its master. */
@@ -243,6 +247,7 @@ export class NodeNetwork {
   }
 
   async close(graceMs: number): Promise<void> {
+    this.#deps.groupClock.close()
     this.forwarder.close()
     this.dispatcher.close()
     this.retrier.close()

@@ -1,4 +1,5 @@
 /** Collects node-level data for GET_BROKER_RUNTIME_INFO. `raftmq status` reads the `raftmq.*` keys. */
+import type { Clock } from '../lib/clock.ts'
 import type { Tables } from '../broker/features.ts'
 import { frameTimestampMs } from '../message/entry-frame.ts'
 import type { Role } from '../raft/protocol/types.ts'
@@ -15,6 +16,8 @@ import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
 import type { Tasks } from '../broker/foundation/tasks/tasks.ts'
 
 export interface NodeRuntimeDeps {
+  /** `raftmq doctor` compares the clocks of the machines, not the group's time. */
+  readonly localClock: Clock
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly state: NodeState
@@ -79,7 +82,7 @@ function raftRows(
   const rows: Record<string, string | number> = {
     nodeId: options.nodeId,
     pid: parts.pid,
-    nowMs: parts.clock.nowMs(),
+    nowMs: deps.localClock.nowMs(),
     hasClusterSecret: String(parts.clusterSecret !== undefined),
     tls: JSON.stringify(parts.certificates?.status) ?? '',
     ...(deps.tier.isUsed() && { tier: JSON.stringify(deps.tier.report()) }),

@@ -14,6 +14,7 @@ import {
   routeLookup,
   topicBrokersLookup,
 } from '../gateway/remoting/route-lookup.ts'
+import type { Clock } from '../lib/clock.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { uniqueIdGenerator } from '../message/message-id.ts'
 import { nodeSockets } from '../net/sockets.ts'
@@ -41,6 +42,7 @@ export interface NodeServicesDeps
     | 'nameServerStates'
   > {
   readonly parts: BrokerParts
+  readonly localClock: Clock
   readonly state: NodeState
   readonly replicated: ReplicatedState<Tables>
   readonly core: NodeCore

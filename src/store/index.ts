@@ -15,6 +15,7 @@ export {
   retentionOffset,
   type RetentionOptions,
   SegmentAgeTracker,
+  timesOf,
 } from './commitlog/retention.ts'
 export { CLOCK_SKEW_MS } from './common/clock-steps.ts'
 export { isCorruption, isDamage, storeErrors, withRemedy } from './common/errors.ts'

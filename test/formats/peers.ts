@@ -169,6 +169,7 @@ const serviceRequests: readonly (readonly [method: string, meta?: unknown, ...pa
     { kind: 'unregister', connectionId: 1, username: root.accessKey, clientId: 'client', producerGroup: 'remote' },
   ],
   ['clients.report', { kind: 'closed', connectionId: 1 }],
+  ['clock', false],
   ['disk'],
   ['entries', { first: 1e6, last: 1e6 }],
   ['logStart'],

@@ -4,6 +4,7 @@
  *
  * The options follow RocketMQ (MessageStoreConfig; DefaultMessageStore.CleanCommitLogService).
  */
+import type { Clock } from '../../lib/clock.ts'
 import { CLOCK_SKEW_MS, type ClockStep } from '../common/clock-steps.ts'
 
 export interface RetentionOptions {
@@ -96,38 +97,57 @@ export function datedSegments(
 const JUMP_MS = 60_000
 const TRUST_JUMP_AFTER_MS = 24 * 3_600_000
 
+interface Times {
+  readonly wallMs: number
+  readonly monotonicMs: number
+  /** See `Clock.isProvisional`. */
+  readonly isProvisional?: boolean | undefined
+}
+
+export const timesOf = (clock: Clock): Times => ({
+  isProvisional: clock.isProvisional?.(),
+  wallMs: clock.nowMs(),
+  monotonicMs: clock.monotonicMs(),
+})
+
 /**
- * A clock that keeps wall clock jumps from deleting data. It advances monotonically from the wall time at startup. It
- * follows the wall clock backward immediately, but forward only after that has been ahead for a day; otherwise nothing
- * would expire on a machine that booted with an unset clock.
+ * A clock that keeps jumps of the group's time from deleting data, when it has one node or most of its clocks jump. It advances
+ * monotonically from the wall time at startup. It follows the wall clock backward immediately, but forward only after that has been
+ * ahead for a day; otherwise nothing would expire on a machine that booted with an unset clock.
  */
 export class RetentionClock {
-  #wallMs: number
-  #monotonicMs: number
+  readonly #startOf: (wallMs: number) => number
+  #wallMs = 0
+  #monotonicMs = 0
   /** The last monotonic time at which the wall clock was not ahead. */
-  #lastInSyncMs: number
+  #lastInSyncMs = 0
+  #isProvisional = false
 
-  constructor(now: { readonly wallMs: number; readonly monotonicMs: number }) {
-    this.#wallMs = now.wallMs
-    this.#monotonicMs = now.monotonicMs
-    this.#lastInSyncMs = now.monotonicMs
+  constructor(now: Times, startOf = (wallMs: number): number => wallMs) {
+    this.#startOf = startOf
+    this.#start(now)
   }
 
   /**
    * Creates the clock for a log that ends at `logEndMs` (0 if empty). A wall clock by which the whole log has expired
    * is treated as a jump.
    */
-  static atStart(
-    now: { readonly wallMs: number; readonly monotonicMs: number },
-    logEndMs: number,
-    reservedMs: number,
-  ): RetentionClock {
-    const isSuspect = logEndMs > 0 && now.wallMs - logEndMs > Math.max(reservedMs, TRUST_JUMP_AFTER_MS)
-    return new RetentionClock(isSuspect ? { ...now, wallMs: logEndMs } : now)
+  static atStart(now: Times, logEndMs: number, reservedMs: number): RetentionClock {
+    const isSuspect = (wallMs: number): boolean =>
+      logEndMs > 0 && wallMs - logEndMs > Math.max(reservedMs, TRUST_JUMP_AFTER_MS)
+    return new RetentionClock(now, (wallMs) => (isSuspect(wallMs) ? logEndMs : wallMs))
+  }
+
+  #start({ wallMs, monotonicMs, isProvisional = false }: Times): void {
+    this.#wallMs = this.#startOf(wallMs)
+    this.#monotonicMs = monotonicMs
+    this.#lastInSyncMs = monotonicMs
+    this.#isProvisional = isProvisional
   }
 
   /** Must be called periodically, to track how long the wall clock has been ahead. */
-  nowMs(now: { readonly wallMs: number; readonly monotonicMs: number }): number {
+  nowMs(now: Times): number {
+    if (this.#isProvisional) this.#start(now)
     const estimatedMs = this.#wallMs + Math.max(0, now.monotonicMs - this.#monotonicMs)
     this.#monotonicMs = now.monotonicMs
     if (now.wallMs - estimatedMs < JUMP_MS) this.#lastInSyncMs = now.monotonicMs

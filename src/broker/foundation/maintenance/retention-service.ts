@@ -19,6 +19,7 @@ import {
   type RetentionOptions,
   SegmentAgeTracker,
   type SpaceReserve,
+  timesOf,
 } from '../../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
 import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
@@ -160,8 +161,7 @@ export class RetentionService {
     this.#rewritten = deps.scheduleServices
     this.#pinned = new PinnedSegments({ clock, log: deps.logger })
     this.#headroom = new DiskHeadroom(() => state.log.end.offset)
-    const now = { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
-    this.#time = RetentionClock.atStart(now, state.log.end.timestampMs, deps.options().reservedMs)
+    this.#time = RetentionClock.atStart(timesOf(clock), state.log.end.timestampMs, deps.options().reservedMs)
     this.#mover = new LogStartMover({
       ...deps,
       hasTime: () => this.#hasTime(),
@@ -309,8 +309,7 @@ export class RetentionService {
 
   /** The time by which messages age (`RetentionClock`). */
   nowMs(): number {
-    const { clock } = this.#deps
-    return this.#time.nowMs({ wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() })
+    return this.#time.nowMs(timesOf(this.#deps.clock))
   }
 
   #retentionInput(diskUsedRatio: number): Omit<RetentionInput, 'replicatedOffset'> {

@@ -75,6 +75,7 @@ export class Peers {
   /** The latest hello from each peer. */
   readonly #hellos = new Map<string, Hello>()
   readonly #removedListeners: (() => void)[] = []
+  readonly #helloListeners: ((hello: Hello) => void)[] = []
   readonly #openedListeners: ((peer: string) => void)[] = []
   readonly #lostListeners: ((peer: string) => void)[] = []
   readonly #warnings: RateLimitedLogger
@@ -157,6 +158,11 @@ export class Peers {
   /** Registers the handler for `method`. */
   handle(method: string, handler: ServiceHandler): void {
     this.#handlers.register(method, handler)
+  }
+
+  /** Called for each completed handshake. */
+  onHello(listener: (hello: Hello) => void): void {
+    this.#helloListeners.push(listener)
   }
 
   /** Called whenever a service link to a peer opens. */
@@ -258,21 +264,20 @@ export class Peers {
     const { incarnation } = hello
     const previous = this.#hellos.get(peer)
     this.#hellos.set(peer, hello)
+    for (const listener of this.#helloListeners) listener(hello)
     if (previous?.incarnation === incarnation) return
     this.#warnOfClockSkew(peer, hello)
     this.#links.restarted(peer, incarnation)
     this.#raft?.peerStarted(peer, incarnation)
   }
 
-  /** Clock skew affects only scheduled messages, which are delivered by the leader's clock. */
   #warnOfClockSkew(member: string, { nowMs }: Hello): void {
     const { clock, log } = this.#deps
     const aheadMs = nowMs - clock.nowMs()
     if (Math.abs(aheadMs) < CLOCK_SKEW_WARN_MS) return
     log.warn(
       { member, aheadMs },
-      'clock skew detected between this node and a member; after a leader change, scheduled messages may be delivered early or late. ' +
-        'Synchronize both clocks with NTP',
+      'clock skew detected between this node and a member; the group follows the clocks of a majority. Synchronize both clocks with NTP',
     )
   }
 

@@ -21,6 +21,7 @@ import {
   type MessageStore,
   type PullResult,
   RetentionClock,
+  timesOf,
 } from '../../../store/index.ts'
 import type { ClientEvent } from '../../foundation/api/context.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
@@ -112,11 +113,11 @@ export class TransactionChecks {
   /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
   async check(): Promise<void> {
     const { leadership, log, halfMessages, clock } = this.#deps
+    this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     if (!leadership.isReady) return
     this.#beginTerm()
     for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
     const startMs = clock.nowMs()
-    this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     try {
       await this.#pass((half) => this.#decide(half, startMs))
     } catch (error) {
@@ -305,10 +306,6 @@ export class TransactionChecks {
       record: checkRecord(half, destination),
     })
   }
-}
-
-function timesOf(clock: Clock): ConstructorParameters<typeof RetentionClock>[0] {
-  return { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
 }
 
 function draftOf(half: StoredMessage, action: Rewrite['action']): RecordDraft {

@@ -1,0 +1,207 @@
+/**
+ * The time of a broker group: the wall clock time that a majority of its voters confirms (docs/concepts/deletion.md). It is the
+ * only clock that a node's log, features and gateways see, so a minority of wrong clocks neither stamps nor expires anything.
+ *
+ * Times are handled as offsets from this node's monotonic clock, so that one reading of another clock stays valid.
+ */
+import type { Clock, Timer } from '../../../lib/clock.ts'
+import { either, isNumber, literal, struct } from '../../../lib/guards.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { Peers } from './peers.ts'
+
+export interface GroupClockDeps {
+  readonly local: Clock
+  readonly ownId: string
+  readonly isLeader: () => boolean
+  readonly log: Log
+}
+
+type ClockPeers = Pick<
+  Peers,
+  'handle' | 'request' | 'onHello' | 'onOpened' | 'isConnected' | 'isReachable' | 'supportedLevelOf'
+>
+
+/** The range in which the offset of a peer's clock lies, given the delay of the network. */
+interface Reading {
+  readonly minMs: number
+  readonly maxMs: number
+}
+
+/** Its argument is true if the sender's clock has just jumped, and should be read again. */
+const METHOD = 'clock'
+/** Earlier builds tell their time only in the handshake. */
+const METHOD_LEVEL = 2
+const isAnswer = struct({ localMs: isNumber, confirmedMs: either(isNumber, literal(null)) })
+
+const PERIOD_MS = 5_000
+const TIMEOUT_MS = 2_000
+/** Clocks that differ by less agree. A node whose clock agrees with the group's time uses its own. */
+const TOLERANCE_MS = 250
+/** The longest delay that is assumed for a handshake. */
+const HELLO_DELAY_MS = 5_000
+const WARNING_MS = 5_000
+
+const clamp = (value: number, min: number, max: number): number => Math.min(max, Math.max(min, value))
+
+export class GroupClock {
+  /** The local clock, with the group's time. */
+  readonly clock: Clock
+  readonly #deps: GroupClockDeps
+  readonly #readings = new Map<string, Reading>()
+  #peers: ClockPeers | undefined
+  #timer: Timer | undefined
+  /** Empty until the log is open. */
+  #voters: readonly string[] = []
+  #localOffsetMs: number
+  /** Undefined while the local clock is used. */
+  #offsetMs: number | undefined
+  /** The last time that a majority confirmed: to this node, or else to another voter. */
+  #confirmedOffsetMs: number | undefined
+  #reportedOffsetMs: number | undefined
+  #logEndOffsetMs = -Infinity
+  #isSettled = false
+  #warning: string | undefined
+
+  constructor(deps: GroupClockDeps) {
+    this.#deps = deps
+    const { local } = deps
+    this.#localOffsetMs = local.nowMs() - local.monotonicMs()
+    this.clock = {
+      nowMs: () => this.#nowMs(),
+      isProvisional: () => !(this.#isSettled ||= this.#confirmedOffsetMs !== undefined || deps.isLeader()),
+      monotonicMs: () => local.monotonicMs(),
+      after: (delayMs, run) => local.after(delayMs, run),
+      every: (periodMs, run) => local.every(periodMs, run),
+      endOfTurn: (run) => local.endOfTurn(run),
+      keepAlive: () => local.keepAlive(),
+      ...(local.afterMicrotasks && { afterMicrotasks: (run) => local.afterMicrotasks?.(run) }),
+    }
+  }
+
+  /** The machine's own clock, for diagnostics. */
+  get local(): Clock {
+    return this.#deps.local
+  }
+
+  /** Must be called before `peers` starts. */
+  attach(peers: ClockPeers): void {
+    const { local } = this.#deps
+    this.#peers = peers
+    peers.handle(METHOD, (from, hasJumped) => {
+      if (hasJumped === true) this.#read(from)
+      this.#nowMs()
+      const confirmedMs = this.#confirmedOffsetMs === undefined ? null : local.monotonicMs() + this.#confirmedOffsetMs
+      return Promise.resolve({ meta: { localMs: local.nowMs(), confirmedMs } })
+    })
+    peers.onHello(({ from, nowMs }) => {
+      const minMs = nowMs - local.monotonicMs()
+      this.#record(from, { minMs, maxMs: minMs + HELLO_DELAY_MS })
+      this.#read(from)
+    })
+    peers.onOpened((peer) => {
+      this.#update()
+      this.#read(peer)
+    })
+    this.#timer = local.every(PERIOD_MS, () => {
+      for (const peer of this.#readings.keys()) if (!this.#isLinked(peer)) this.#readings.delete(peer)
+      this.#update()
+      for (const voter of this.#voters) this.#read(voter)
+    })
+  }
+
+  /** `timestampMs` is that of the log's last entry, or 0. */
+  logOpened(timestampMs: number): void {
+    this.#logEndOffsetMs = timestampMs - this.#deps.local.monotonicMs()
+  }
+
+  votersChanged(voters: readonly string[]): void {
+    const added = voters.filter((voter) => !this.#voters.includes(voter))
+    this.#voters = voters
+    this.#update()
+    for (const voter of added) this.#read(voter)
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+  }
+
+  #nowMs(): number {
+    const { local } = this.#deps
+    const localMs = local.nowMs()
+    const monotonicMs = local.monotonicMs()
+    // A jump of the local clock must not be visible even once.
+    if (Math.abs(localMs - monotonicMs - this.#localOffsetMs) > TOLERANCE_MS) this.#update()
+    return this.#offsetMs === undefined ? localMs : Math.floor(monotonicMs + this.#offsetMs)
+  }
+
+  #isLinked(peer: string): boolean {
+    return this.#peers !== undefined && (this.#peers.isConnected(peer) || this.#peers.isReachable(peer))
+  }
+
+  #read(peer: string, hasJumped = false): void {
+    const { local } = this.#deps
+    if ((this.#peers?.supportedLevelOf(peer) ?? 1) < METHOD_LEVEL) return
+    const sentMs = local.monotonicMs()
+    this.#peers?.request(peer, { method: METHOD, meta: hasJumped, timeoutMs: TIMEOUT_MS }, (_error, response) => {
+      const answer = response?.meta
+      if (!isAnswer(answer)) return
+      const receivedMs = local.monotonicMs()
+      if (answer.confirmedMs !== null && this.#voters.includes(peer))
+        this.#reportedOffsetMs = answer.confirmedMs - receivedMs
+      // Wall clocks count whole milliseconds.
+      this.#record(peer, { minMs: answer.localMs - receivedMs, maxMs: answer.localMs + 1 - sentMs })
+    })
+  }
+
+  /** A reading narrows the previous one, unless the clock has moved, so that a slow response costs no precision. */
+  #record(peer: string, reading: Reading): void {
+    const previous = this.#readings.get(peer) ?? reading
+    const [minMs, maxMs] = [Math.max(previous.minMs, reading.minMs), Math.min(previous.maxMs, reading.maxMs)]
+    this.#readings.set(peer, minMs <= maxMs ? { minMs, maxMs } : reading)
+    this.#update()
+  }
+
+  #update(): void {
+    const { local, ownId } = this.#deps
+    const ownMs = local.nowMs() - local.monotonicMs()
+    const hasJumped = Math.abs(ownMs - this.#localOffsetMs) > TOLERANCE_MS
+    this.#localOffsetMs = ownMs
+    const offsets = this.#voters.flatMap((voter) => {
+      if (voter === ownId) return ownMs
+      const reading = this.#isLinked(voter) ? this.#readings.get(voter) : undefined
+      if (reading === undefined) return []
+      return ownMs >= reading.minMs && ownMs <= reading.maxMs ? ownMs : reading.minMs
+    })
+    const range = trueRange(offsets, this.#voters.length)
+    const isDisputed = range !== undefined && range.maxMs - range.minMs > TOLERANCE_MS
+    if (range !== undefined && !isDisputed) this.#confirmedOffsetMs = clamp(ownMs, range.minMs, range.maxMs)
+    const knownMs = this.#confirmedOffsetMs ?? this.#reportedOffsetMs
+    // The end of the log is not later than the true time, so it errs on the side of keeping messages.
+    const offsetMs =
+      range === undefined ? (knownMs ?? ownMs) : clamp(knownMs ?? this.#logEndOffsetMs, range.minMs, range.maxMs)
+    this.#offsetMs = Math.abs(offsetMs - ownMs) > TOLERANCE_MS ? offsetMs : undefined
+    this.#warn(Math.round(ownMs - offsetMs), isDisputed)
+    if (hasJumped) for (const voter of this.#voters) this.#read(voter, true)
+  }
+
+  #warn(aheadMs: number, isDisputed: boolean): void {
+    const problem = isDisputed
+      ? "the voters' clocks disagree and none has a majority; continuing from the last known time"
+      : "this node's clock differs from that of most voters; using their time"
+    const warning = Math.abs(aheadMs) < WARNING_MS ? undefined : `${problem}. Synchronize the clocks with NTP`
+    if (warning !== undefined && warning !== this.#warning) this.#deps.log.warn({ aheadMs }, warning)
+    this.#warning = warning
+  }
+}
+
+/**
+ * Where the true time lies if at most a minority of the voters' clocks is wrong. With an odd number of voters that are all
+ * connected, that is their median. Undefined without the clocks of a majority, when this node cannot lead either.
+ */
+function trueRange(offsets: readonly number[], voters: number): Reading | undefined {
+  const minority = Math.ceil(voters / 2) - 1
+  const sorted = offsets.toSorted((a, b) => a - b)
+  const [minMs, maxMs] = [sorted[minority], sorted[sorted.length - 1 - minority]]
+  if (sorted.length <= voters / 2 || minMs === undefined || maxMs === undefined) return undefined
+  return { minMs: Math.min(minMs, maxMs), maxMs: Math.max(minMs, maxMs) }
+}
