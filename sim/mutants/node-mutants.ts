@@ -311,7 +311,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'a JMS transaction commits its sends without its acknowledgements',
     file: 'broker/extensions/jms/destinations-table',
-    find: 'this.#changes.settle({ settlements })',
+    find: 'this.#settle(settlements)',
     replace: 'void settlements',
     scope: 'node',
     reference: 'JMS 2.0 §6.2.7',

@@ -3,7 +3,7 @@
  * upgrades and configuration changes.
  */
 import type { Tables } from '../broker/features.ts'
-import { featureLevelCommand } from '../broker/foundation/metadata/feature-level.ts'
+import { featureLevelCommands } from '../broker/foundation/metadata/feature-level.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -75,7 +75,7 @@ export class MetadataInit {
     else if (users.length > 0)
       log.warn({ users: users.map(({ username }) => username) }, 'only the metadata group creates its initial users')
     // A new group has no earlier build to return to, so it starts at the highest level that all members support.
-    if (!tables.featureLevel.isInitialized) missing.unshift(featureLevelCommand('initialize', this.#deps.commonLevel()))
+    if (!tables.featureLevel.isInitialized) missing.unshift(featureLevelCommands.initialize(this.#deps.commonLevel()))
     if (missing.length === 0) return this.#finish()
     const { term } = leadership
     const isStillLeader = (): boolean => leadership.isReady && leadership.term === term

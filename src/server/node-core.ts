@@ -12,6 +12,7 @@ import { isRemoved } from '../raft/membership/memberships.ts'
 import type { ReplicaEvents, SnapshotMeta } from '../raft/protocol/ports.ts'
 import { isRetriableSnapshotError } from '../raft/snapshot/snapshot-receiver.ts'
 import type { Leadership } from '../broker/foundation/replication/leadership.ts'
+import { applyTo } from '../broker/foundation/common/commands.ts'
 import type { Command, Proposals } from '../broker/foundation/common/ports.ts'
 import type { NodeState } from './node-state.ts'
 import { Members } from '../broker/foundation/group/members.ts'
@@ -39,7 +40,7 @@ import { SlaveAcks } from '../broker/foundation/replication/slave-acks.ts'
 import { brokerError } from '../broker/foundation/common/errors.ts'
 import { requiresSyncFlush } from '../broker/foundation/replication/flush-changes.ts'
 import { lossCommands } from '../broker/foundation/metadata/losses.ts'
-import { isTimerRemoval } from '../broker/messaging/schedule/timer-removals.ts'
+import { timerCommands } from '../broker/messaging/schedule/timer-removals.ts'
 
 export interface NodeCoreDeps {
   readonly options: BrokerOptions
@@ -312,7 +313,7 @@ export function stateMachineOf(
       skipped: (entry, command) => {
         const topic = deletedTopic(command)
         if (topic !== undefined) store.deleteTopic(topic, entry.id.index)
-        if (isTimerRemoval(command)) replicated.tables.timerRemovals.apply(command.op, command.args)
+        if (timerCommands.remove.is(command)) applyTo(replicated.tables.timerRemovals, command, entry)
       },
       applied,
       batchApplied,

@@ -11,44 +11,41 @@ import { detachedTables } from '../support/tables.ts'
 import type { Contents } from './archive.ts'
 import { recordsOf } from './log.ts'
 import { allOperations, decode, raftTypes } from './peers.ts'
+import { popChanges, popCommands } from '../../src/broker/messaging/pop/checkpoints.ts'
+import { orderChanges } from '../../src/broker/messaging/pop/ordered-pops.ts'
+import { liteChanges, liteCommands } from '../../src/broker/extensions/lite/keys.ts'
+import { mqttCommands, MqttTable } from '../../src/broker/extensions/mqtt/table.ts'
 
-/** The table `timers` has no rows. The others have no commands of their own. */
+/** The table `timers` has no rows. */
 const WITHOUT_ROWS = new Set(['timers'])
-const WITHOUT_COMMANDS = new Set(['liteCursors', 'movedOffsets', 'tieredTopics', 'unconsumedDeletions'])
 
 const magicCodes = Object.entries(recordFormat).flatMap(([name, value]) =>
   name.includes('MAGIC') && typeof value === 'number' ? [[name, value] as const] : [],
 )
 
-/**
- * Tables do not declare their commands, so they are read from the code of the class: the strings that it compares with `op` or
- * with the kind of a change, its `case` labels, and the keys of its handlers in `#changes`.
- */
-function commandsOf(table: object): string[] {
-  const source = `(${String(table.constructor)})`
+/** The changes of MQTT sessions are a union of types, so their kinds are read from the code of the class: what it compares `change[0]` with, and its `case` labels. */
+function mqttChanges(): string[] {
+  const source = `(${String(MqttTable)})`
   const names: unknown[] = []
   new Visitor({
     BinaryExpression({ left, right }) {
-      const isSelector = /^(op|kind|change\[0\])$/.test(source.slice(left.start, left.end))
-      if (isSelector && right.type === 'Literal') names.push(right.value)
+      if (source.slice(left.start, left.end) === 'change[0]' && right.type === 'Literal') names.push(right.value)
     },
     SwitchCase({ test }) {
       if (test?.type === 'Literal') names.push(test.value)
-    },
-    PropertyDefinition({ key, value }) {
-      if (key.type !== 'PrivateIdentifier' || key.name !== 'changes' || value?.type !== 'ObjectExpression') return
-      for (const one of value.properties)
-        if (one.type === 'Property' && one.key.type === 'Identifier') names.push(one.key.name)
     },
   }).visit(parseSync('table.js', source).program)
   return names.filter(isString)
 }
 
+const kindsOf = (changes: Readonly<Record<string, { readonly op: string }>>): string[] =>
+  Object.values(changes).map(({ op }) => op)
+
 const named = (what: string, names: Iterable<string>): string[] => Array.from(names, (name) => `${what} ${name}`)
 
 /** `methods` are those that a running node has passed to `Peers.handle`. */
 function formatsOfBuild(methods: readonly string[]): string[] {
-  const { byName, tables } = detachedTables(systemClock)
+  const { byName } = detachedTables(systemClock)
   return [
     ...named('frame kind', Object.keys(FrameKind)),
     ...named(
@@ -60,13 +57,10 @@ function formatsOfBuild(methods: readonly string[]): string[] {
       'rows of',
       [...byName.keys()].filter((name) => !WITHOUT_ROWS.has(name)),
     ),
-    ...[...byName].flatMap(([name, table]) => {
-      const commands = [...(table.apply.commands?.keys() ?? []), ...commandsOf(table)]
-      if (commands.length === 0 && !WITHOUT_COMMANDS.has(name))
-        throw new Error(`found no commands of the table ${name}; extend commandsOf`)
-      return named(`command ${name}`, commands)
-    }),
-    ...named(`command ${tables.checkpoints.name}`, commandsOf(tables.checkpoints.ordered)),
+    ...[...byName].flatMap(([name, { apply }]) => named(`command ${name}`, apply.commands.keys())),
+    ...named(`command ${popCommands.apply.table}`, [...kindsOf(popChanges), ...kindsOf(orderChanges)]),
+    ...named(`command ${liteCommands.apply.table}`, kindsOf(liteChanges)),
+    ...named(`command ${mqttCommands.change.table}`, mqttChanges()),
     ...named('peer frame', Object.keys(PeerFrameKind)),
     ...named('Raft message', raftTypes),
     ...named('peer method', methods),

@@ -7,19 +7,19 @@ import { chargedTo, type Command } from '../../src/broker/foundation/common/port
 import { compactionCommands, survivorsEntry } from '../../src/broker/extensions/compaction/table.ts'
 import { addedQueueCommands } from '../../src/broker/messaging/consume/added-queues.ts'
 import { sendsCommands } from '../../src/broker/messaging/deduplication/sends-table.ts'
-import { appliedCommand } from '../../src/broker/management/definitions/applied-table.ts'
+import { appliedCommands } from '../../src/broker/management/definitions/applied-table.ts'
 import { definitionCommands } from '../../src/broker/management/definitions/definitions-table.ts'
 import { drainCommands } from '../../src/broker/extensions/drain/table.ts'
-import { setGroupTopics } from '../../src/broker/management/health/group-topics.ts'
-import { holdingCommand, HOLDINGS_TABLE } from '../../src/broker/extensions/protocol-state/holdings.ts'
+import { groupTopicCommands } from '../../src/broker/management/health/group-topics.ts'
+import { holdingCommands } from '../../src/broker/extensions/protocol-state/holdings.ts'
 import { placementCommands } from '../../src/broker/extensions/protocol-state/placement-table.ts'
-import { destinationCommand } from '../../src/broker/extensions/jms/destinations-table.ts'
+import { destinationCommands } from '../../src/broker/extensions/jms/destinations-table.ts'
 import { groupOf } from '../../src/broker/extensions/jms/names.ts'
-import { LITE_KEYS_TABLE, liteChanges, liteCommand } from '../../src/broker/extensions/lite/keys.ts'
+import { liteChanges, liteCommands } from '../../src/broker/extensions/lite/keys.ts'
 import { subscriberId, subscriptionCommands } from '../../src/broker/extensions/lite/subscriptions.ts'
 import { encodeCommand } from '../../src/broker/foundation/metadata/command-codec.ts'
 import { offsetCommands } from '../../src/broker/foundation/metadata/consumer-offsets.ts'
-import { FEATURE_LEVEL, featureLevelCommand } from '../../src/broker/foundation/metadata/feature-level.ts'
+import { FEATURE_LEVEL, featureLevelCommands } from '../../src/broker/foundation/metadata/feature-level.ts'
 import { forbiddenCommands } from '../../src/broker/foundation/metadata/group-forbidden.ts'
 import { modeCommands } from '../../src/broker/foundation/metadata/group-mode.ts'
 import { logStartCommands } from '../../src/broker/foundation/metadata/log-start-table.ts'
@@ -28,19 +28,14 @@ import { requestModeCommands } from '../../src/broker/foundation/metadata/reques
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
-import { type Change, mqttCommand, type SessionChange, shareKey } from '../../src/broker/extensions/mqtt/table.ts'
+import { type Change, mqttCommands, type SessionChange, shareKey } from '../../src/broker/extensions/mqtt/table.ts'
 import { outboxCommands } from '../../src/broker/messaging/outbox/table.ts'
 import { checkpointKey, popChanges, popCommands } from '../../src/broker/messaging/pop/checkpoints.ts'
 import { orderChanges } from '../../src/broker/messaging/pop/ordered-pops.ts'
 import { quotaCommands } from '../../src/broker/foundation/quotas/quota-table.ts'
-import {
-  removeLogicalQueuesCommand,
-  restartQueueCommand,
-  sealQueueCommand,
-} from '../../src/broker/foundation/replication/queue-restarts.ts'
 import { encodeMembership } from '../../src/broker/foundation/replication/raft-log.ts'
 import { floorCommands } from '../../src/broker/extensions/topic-limits/floors.ts'
-import { removeTimers } from '../../src/broker/messaging/schedule/timer-removals.ts'
+import { timerCommands } from '../../src/broker/messaging/schedule/timer-removals.ts'
 import { scriptFilterCommands } from '../../src/broker/messaging/script-filters/table.ts'
 import { queueHomeCommands } from '../../src/broker/extensions/static-topics/queue-homes.ts'
 import type { QueueRow } from '../../src/broker/extensions/static-topics/queue-state.ts'
@@ -181,7 +176,7 @@ const oneQueue = (name: string) => topicConfig(name, { readQueueNums: 1, writeQu
 const offsets = (queueOffset: number) => [{ topic: 'Gone', group: 'g', offsets: new Map([[0, queueOffset]]) }]
 
 function metadata(log: Log): void {
-  log.add(featureLevelCommand('initialize', 1), featureLevelCommand('finalize', FEATURE_LEVEL))
+  log.add(featureLevelCommands.initialize(1), featureLevelCommands.finalize(FEATURE_LEVEL))
   log.add(modeCommands.initialize({ flush: 'sync', replication: 'sync' }), modeCommands.set({ replication: 'async' }))
   log.add(
     lossCommands.early({ term: 1, maxBytes: 100 }),
@@ -204,7 +199,7 @@ function metadata(log: Log): void {
   )
   log.add(addedQueueCommands.inherit('Gone', [{ group: 'gone' }]), addedQueueCommands.complete('Gone'))
   log.add(offsetCommands.commit(offsets(5)), offsetCommands.reset(offsets(2)), offsetCommands.remove('Gone', 'g'))
-  log.add(restartQueueCommand(tables.offsets.name, { topic: 'Gone', queueId: 0, queueOffset: 9 }))
+  log.add(offsetCommands.restartQueue({ topic: 'Gone', queueId: 0, queueOffset: 9 }))
   log.add(forbiddenCommands.set('gone', 'T', true), forbiddenCommands.set('g', 'T', true))
   log.add({ table: 'owners', op: 'drop', args: ['forbiddenTopics', ['g@T']] })
   log.add(requestModeCommands.set('T', 'g', { mode: 'POP', popShareQueueNum: 2 }), requestModeCommands.delete('T@g'))
@@ -254,7 +249,7 @@ function pops(log: Log): void {
 
 function lite(log: Log): void {
   const binding = { topic: 'L', group: 'g' }
-  const generation = log.add(liteCommand([liteChanges.open(binding, 1)]))
+  const generation = log.add(liteCommands.apply([liteChanges.open(binding, 1)]))
   const receipt = (queueOffset: number) => ({ liteTopic: 'a', queueOffset, popTimeMs: NOW_MS })
   const changes = [
     liteChanges.scan(binding, { generation, next: [0] }, [4], [{ key: 'a', first: 0, end: 4 }]),
@@ -270,12 +265,12 @@ function lite(log: Log): void {
     liteChanges.pass({ ...binding, queueId: 0 }, generation, 0, 2),
     liteChanges.drop('L@g@a'),
   ]
-  log.add(...changes.map((change) => liteCommand([change])))
+  log.add(...changes.map((change) => liteCommands.apply([change])))
   const client = { ...binding, clientId: 'client' }
   const rules = { queues: 1, isExclusive: true, resetsWhenDisplaced: false, resetsWhenUnsubscribed: false, quota: 10 }
   log.add(subscriptionCommands.change({ ...client, ...rules, added: ['b'], removed: [], starts: [['b', 1]] }))
-  log.add(subscriptionCommands.delete(subscriberId(client)), liteCommand([liteChanges.forget(binding, 'b', 1)]))
-  log.add(removeLogicalQueuesCommand(LITE_KEYS_TABLE, [['%LMQ%$L$b', 1]]))
+  log.add(subscriptionCommands.delete(subscriberId(client)), liteCommands.apply([liteChanges.forget(binding, 'b', 1)]))
+  log.add(liteCommands.removeLogicalQueues([['%LMQ%$L$b', 1]]))
 }
 
 const inQueue = (queueOffset: number) => ({ topic: 'Q', queueId: 0, queueOffset })
@@ -303,27 +298,32 @@ function jms(log: Log): void {
     dropped: [],
   }
   log.add(
-    destinationCommand(
-      'openLease',
-      { id: lease, username: 'app', clientId: 'client', durationMs: 30_000, commits: {} },
+    chargedTo(
       'app',
+      destinationCommands.openLease({
+        id: lease,
+        username: 'app',
+        clientId: 'client',
+        durationMs: 30_000,
+        commits: {},
+      }),
     ),
-    destinationCommand('setTemporary', { topic: 'temporary', lease }),
-    destinationCommand('openConsumer', { id: consumer, lease, definition, starts: [0] }),
-    destinationCommand('take', { consumer, attempt: 1, received: 0, queues: [taken] }),
-    destinationCommand('settle', { settlements: [{ ...inQueue(0), consumer, attempt: 1, outcome: 'failAndRefuse' }] }),
-    destinationCommand('commit', {
+    destinationCommands.setTemporary({ topic: 'temporary', lease }),
+    destinationCommands.openConsumer({ id: consumer, lease, definition, starts: [0] }),
+    destinationCommands.take({ consumer, attempt: 1, received: 0, queues: [taken] }),
+    destinationCommands.settle({ settlements: [{ ...inQueue(0), consumer, attempt: 1, outcome: 'failAndRefuse' }] }),
+    destinationCommands.commit({
       lease,
       slot: 0,
       sequence: 1,
       settlements: [{ ...inQueue(1), consumer, attempt: 1, outcome: 'accept' }],
     }),
-    destinationCommand('undoTake', { consumer, attempt: 2, received: 0 }),
-    destinationCommand('deadLetter', { group, positions: [inQueue(0)] }),
-    destinationCommand('forgetMessageGroups', { group }),
-    destinationCommand('closeConsumer', { id: consumer, outcome: 'release' }),
-    destinationCommand('deleteSubscription', { group }),
-    destinationCommand('closeLease', { id: lease }),
+    destinationCommands.undoTake({ consumer, attempt: 2, received: 0 }),
+    destinationCommands.deadLetter({ group, positions: [inQueue(0)] }),
+    destinationCommands.forgetMessageGroups({ group }),
+    destinationCommands.closeConsumer({ id: consumer, outcome: 'release' }),
+    destinationCommands.deleteSubscription({ group }),
+    destinationCommands.closeLease({ id: lease }),
   )
 }
 
@@ -361,7 +361,7 @@ function mqtt(log: Log): void {
     ['unretain', 'state'],
     ['expire', [0]],
   ]
-  log.add(...changes.map((change) => mqttCommand([['charge', 'app'], change])))
+  log.add(...changes.map((change) => mqttCommands.change([['charge', 'app'], change])))
 }
 
 function storage(log: Log): void {
@@ -369,7 +369,7 @@ function storage(log: Log): void {
   log.withRecords({ table: tables.sends.name, op: 'stored', args: [[0, receipt, 'app']] }, [record])
   log.add(sendsCommands.forgetProducer('producer'), sendsCommands.forgetKeys('T@0'))
   log.add({ table: 'delayOffsets', op: 'advance', args: [1, 1] }, { table: 'halfMessages', op: 'end', args: [[0, 2]] })
-  log.add(removeTimers([{ dueMs: NOW_MS, offset: 0, keyHash: 1 }]))
+  log.add(timerCommands.remove([{ dueMs: NOW_MS, offset: 0, keyHash: 1 }]))
 
   const queue = { topic: 'C', queueId: 0 }
   const epoch = log.add(compactionCommands.open(queue))
@@ -465,16 +465,16 @@ function moves(log: Log): void {
     placementCommands.addShard('broker-c'),
     placementCommands.advanceShard(1, 'closing'),
     placementCommands.target(name, A),
-    holdingCommand('change', { name, from: undefined, to: receiving }),
-    holdingCommand('attempt', { name, epoch: 1, attempt }),
-    holdingCommand('import', { ...part, position: 0, isLast: false, bytes: page.subarray(0, 10) }),
-    holdingCommand('import', { ...part, position: 1, isLast: true, bytes: page.subarray(10) }),
-    restartQueueCommand(HOLDINGS_TABLE, { topic: 'MQTT', queueId: 0, queueOffset: 1 }),
-    sealQueueCommand(HOLDINGS_TABLE, { topic: 'MQTT', queueId: 0 }),
-    holdingCommand('change', { name, from: receiving, to: { ...receiving, state: 'discarding' } }),
-    holdingCommand('discard', { name, keys: ['gshare'] }),
+    holdingCommands.change({ name, from: undefined, to: receiving }),
+    holdingCommands.attempt({ name, epoch: 1, attempt }),
+    holdingCommands.import({ ...part, position: 0, isLast: false, bytes: page.subarray(0, 10) }),
+    holdingCommands.import({ ...part, position: 1, isLast: true, bytes: page.subarray(10) }),
+    holdingCommands.restartQueue({ topic: 'MQTT', queueId: 0, queueOffset: 1 }),
+    holdingCommands.sealQueue({ topic: 'MQTT', queueId: 0 }),
+    holdingCommands.change({ name, from: receiving, to: { ...receiving, state: 'discarding' } }),
+    holdingCommands.discard({ name, keys: ['gshare'] }),
   )
-  log.add(drainCommands.close, drainCommands.moved(NOW_MS), drainCommands.open)
+  log.add(drainCommands.close(), drainCommands.moved(NOW_MS), drainCommands.open())
   log.add(outboxCommands.shipped(B, 3), outboxCommands.received(B, [1, 2]))
 }
 
@@ -515,9 +515,9 @@ function cluster(log: Log): void {
       nameServers: ['127.0.0.1:9876'],
     }),
     brokerGroupCommands.setState(B, 'draining', ['joining']),
-    setGroupTopics(B, { names: ['T'], count: 1 }),
+    groupTopicCommands.set(B, { names: ['T'], count: 1 }),
     definitionCommands.define('topic:T', variant),
-    appliedCommand([['topic:T', { variant: 1, refused: [2] }]]),
+    appliedCommands.set([['topic:T', { variant: 1, refused: [2] }]]),
     definitionCommands.withdraw('topic:T', 1, B),
     definitionCommands.delete('topic:T', { revision: 2, members: [A] }),
     definitionCommands.revert('topic:T', 2, { variants: [variant] }),

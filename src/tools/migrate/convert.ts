@@ -3,11 +3,12 @@
  * and every attempt gets the same ones. An entry has the store time of its messages, from which its segment ages.
  */
 import { crc32 } from 'node:zlib'
+import type { QueueStart } from '../../broker/foundation/common/queue-commands.ts'
+import { offsetCommands } from '../../broker/foundation/metadata/consumer-offsets.ts'
 import type { Command } from '../../broker/foundation/common/ports.ts'
 import { survivorsEntry } from '../../broker/extensions/compaction/table.ts'
 import type { Tables } from '../../broker/features.ts'
 import type { Queue } from '../../broker/foundation/replication/queue-copier.ts'
-import { type QueueStart, restartQueueCommand } from '../../broker/foundation/replication/queue-restarts.ts'
 import { withStockListings } from '../../message/logical-queues.ts'
 import { draftFrom } from '../../message/real-destination.ts'
 import {
@@ -132,7 +133,7 @@ export class Converter {
       // A queue that has records starts at the first one.
       if (firstOffset < Infinity) this.#queues.set(key, new SourceQueue(topic, queueId, store.queueEnds.get(key)))
       else if (survivors === undefined)
-        yield { timestampMs, command: restartQueueCommand(tables.offsets.name, { topic, queueId, queueOffset: max }) }
+        yield { timestampMs, command: offsetCommands.restartQueue({ topic, queueId, queueOffset: max }) }
     }
     for (const command of groupCommands(plan.definitions, plan.pops, tables)) yield { timestampMs, command }
     let checksum = 0

@@ -2,13 +2,6 @@
  * The replicated index of survivors: the messages of compacted queues that were written to the log again
  * (docs/internals/decisions/0042-compaction.md). A page is one entry that holds survivors of one queue, in queue order. The pages of a
  * queue replace all its messages before `end`.
- *
- * | op | arguments after the queue | effect |
- * | --- | --- | --- |
- * | `open` | | adds the queue's row |
- * | `replace` | expected version, new version, from, to | the entry's records replace the messages in `[from, to)` |
- * | `progress` | epoch, `Progress` | records a step of a pass |
- * | `advanceQueue` | from | the entry's records are a copy of the messages between `from` and the queue's new end |
  */
 import { assert, present } from '../../../lib/assert.ts'
 import { isCount, isNumber, isObject, isString, struct, tupleOf } from '../../../lib/guards.ts'
@@ -17,11 +10,12 @@ import { frameOffset, frameRecordsStart } from '../../../message/entry-frame.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
 import { type RecordDraft, recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { advanceQueue, type QueueStart, startOf } from '../../foundation/common/queue-commands.ts'
+import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
-import { advancedQueue, advanceQueueCommand, type QueueStart } from '../../foundation/replication/queue-restarts.ts'
 
 export interface Page {
   /** The queue offsets of its first and last record. */
@@ -89,11 +83,43 @@ const isPage = struct<Page>({
   bytes: isCount,
   latestMs: isNumber,
 })
+type EncodedQueue = readonly [topic: string, queueId: number]
 const isQueue = tupleOf(isString, isCount)
-const isReplacement = tupleOf(isString, isString, isCount, isCount)
-const isProgress = tupleOf(isCount, struct<Progress>(progressFields))
 
 export const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
+
+export const compactionCommands = defineCommands(TABLE, {
+  /** Adds the queue's row. */
+  open: command<[queue: EncodedQueue]>(isQueue).from(({ topic, queueId }: Queue) => [[topic, queueId]]),
+  /** If the queue has the expected version, the entry's records replace the messages in `[from, next)`. */
+  replace: command<[queue: EncodedQueue, expected: string, version: string, from: number, next: number]>(
+    isQueue,
+    isString,
+    isString,
+    isCount,
+    isCount,
+  ).from(({ topic, queueId }: Queue, expected: string, version: string, { from, next }: QueueSpan) => [
+    [topic, queueId],
+    expected,
+    version,
+    from,
+    next,
+  ]),
+  /** Records a step of a pass. */
+  progress: command<[queue: EncodedQueue, epoch: number, progress: Progress]>(
+    isQueue,
+    isCount,
+    struct<Progress>(progressFields),
+  ).from(
+    ({ topic, queueId }: Queue, { epoch, cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }: CompactedQueue) => [
+      [topic, queueId],
+      epoch,
+      { cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom },
+    ],
+  ),
+  /** The entry's records are a copy of the messages between `from` and the queue's new end. */
+  advance: advanceQueue<[from: number]>(isAnyNumber),
+})
 
 export class CompactionTable extends RowTable<CompactedQueue | Page> implements ReplicatedTable {
   readonly name = TABLE
@@ -129,33 +155,22 @@ export class CompactionTable extends RowTable<CompactedQueue | Page> implements 
     return pages[partitionPoint(pages, ({ last }) => last < queueOffset)]
   }
 
-  apply(op: string, args: readonly unknown[], { frame }: AppliedAt): undefined {
-    const advanced = advancedQueue({ table: TABLE, op, args })
-    if (advanced !== undefined) {
-      this.#advance(advanced, Number(args[1]), frame)
-      return
-    }
-    const [target, ...rest] = args
-    assert(isQueue(target), 'a compaction command must name a queue')
-    const queue = { topic: target[0], queueId: target[1] }
-    const row = this.queue(queue)
-    if (op === 'open') {
-      if (row === undefined) this.queueRestarted({ ...queue, queueOffset: 0 })
-    } else if (op === 'replace') {
-      assert(isReplacement(rest), 'invalid arguments for replace')
-      const [expected, version, from, to] = rest
-      if (row?.version === expected) this.#replace(queue, { ...row, version }, { from, next: to }, frame)
-    } else if (op === 'progress') {
-      assert(isProgress(rest), 'invalid arguments for progress')
-      const [epoch, progress] = rest
+  readonly apply = commandHandlers(compactionCommands, {
+    open: ([[topic, queueId]]) => {
+      if (this.queue({ topic, queueId }) === undefined) this.queueRestarted({ topic, queueId, queueOffset: 0 })
+    },
+    replace: ([[topic, queueId], expected, version, from, next], { frame }) => {
+      const row = this.queue({ topic, queueId })
+      if (row?.version === expected) this.#replace({ topic, queueId }, { ...row, version }, { from, next }, frame)
+    },
+    progress: ([[topic, queueId], epoch, progress]) => {
+      const row = this.queue({ topic, queueId })
       if (row?.epoch !== epoch) return
-      this.stored.set(keyOf(queue), {
-        ...row,
-        ...progress,
-        markersFrom: Math.max(row.markersFrom, progress.markersFrom),
-      })
-    } else unknownOperation(TABLE, op)
-  }
+      const markersFrom = Math.max(row.markersFrom, progress.markersFrom)
+      this.stored.set(keyOf({ topic, queueId }), { ...row, ...progress, markersFrom })
+    },
+    advance: ([start, from], { frame }) => this.#advance(startOf(start), from, frame),
+  })
 
   queueRestarted({ queueOffset: start, ...queue }: QueueStart): void {
     if (!this.isCompacted(queue.topic)) return
@@ -209,20 +224,6 @@ export class CompactionTable extends RowTable<CompactedQueue | Page> implements 
   }
 }
 
-const command = (op: string, { topic, queueId }: Queue, ...args: readonly unknown[]): Command => ({
-  table: TABLE,
-  op,
-  args: [[topic, queueId], ...args],
-})
-
-export const compactionCommands = {
-  open: (queue: Queue): Command => command('open', queue),
-  replace: (queue: Queue, expected: string, version: string, { from, next }: QueueSpan): Command =>
-    command('replace', queue, expected, version, from, next),
-  progress: (queue: Queue, { epoch, cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }: CompactedQueue) =>
-    command('progress', queue, epoch, { cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }),
-}
-
 export const survivorDraft = (message: Survivor): RecordDraft =>
   draftFrom(message, { originalStoreTimestampMs: message.storeTimestampMs, survivorQueueOffset: message.queueOffset })
 
@@ -236,7 +237,7 @@ export function survivorsEntry(
   messages: readonly Survivor[],
 ): { readonly command: Command; readonly drafts: RecordDraft[] } {
   return {
-    command: advanceQueueCommand(TABLE, { topic, queueId, queueOffset: next }, from),
+    command: compactionCommands.advance({ topic, queueId, queueOffset: next }, from),
     drafts: messages.map(survivorDraft),
   }
 }

@@ -59,13 +59,13 @@ export function groupHandlers(deps: GroupHandlersDeps) {
       if (cluster.ownState !== 'draining') await cluster.sync()
       if (cluster.ownState !== 'draining')
         throw brokerError('BROKER_ILLEGAL_OPERATION', `${identity.brokerName} is not draining`)
-      await proposals.command(drainCommands.close)
+      await proposals.command(drainCommands.close())
       // A command may overtake sends that were admitted before it. The second one follows all of them in the log.
       for (let polls = 0; deps.admission.count > 0; polls++) {
         if (polls === IDLE_POLLS) throw brokerError('BROKER_BUSY', 'sends are still in flight')
         await sleep(clock, IDLE_POLL_MS)
       }
-      await proposals.command(drainCommands.close)
+      await proposals.command(drainCommands.close())
       // A count takes several turns, and misses a message that moves to a kind that is already counted. Such a move stores a record,
       // or is a delivery, which the second count sees.
       const arrivals = deps.arrivals.count
@@ -76,7 +76,7 @@ export function groupHandlers(deps: GroupHandlersDeps) {
     },
 
     async reopenGroup() {
-      await proposals.command(drainCommands.open)
+      await proposals.command(drainCommands.open())
     },
 
     async countHandOvers({ target }) {

@@ -118,7 +118,7 @@ export class Mover {
   /** Reopens a group that an interrupted removal has left closed, once it is no longer draining. */
   async #reopen(): Promise<void> {
     const { drainTable, drainGuard, proposals } = this.#deps
-    if (drainTable.isClosed && !drainGuard.isActive) await proposals.command(drainCommands.open)
+    if (drainTable.isClosed && !drainGuard.isActive) await proposals.command(drainCommands.open())
   }
 
   async #moveMetadata(): Promise<void> {

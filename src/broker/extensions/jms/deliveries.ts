@@ -15,13 +15,13 @@ import {
   type SubscriptionDefinition,
   type TakeRequest,
 } from './shapes.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { type Pending, type QueueTake, reportedFailures } from './backlogs.ts'
-import { type Consumer, destinationCommand, type DestinationsTable } from './destinations-table.ts'
+import { type Consumer, destinationCommands, type DestinationsTable } from './destinations-table.ts'
 import { groupOf } from './names.ts'
 import { Competition } from './competition.ts'
 import { messageGroupKey, UNGROUPED } from './message-groups.ts'
@@ -202,7 +202,7 @@ export class Deliveries {
     const { table, proposals, clock } = this.#deps
     const { id, group, selector } = consumer
     const attempt = { consumer: id, attempt: request.attempt, received: request.received }
-    if (consumer.delivered !== request.received) await proposals.command(destinationCommand('undoTake', attempt))
+    if (consumer.delivered !== request.received) await proposals.command(destinationCommands.undoTake(attempt))
     if (!this.#selectors.has(consumer)) this.#selectors.set(consumer, compileSelector(selector))
     const isBinding = subscription.kind === 'queue' || subscription.isShared
     const wereGroupsReleased = table.messageGroups.watch(group)
@@ -236,7 +236,9 @@ export class Deliveries {
       const queues = this.#keepOnly(consumer, planned, kept, keys)
       // If all matches were left for other consumers, nothing is proposed. Their takes record how far the queue has been examined.
       const isEmpty = queues.length === 0 || (left && records.length === 0)
-      const taken = isEmpty ? [] : await proposals.command(destinationCommand('take', { queues, ...attempt }, owner))
+      const taken = isEmpty
+        ? []
+        : await proposals.command(chargedTo(owner, destinationCommands.take({ queues, ...attempt })))
       if (!Array.isArray(taken)) return { messages: [], hasMore: true }
       const histories: readonly unknown[] = taken
       const messages = records.map((record, at) => {

@@ -21,7 +21,7 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { type Backlog, DEAD } from './backlogs.ts'
 import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
-import { destinationCommand, type DestinationsTable } from './destinations-table.ts'
+import { destinationCommands, type DestinationsTable } from './destinations-table.ts'
 import { Leases } from './leases.ts'
 import { isTemporaryTopic } from './names.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
@@ -160,7 +160,7 @@ export class DestinationServices implements Lifecycle {
     await whileClaimed(
       this.claims,
       positions.map(({ queueOffset }) => keyOf(queueOffset)),
-      () => proposals.commandWithRecords(destinationCommand('deadLetter', { group, positions }), drafts),
+      () => proposals.commandWithRecords(destinationCommands.deadLetter({ group, positions }), drafts),
     )
     stats.delivered(drafts)
   }

@@ -2,25 +2,32 @@
  * The replicated state of JMS destinations: leases, temporary topics, subscriptions, consumers and their backlogs.
  * A lease stands for one client connection. When it ends, so do its consumers and temporary topics.
  *
- * `Changes` lists the operations. Each takes one argument and checks its preconditions when it is applied.
+ * Each command takes one argument and checks its preconditions when it is applied.
  */
 import { assert, present } from '../../../lib/assert.ts'
-import { type QueuePosition, type Settlement, SubscriptionDefinition } from './shapes.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { type History, type QueuePosition, type Settlement, SubscriptionDefinition } from './shapes.ts'
+import {
+  applyTo,
+  command,
+  commandGrowth,
+  commandHandlers,
+  defineCommands,
+  growthIn,
+  trusted,
+  unchecked,
+} from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import { subscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import {
+  groupCommands,
+  subscriptionGroup,
+  type SubscriptionGroups,
+} from '../../foundation/metadata/subscription-groups.ts'
+import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Backlogs, DEAD, encodeBacklog, type QueueTake, REFUSAL_BYTES } from './backlogs.ts'
 import { groupOf, isTemporaryTopic } from './names.ts'
-import {
-  dataBytes,
-  type Growth,
-  NO_GROWTH,
-  sumOf,
-  type TableBudget,
-  textBytes,
-} from '../../foundation/common/budgets.ts'
+import { dataBytes, sumOf, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
 import { decodeBindings, encodeBindings, MessageGroups, UNGROUPED } from './message-groups.ts'
 
 export interface ConnectionLease {
@@ -69,38 +76,6 @@ interface Attempt {
   readonly received: number
 }
 
-interface Changes {
-  /** Returns false if another lease has the client id. */
-  openLease: ConnectionLease
-  /**
-   * The messages of the lease's consumers get the outcome `interrupt`, because only their gateway knew which was being handled.
-   */
-  closeLease: { readonly id: string }
-  /** With an empty `lease`, marks the topic for deletion. */
-  setTemporary: { readonly topic: string; readonly lease: string }
-  /** Returns a `Conflict` on failure. */
-  openConsumer: NewConsumer
-  closeConsumer: { readonly id: string; readonly outcome: 'release' | 'interrupt' }
-  /** Returns false if it has consumers. */
-  deleteSubscription: { readonly group: string }
-  /** Returns the `History` of each taken message, or false if the state has changed since the take was planned. */
-  take: Attempt & { readonly queues: readonly QueueTake[] }
-  /** Releases the messages of a take whose response was lost. */
-  undoTake: Attempt
-  settle: { readonly settlements: readonly Settlement[] }
-  /** The entry carries the sends. The leader has checked that it applies in full. */
-  commit: {
-    readonly lease: string
-    readonly slot: number
-    readonly sequence: number
-    readonly settlements: readonly Settlement[]
-  }
-  /** Unbinds the message groups of a consumer group, for an administrator. */
-  forgetMessageGroups: { readonly group: string }
-  /** Removes dead messages. The entry carries their copies for the dead-letter topic. */
-  deadLetter: { readonly group: string; readonly positions: readonly QueuePosition[] }
-}
-
 export interface DestinationsTableDeps {
   readonly topics: Pick<Topics, 'has'>
   readonly groups: Pick<SubscriptionGroups, 'get' | 'apply' | 'version' | 'budget'>
@@ -109,11 +84,38 @@ export interface DestinationsTableDeps {
 
 const TABLE = 'destinations'
 
-export const destinationCommand = <Op extends keyof Changes>(op: Op, change: Changes[Op], owner?: string): Command => ({
-  owner,
-  table: TABLE,
-  op,
-  args: [change],
+export const destinationCommands = defineCommands(TABLE, {
+  /** Returns false if another lease has the client id. */
+  openLease: command<[ConnectionLease], boolean>(unchecked),
+  /** The messages of the lease's consumers get the outcome `interrupt`, because only their gateway knew which was being handled. */
+  closeLease: command<[{ readonly id: string }]>(unchecked),
+  /** With an empty `lease`, marks the topic for deletion. */
+  setTemporary: command<[{ readonly topic: string; readonly lease: string }]>(unchecked),
+  openConsumer: command<[NewConsumer], Conflict | undefined>(unchecked),
+  closeConsumer: command<[{ readonly id: string; readonly outcome: 'release' | 'interrupt' }]>(unchecked),
+  /** Returns false if it has consumers. */
+  deleteSubscription: command<[{ readonly group: string }], boolean>(unchecked),
+  /** Returns the history of each taken message, or false if the state has changed since the take was planned. */
+  take: command<[Attempt & { readonly queues: readonly QueueTake[] }], History[] | false>(unchecked),
+  /** Releases the messages of a take whose response was lost. */
+  undoTake: command<[Attempt]>(unchecked),
+  settle: command<[{ readonly settlements: readonly Settlement[] }]>(unchecked),
+  /** The entry carries the sends. The leader has checked that it applies in full. */
+  commit:
+    command<
+      [
+        {
+          readonly lease: string
+          readonly slot: number
+          readonly sequence: number
+          readonly settlements: readonly Settlement[]
+        },
+      ]
+    >(unchecked),
+  /** Unbinds the message groups of a consumer group, for an administrator. */
+  forgetMessageGroups: command<[{ readonly group: string }]>(unchecked),
+  /** Removes dead messages. The entry carries their copies for the dead-letter topic. */
+  deadLetter: command<[{ readonly group: string; readonly positions: readonly QueuePosition[] }]>(unchecked),
 })
 
 const INDEX_BYTES = 100
@@ -131,8 +133,6 @@ const refusalBytes = (settlements: readonly Settlement[]): number =>
 
 /** Snapshots need copies, because rows are mutated in place and a snapshot is written later. */
 const copy = (row: unknown): unknown => structuredClone(row)
-// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote, under a checksum
-const trusted = (value: unknown): never => value as never
 
 export class DestinationsTable implements ReplicatedTable {
   readonly name = TABLE
@@ -177,7 +177,6 @@ export class DestinationsTable implements ReplicatedTable {
       maxRedeliveries: (group) => deps.groups.get(group)?.retryMaxTimes ?? 0,
       changed: (group) => this.onChange(group),
     })
-    const growths: Readonly<Record<string, ((change: never) => Growth) | undefined>> = this.#growths
     this.budget = {
       parts: [
         this.leases,
@@ -187,7 +186,7 @@ export class DestinationsTable implements ReplicatedTable {
         this.backlogs.rows,
         this.messageGroups.rows,
       ],
-      growth: (op, [change]) => growths[op]?.(trusted(change)) ?? NO_GROWTH,
+      growth: this.#growth,
     }
   }
 
@@ -224,11 +223,6 @@ export class DestinationsTable implements ReplicatedTable {
     if (existing.isShared !== isShared) return { reason: 'otherSharing' }
     const active = isShared && isSame(existing, definition) ? undefined : this.consumerOfGroup(group)
     return active && { reason: 'inUse', holder: active.lease }
-  }
-
-  apply(op: string, [change]: readonly unknown[]): unknown {
-    const handlers: Readonly<Record<string, (change: never) => unknown>> = this.#changes
-    return (handlers[op] ?? unknownOperation(TABLE, op))(trusted(change))
   }
 
   /**
@@ -304,11 +298,10 @@ export class DestinationsTable implements ReplicatedTable {
     for (const [prefix, rows] of Object.entries(parts)) for (const [key, value] of rows) yield [prefix + key, value]
   }
 
-  /** Undefined for an operation that adds nothing. */
-  readonly #growths: { readonly [Op in keyof Changes]: ((change: Changes[Op]) => Growth) | undefined } = {
-    openLease: (lease) => ({ jmsLeases: this.leases.growth(lease.id, lease) }),
-    setTemporary: ({ topic, lease }) => ({ jmsTemporaries: this.temporaries.growth(topic, lease) }),
-    openConsumer: ({ id, lease, definition, starts }) => {
+  readonly #growth = commandGrowth(destinationCommands, {
+    openLease: ([lease]) => ({ jmsLeases: this.leases.growth(lease.id, lease) }),
+    setTemporary: ([{ topic, lease }]) => ({ jmsTemporaries: this.temporaries.growth(topic, lease) }),
+    openConsumer: ([{ id, lease, definition, starts }]) => {
       const { groups, offsets } = this.#deps
       const { topic, selector } = definition
       const group = groupOf(definition)
@@ -318,10 +311,10 @@ export class DestinationsTable implements ReplicatedTable {
         jmsConsumers: this.consumers.growth(id, { id, lease, group, selector, attempt: 0, delivered: 0 }),
         jmsSubscriptions: isKept ? 0 : this.subscriptions.growth(group, definition),
         offsets: isKept || starts.length === 0 ? 0 : offsets.growth(topic, group, starts.length),
-        ...groups.budget.growth('create', [subscriptionGroup(group)]),
+        ...growthIn(groups, groupCommands.create(subscriptionGroup(group))),
       }
     },
-    take: ({ consumer, queues }) => {
+    take: ([{ consumer, queues }]) => {
       const group = this.consumers.get(consumer)?.group ?? ''
       return {
         jmsBacklogs: sumOf(queues, (queue) => this.backlogs.growth(group, queue)),
@@ -329,21 +322,15 @@ export class DestinationsTable implements ReplicatedTable {
         offsets: sumOf(queues, ({ topic, queueId }) => this.#deps.offsets.growth(topic, group, [queueId])),
       }
     },
-    settle: ({ settlements }) => ({ jmsBacklogs: refusalBytes(settlements) }),
-    commit: ({ lease, slot, settlements }) => ({
+    settle: ([{ settlements }]) => ({ jmsBacklogs: refusalBytes(settlements) }),
+    commit: ([{ lease, slot, settlements }]) => ({
       jmsLeases: this.leases.get(lease)?.commits[slot] === undefined ? SLOT_BYTES : 0,
       jmsBacklogs: refusalBytes(settlements),
     }),
-    closeLease: undefined,
-    closeConsumer: undefined,
-    deleteSubscription: undefined,
-    undoTake: undefined,
-    forgetMessageGroups: undefined,
-    deadLetter: undefined,
-  }
+  })
 
-  readonly #changes: { readonly [Op in keyof Changes]: (change: Changes[Op]) => unknown } = {
-    openLease: (lease) => {
+  readonly apply = commandHandlers(destinationCommands, {
+    openLease: ([lease]) => {
       if (this.leases.has(lease.id)) return true
       if (this.leaseOfClient(lease.clientId) !== undefined) return false
       this.leases.set(lease.id, lease)
@@ -351,19 +338,18 @@ export class DestinationsTable implements ReplicatedTable {
       return true
     },
 
-    closeLease: ({ id }) => {
+    closeLease: ([{ id }]) => {
       this.leases.delete(id)
-      for (const consumer of this.consumersByLease.get(id))
-        this.#changes.closeConsumer({ id: consumer, outcome: 'interrupt' })
+      for (const consumer of this.consumersByLease.get(id)) this.#closeConsumer(consumer, 'interrupt')
       for (const topic of this.temporariesByLease.get(id)) this.temporaries.set(topic, '')
     },
 
-    setTemporary: ({ topic, lease }) => {
+    setTemporary: ([{ topic, lease }]) => {
       if (lease === '' ? this.temporaries.has(topic) : this.leases.has(lease) && !this.temporaries.has(topic))
         this.temporaries.set(topic, lease)
     },
 
-    openConsumer: (consumer) => {
+    openConsumer: ([consumer]) => {
       const { id, lease, definition, starts } = consumer
       if (this.consumers.has(id)) return undefined
       const conflict = this.conflictOf(consumer)
@@ -374,7 +360,7 @@ export class DestinationsTable implements ReplicatedTable {
       // JMS replaces an inactive subscription whose topic or selector changes.
       if (existing !== undefined && kind !== 'queue' && !isSame(existing, definition)) this.#deleteGroup(group)
       if (!this.subscriptions.has(group)) {
-        this.#deps.groups.apply('create', [subscriptionGroup(group)], this.#deps.groups.version)
+        applyTo(this.#deps.groups, groupCommands.create(subscriptionGroup(group)), this.#deps.groups.version)
         this.subscriptions.set(group, kind === 'queue' ? { ...definition, selector: '' } : definition)
         starts.forEach((start, queueId) => {
           if (kind !== 'queue') this.#deps.offsets.move({ topic, group, queueId }, start)
@@ -384,26 +370,15 @@ export class DestinationsTable implements ReplicatedTable {
       return undefined
     },
 
-    closeConsumer: ({ id, outcome }) => {
-      const group = this.consumers.get(id)?.group
-      if (group === undefined) return
-      this.consumers.delete(id)
-      // Ends the consumer's long poll.
-      this.onChange(group)
-      const isLast = this.consumerOfGroup(group) === undefined
-      if (isLast) this.messageGroups.forget(group)
-      else this.messageGroups.release(group)
-      if (isLast && this.subscriptions.get(group)?.kind === 'volatile') this.#deleteGroup(group)
-      else this.backlogs.settleAll(group, id, outcome)
-    },
+    closeConsumer: ([{ id, outcome }]) => this.#closeConsumer(id, outcome),
 
-    deleteSubscription: ({ group }) => {
+    deleteSubscription: ([{ group }]) => {
       if (this.consumerOfGroup(group) !== undefined) return false
       if (this.subscriptions.has(group)) this.#deleteGroup(group)
       return true
     },
 
-    take: ({ consumer: id, attempt, received, queues }) => {
+    take: ([{ consumer: id, attempt, received, queues }]) => {
       const consumer = this.consumers.get(id)
       if (consumer === undefined || attempt < consumer.attempt || consumer.delivered !== received) return false
       if (!queues.every((queue) => this.#deps.topics.has(queue.topic) && this.backlogs.allows(consumer.group, queue)))
@@ -418,7 +393,7 @@ export class DestinationsTable implements ReplicatedTable {
       return histories
     },
 
-    undoTake: ({ consumer: id, attempt, received }) => {
+    undoTake: ([{ consumer: id, attempt, received }]) => {
       const consumer = this.consumers.get(id)
       if (consumer === undefined || attempt <= consumer.attempt || consumer.delivered === received) return
       this.backlogs.settleAll(consumer.group, id, 'release', consumer.delivered)
@@ -427,32 +402,47 @@ export class DestinationsTable implements ReplicatedTable {
       consumer.delivered = received
     },
 
-    settle: ({ settlements }) => {
-      const byConsumer = new Map<string, Settlement[]>()
-      for (const settlement of settlements) {
-        const list = byConsumer.get(settlement.consumer) ?? []
-        byConsumer.set(settlement.consumer, list)
-        list.push(settlement)
-      }
-      for (const [id, list] of byConsumer) {
-        const consumer = this.consumers.get(id)
-        if (consumer !== undefined) this.backlogs.settle(consumer.group, id, list)
-      }
-    },
+    settle: ([{ settlements }]) => this.#settle(settlements),
 
-    commit: ({ lease: id, slot, sequence, settlements }) => {
+    commit: ([{ lease: id, slot, sequence, settlements }]) => {
       const lease = this.leases.get(id)
       assert(lease !== undefined && sequence > (lease.commits[slot] ?? 0), 'a transaction commits once, in its lease')
       lease.commits[slot] = sequence
       this.leases.touch(id)
-      this.#changes.settle({ settlements })
+      this.#settle(settlements)
     },
 
-    forgetMessageGroups: ({ group }) => this.messageGroups.forget(group),
-    deadLetter: ({ group, positions }) => {
+    forgetMessageGroups: ([{ group }]) => this.messageGroups.forget(group),
+    deadLetter: ([{ group, positions }]) => {
       const settlements = positions.map((position) => ({ ...position, outcome: 'accept' as const }))
       this.backlogs.settle(group, DEAD, settlements)
     },
+  })
+
+  #closeConsumer(id: string, outcome: 'release' | 'interrupt'): void {
+    const group = this.consumers.get(id)?.group
+    if (group === undefined) return
+    this.consumers.delete(id)
+    // Ends the consumer's long poll.
+    this.onChange(group)
+    const isLast = this.consumerOfGroup(group) === undefined
+    if (isLast) this.messageGroups.forget(group)
+    else this.messageGroups.release(group)
+    if (isLast && this.subscriptions.get(group)?.kind === 'volatile') this.#deleteGroup(group)
+    else this.backlogs.settleAll(group, id, outcome)
+  }
+
+  #settle(settlements: readonly Settlement[]): void {
+    const byConsumer = new Map<string, Settlement[]>()
+    for (const settlement of settlements) {
+      const list = byConsumer.get(settlement.consumer) ?? []
+      byConsumer.set(settlement.consumer, list)
+      list.push(settlement)
+    }
+    for (const [id, list] of byConsumer) {
+      const consumer = this.consumers.get(id)
+      if (consumer !== undefined) this.backlogs.settle(consumer.group, id, list)
+    }
   }
 
   /**
@@ -460,7 +450,7 @@ export class DestinationsTable implements ReplicatedTable {
    * here.
    */
   #deleteGroup(group: string): void {
-    this.#deps.groups.apply('delete', [group, true], this.#deps.groups.version)
+    applyTo(this.#deps.groups, groupCommands.delete(group, true), this.#deps.groups.version)
   }
 }
 

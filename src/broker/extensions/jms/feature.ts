@@ -3,7 +3,7 @@ import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
-import { destinationCommand, DestinationsTable } from './destinations-table.ts'
+import { destinationCommands, DestinationsTable } from './destinations-table.ts'
 import { destinationHandlers } from './handlers.ts'
 import { jmsOperations } from './operations.ts'
 import type { Holdings } from '../protocol-state/holdings.ts'
@@ -66,7 +66,7 @@ export const jmsFeature = defineFeature({
     jmsMessageGroups: {
       size: 1 / 2,
       remedy: 'acknowledge messages that have a JMSXGroupID, or close their consumers',
-      deleteRow: (group, { proposals }) => proposals.command(destinationCommand('forgetMessageGroups', { group })),
+      deleteRow: (group, { proposals }) => proposals.command(destinationCommands.forgetMessageGroups({ group })),
     },
     jmsBacklogs: {
       size: 2 / 3,

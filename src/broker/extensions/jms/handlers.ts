@@ -14,7 +14,7 @@ import type { SendRequest } from '../../foundation/api/shapes.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { scopedName } from '../../foundation/auth/scoped-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { OffsetInheritance } from '../../messaging/consume/offset-inheritance.ts'
 import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
@@ -28,7 +28,7 @@ import { whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { DestinationServices } from './destination-services.ts'
-import { type Conflict, destinationCommand, type ConnectionLease } from './destinations-table.ts'
+import { type Conflict, type ConnectionLease, destinationCommands } from './destinations-table.ts'
 import { groupOf, homeOfSend, isTemporaryTopic } from './names.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
@@ -108,7 +108,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         else throw inUse(`the client id ${JSON.stringify(requested)}`, other.id, waitedMs)
       }
       const lease = { id, username, clientId, durationMs, commits: {} }
-      if ((await proposals.command(destinationCommand('openLease', lease, ownerOf(context)))) !== true)
+      if ((await proposals.command(chargedTo(ownerOf(context), destinationCommands.openLease(lease)))) !== true)
         throw brokerError('BROKER_BUSY', 'another connection has just taken the client id')
     },
 
@@ -131,7 +131,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leaseOf(lease, context)
       if (topics.has(topic) && !table.temporaries.has(topic))
         throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} already exists`)
-      await proposals.command(destinationCommand('setTemporary', { topic, lease }, ownerOf(context)))
+      await proposals.command(chargedTo(ownerOf(context), destinationCommands.setTemporary({ topic, lease })))
       if (table.temporaries.get(topic) !== lease) throw leaseEnded()
       await deps.autoCreate.topic(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 }), ownerOf(context))
     },
@@ -177,7 +177,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
       if (
         (await proposals.command(
-          destinationCommand('openConsumer', { id, lease, definition, starts }, ownerOf(context)),
+          chargedTo(ownerOf(context), destinationCommands.openConsumer({ id, lease, definition, starts })),
         )) !== undefined
       )
         throw brokerError('BROKER_BUSY', 'the subscription changed in the meantime')
@@ -200,7 +200,10 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leadership.readBarrier()
       const group = durableGroup(name, context)
       if (table.subscriptions.get(group)?.topic !== topic) return
-      if ((await proposals.command(destinationCommand('deleteSubscription', { group }, ownerOf(context)))) !== true)
+      if (
+        (await proposals.command(chargedTo(ownerOf(context), destinationCommands.deleteSubscription({ group })))) !==
+        true
+      )
         throw brokerError('BROKER_ILLEGAL_OPERATION', 'the subscription cannot be deleted while it has consumers')
     },
 
@@ -255,7 +258,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     },
 
     settleDeliveries: async ({ settlements }, context) => {
-      await proposals.command(destinationCommand('settle', { settlements }, ownerOf(context)))
+      await proposals.command(chargedTo(ownerOf(context), destinationCommands.settle({ settlements })))
     },
 
     browseQueue: async ({ topic, selector, positions, maxCount }) => {
@@ -288,7 +291,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const write = {
         requester: context,
         sends: prepareSends(request, context),
-        command: destinationCommand('commit', { lease, slot, sequence, settlements }, ownerOf(context)),
+        command: chargedTo(ownerOf(context), destinationCommands.commit({ lease, slot, sequence, settlements })),
         // Like other acknowledgements, those of a transaction do not wait for a slave.
         skipsSlaves: sends.length === 0,
       }

@@ -8,7 +8,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import { destinationCommand, type DestinationsTable, type ConnectionLease } from './destinations-table.ts'
+import { type ConnectionLease, destinationCommands, type DestinationsTable } from './destinations-table.ts'
 
 export interface LeasesDeps {
   readonly table: DestinationsTable
@@ -72,11 +72,11 @@ export class Leases {
   }
 
   closeLease(id: string): Promise<void> {
-    return this.#close(id, destinationCommand('closeLease', { id }))
+    return this.#close(id, destinationCommands.closeLease({ id }))
   }
 
   closeConsumer(id: string): Promise<void> {
-    return this.#close(id, destinationCommand('closeConsumer', { id, outcome: 'release' }))
+    return this.#close(id, destinationCommands.closeConsumer({ id, outcome: 'release' }))
   }
 
   async #close(id: string, command: Command): Promise<void> {

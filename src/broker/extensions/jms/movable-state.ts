@@ -4,9 +4,9 @@
  *
  * A lease may end at the source during the copy, so the import skips the rows that have lost their parent.
  */
-import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { groupCommands, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import { inKeyOrder, type Movable, trusted } from '../protocol-state/holdings.ts'
+import { inKeyOrder, type Movable } from '../protocol-state/holdings.ts'
 import { encodeBacklog } from './backlogs.ts'
 import type { ConnectionLease, Consumer, DestinationsTable, DestinationsTableDeps } from './destinations-table.ts'
 import { isTemporaryTopic, TEMPORARY_PREFIX } from './names.ts'
@@ -14,6 +14,7 @@ import type { SubscriptionDefinition } from './shapes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { decodeBindings, encodeBindings } from './message-groups.ts'
+import { applyTo, trusted } from '../../foundation/common/commands.ts'
 
 export interface MovableJmsStateDeps extends DestinationsTableDeps {
   readonly topics: Topics
@@ -71,7 +72,7 @@ export function movableJmsState(table: DestinationsTable, { topics, groups }: Mo
         const { definition, settings }: { definition: SubscriptionDefinition; settings?: SubscriptionGroup } =
           trusted(value)
         if (!topics.has(definition.topic)) return
-        if (settings !== undefined) groups.apply('create', [settings], { timestampMs })
+        if (settings !== undefined) applyTo(groups, groupCommands.create(settings), { timestampMs })
         subscriptions.set(name, definition)
       } else if (kind === CONSUMER) {
         const consumer: Consumer = trusted(value)

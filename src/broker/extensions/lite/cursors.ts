@@ -5,8 +5,9 @@
  */
 import { assert } from '../../../lib/assert.ts'
 import { NO_GROWTH, type TableBudget } from '../../foundation/common/budgets.ts'
+import { NO_COMMANDS } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
-import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { numbersOf } from '../../messaging/pop/lists.ts'
 import type { Binding } from './groups.ts'
 
@@ -46,9 +47,7 @@ export class LiteCursors extends RowTable<Cursor> implements ReplicatedTable {
     else this.stored.set(keyOf(binding), cursor)
   }
 
-  apply(op: string): never {
-    return unknownOperation(this.name, op)
-  }
+  readonly apply = NO_COMMANDS
 
   forgetTopic(topic: string): void {
     for (const key of this.#byTopic.get(topic)) this.stored.delete(key)

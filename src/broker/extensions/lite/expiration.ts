@@ -11,9 +11,8 @@ import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import { removeLogicalQueuesCommand } from '../../foundation/replication/queue-restarts.ts'
 import { type Binding, boundTopicOf, expirationMinutesOf, isWildcard } from './groups.ts'
-import { LITE_KEYS_TABLE, liteChanges, liteCommand, prefixOf } from './keys.ts'
+import { liteChanges, liteCommands, prefixOf } from './keys.ts'
 import type { LiteProgress, LiteProgressDeps } from './progress.ts'
 
 export interface ExpirationDeps extends Omit<LiteProgressDeps, 'topics' | 'groups' | 'store'> {
@@ -114,7 +113,7 @@ export class Expiration implements Lifecycle {
       2,
     )
     for (let at = 0; at < changes.length; at += PAGE_KEYS)
-      await proposals.command(liteCommand(changes.slice(at, at + PAGE_KEYS)))
+      await proposals.command(liteCommands.apply(changes.slice(at, at + PAGE_KEYS)))
   }
 
   /** Resolves with the lite topics that are kept. */
@@ -153,7 +152,7 @@ export class Expiration implements Lifecycle {
       const names = removable
         .filter(({ key, max }) => isConsumed(key, max))
         .map(({ name, max }): [string, number] => [name, max])
-      if (names.length > 0) await proposals.command(removeLogicalQueuesCommand(LITE_KEYS_TABLE, names))
+      if (names.length > 0) await proposals.command(liteCommands.removeLogicalQueues(names))
       this.expired += names.length
       ;({ cursor } = page)
     }

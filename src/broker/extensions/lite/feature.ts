@@ -11,7 +11,7 @@ import { LiteCursors } from './cursors.ts'
 import { Expiration, type ExpirationDeps } from './expiration.ts'
 import type { Binding } from './groups.ts'
 import { type LiteHandlersDeps, liteHandlers } from './handlers.ts'
-import { LiteKeys, liteChanges, liteCommand } from './keys.ts'
+import { liteChanges, liteCommands, LiteKeys } from './keys.ts'
 import { liteOperations } from './operations.ts'
 import { LitePops, type LitePopsDeps } from './pops.ts'
 import { LiteProgress, type LiteProgressDeps } from './progress.ts'
@@ -52,7 +52,7 @@ export const liteFeature = defineFeature({
     const { listen } = given
     const liteProposer = new PopProposer({
       ...given,
-      command: liteCommand,
+      command: liteCommands.apply,
       maxPending: PENDING_CHANGES_MAX,
       changesPerEntry: CHANGES_PER_ENTRY,
     })

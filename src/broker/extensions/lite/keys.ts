@@ -3,35 +3,31 @@
  *
  * A wildcard group has a row for each key with unconsumed messages before its cursor, and nothing for the others. Any other group has
  * a consumer offset for each key, as in RocketMQ, and a row only while messages are in flight or have failed.
- *
- * The command `apply` takes a list of changes, each of which begins with its kind, the topic and the group.
- *
- * | change | arguments | effect |
- * | --- | --- | --- |
- * | `open` | queues | creates the cursor of a wildcard group at its committed offsets |
- * | `scan` | generation, from, to, keys, first offsets, end offsets | moves the cursor, and adds or extends rows |
- * | `pop` | popTimeMs, invisibleMs, attemptId, isWildcard, list of `[key, from, end, …offsets]`, recipient | puts messages in flight |
- * | `ack` | keys, offsets, popTimes | acknowledges messages |
- * | `bury` | key, offset, popTimeMs | acknowledges a message whose dead letter is in the same entry |
- * | `hide` | key, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal | changes when messages become visible |
- * | `repeat` | keys, popTimeMs, recipient | hands messages to the response that repeats them; whether each key still has them |
- * | `confirm` | recipient id | records that the recipient has received its messages, in any topic and group |
- * | `release` | recipient id, time | unblocks the keys for which that id stands, in any topic and group |
- * | `pass` | generation, queueId, from, to | advances the group's offset in the parent topic |
- * | `forget` | key, offset | deletes the offset in a key that has no messages, unless it has changed |
- * | `drop` | key | deletes a row, or without a key the cursor; unconsumed messages are delivered again |
  */
-import { assert } from '../../../lib/assert.ts'
 import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
-import { NO_GROWTH, sumOf, type TableBudget, totalGrowth, type Growth } from '../../foundation/common/budgets.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
+import {
+  type ArgsOf,
+  type Change,
+  command,
+  commandGrowth,
+  commandHandlers,
+  defineChanges,
+  defineCommands,
+  isAnyNumber,
+  isChange,
+  unchecked,
+} from '../../foundation/common/commands.ts'
+import { arrayOf, isBoolean, isString, maybe } from '../../../lib/guards.ts'
+import { removeLogicalQueues } from '../../foundation/common/queue-commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import { RowTable, TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
-import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
-import { decodeRecipient, idOf } from '../../messaging/pop/ordered-pops.ts'
+import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
+import { isNumbers, listOf, numbersOf } from '../../messaging/pop/lists.ts'
+import { decodeRecipient, type EncodedRecipient, idOf, isRecipient } from '../../messaging/pop/ordered-pops.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { Holds } from './holds.ts'
-import type { LiteCursors } from './cursors.ts'
+import type { Cursor, LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
 
 /** The messages of one key that were popped together. */
@@ -71,8 +67,6 @@ export interface LiteKeysDeps {
   readonly isFenced: (topic: string) => boolean
   readonly applying: () => { readonly index: number }
 }
-
-export type LiteChange = readonly unknown[]
 
 /** A read of one key. `from` is the position that it was based on, and `end` the position after it. */
 export interface Taken {
@@ -120,19 +114,213 @@ export const inFlightOf = (row: KeyRow | undefined, nowMs: number): number =>
     : sumOf(row?.flight?.visibleMs ?? [], (visibleMs) => Number(visibleMs > nowMs))
 
 /** The position of an unacknowledged message in its flight, or -1. */
-export function positionInFlight(row: KeyRow | undefined, queueOffset: unknown, popTimeMs: unknown): number {
+export function positionInFlight(
+  row: KeyRow | undefined,
+  queueOffset: number | undefined,
+  popTimeMs: number | undefined,
+): number {
   const flight = row?.flight
   if (flight === undefined || flight.popTimeMs !== popTimeMs) return -1
   const at = flight.offsets.indexOf(Number(queueOffset))
   return flight.visibleMs[at] === ACKED ? -1 : at
 }
 
+export const liteCommands = defineCommands(TABLE, {
+  /** Takes `liteChanges`, and returns their results. */
+  apply: command<[changes: readonly Change[]], readonly unknown[]>(arrayOf(isChange)),
+  /** The store removes expired lite topics. None of them has a row, and `Expiration` deletes their offsets. */
+  removeLogicalQueues,
+})
+
+interface LiteReceipt {
+  readonly liteTopic: string
+  readonly queueOffset: number
+  readonly popTimeMs: number
+}
+
+interface LitePop {
+  readonly popTimeMs: number
+  readonly invisibleMs: number
+  readonly attemptId: string
+  readonly isWildcard: boolean
+  readonly holder?: PopRecipient | undefined
+}
+
+/** Every change begins with these arguments. */
+type Names = [topic: string, group: string]
+const names = [isString, isString] as const
+const isKeys = arrayOf(isString)
+
+type EncodedTaken = readonly [key: string, from: number, end: number, ...offsets: number[]]
+const isTaken = (value: unknown): value is EncodedTaken =>
+  Array.isArray(value) && value.every((item, at) => (at === 0 ? isString(item) : isAnyNumber(item)))
+
+export const liteChanges = defineChanges({
+  /** Creates the cursor of a wildcard group at its committed offsets. */
+  open: command<[...Names, queues: number]>(...names, isAnyNumber).from(({ topic, group }: Binding, queues: number) => [
+    topic,
+    group,
+    queues,
+  ]),
+  /** Moves the cursor, and adds or extends rows. Returns whether the cursor was still at `from`. */
+  scan: command<
+    [
+      ...Names,
+      generation: number,
+      from: readonly number[],
+      to: readonly number[],
+      keys: readonly string[],
+      firsts: readonly number[],
+      ends: readonly number[],
+    ],
+    boolean
+  >(...names, isAnyNumber, unchecked, isNumbers, isKeys, isNumbers, isNumbers).from(
+    (
+      { topic, group }: Binding,
+      { generation, next }: Cursor,
+      to: readonly number[],
+      found: readonly { readonly key: string; readonly first: number; readonly end: number }[],
+    ) => [
+      topic,
+      group,
+      generation,
+      next,
+      to,
+      found.map(({ key }) => key),
+      found.map(({ first }) => first),
+      found.map(({ end }) => end),
+    ],
+  ),
+  /** Puts messages in flight. Returns, for each key, the failed deliveries of its first message, or `REJECTED`. */
+  pop: command<
+    [
+      ...Names,
+      popTimeMs: number,
+      invisibleMs: number,
+      attemptId: string,
+      isWildcard: boolean,
+      taken: readonly EncodedTaken[],
+      recipient?: EncodedRecipient,
+    ],
+    number[]
+  >(...names, isAnyNumber, isAnyNumber, isString, isBoolean, arrayOf(isTaken), maybe(isRecipient)).from(
+    (
+      { topic, group }: Binding,
+      { popTimeMs, invisibleMs, attemptId, isWildcard, holder }: LitePop,
+      taken: readonly Taken[],
+    ) => {
+      const encoded = taken.map(({ key, from, end, offsets }): EncodedTaken => [key, from, end, ...offsets])
+      const args = [topic, group, popTimeMs, invisibleMs, attemptId, isWildcard, encoded] as const
+      return holder === undefined ? [...args] : [...args, [holder.response, holder.consumer]]
+    },
+  ),
+  /** Hands messages to the response that repeats them. Returns whether each key still has them. */
+  repeat: command<[...Names, keys: readonly string[], popTimeMs: number, recipient: EncodedRecipient], boolean[]>(
+    ...names,
+    isKeys,
+    isAnyNumber,
+    isRecipient,
+  ).from(
+    ({ topic, group }: Binding, keys: readonly string[], popTimeMs: number, { response, consumer }: PopRecipient) => [
+      topic,
+      group,
+      keys,
+      popTimeMs,
+      [response, consumer],
+    ],
+  ),
+  /** Records that the recipient has received its messages, in any topic and group. */
+  confirm: command<[...Names, recipientId: string]>(...names, isString).from((recipient: PopRecipient) => [
+    '',
+    '',
+    idOf(recipient),
+  ]),
+  /** Unblocks the keys for which that id stands, in any topic and group. Returns whether there were any. */
+  release: command<[...Names, recipientId: string, nowMs: number], boolean>(...names, isString, isAnyNumber).from(
+    (recipient: PopRecipient, nowMs: number) => ['', '', idOf(recipient), nowMs],
+  ),
+  ack: command<[...Names, keys: readonly string[], queueOffsets: readonly number[], popTimesMs: readonly number[]]>(
+    ...names,
+    isKeys,
+    isNumbers,
+    isNumbers,
+  ).from(({ topic, group }: Binding, acks: readonly LiteReceipt[]) => [
+    topic,
+    group,
+    acks.map(({ liteTopic }) => liteTopic),
+    acks.map(({ queueOffset }) => queueOffset),
+    acks.map(({ popTimeMs }) => popTimeMs),
+  ]),
+  /** Acknowledges a message whose dead letter is in the same entry. */
+  bury: command<[...Names, key: string, queueOffset: number, popTimeMs: number]>(
+    ...names,
+    isString,
+    isAnyNumber,
+    isAnyNumber,
+  ).from(({ topic, group }: Binding, { liteTopic, queueOffset, popTimeMs }: LiteReceipt) => [
+    topic,
+    group,
+    liteTopic,
+    queueOffset,
+    popTimeMs,
+  ]),
+  /** Changes when messages become visible. Returns whether the first was in flight. */
+  hide: command<
+    [
+      ...Names,
+      key: string,
+      queueOffset: number,
+      popTimeMs: number,
+      visibleMs: number,
+      isUncounted: boolean,
+      includesLater: boolean,
+      isRenewal: boolean,
+    ],
+    boolean
+  >(...names, isString, isAnyNumber, isAnyNumber, isAnyNumber, isBoolean, isBoolean, isBoolean).from(
+    (
+      { topic, group, liteTopic, queueOffset, popTimeMs }: Binding & LiteReceipt,
+      visibleMs: number,
+      {
+        isUncounted = false,
+        includesLater = false,
+        isRenewal = false,
+      }: Partial<Record<'isUncounted' | 'includesLater' | 'isRenewal', boolean | undefined>>,
+    ) => [topic, group, liteTopic, queueOffset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal],
+  ),
+  /** Advances the group's offset in the parent topic. */
+  pass: command<[...Names, generation: number, queueId: number, from: number, to: number]>(
+    ...names,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+  ).from(({ topic, group, queueId }: GroupQueue, generation: number, from: number, to: number) => [
+    topic,
+    group,
+    generation,
+    queueId,
+    from,
+    to,
+  ]),
+  /** Deletes the offset in a key that has no messages, unless it has changed. */
+  forget: command<[...Names, key: string, queueOffset: number]>(...names, isString, isAnyNumber).from(
+    ({ topic, group }: Binding, key: string, queueOffset: number) => [topic, group, key, queueOffset],
+  ),
+  /** Deletes the row of this table or the cursor that has this id. Unconsumed messages are delivered again. */
+  drop: command<[...Names, key: string]>(...names, isString).from((id: string) => {
+    const [topic = '', group = '', key = ''] = id.split('@')
+    return [topic, group, key]
+  }),
+})
+
 export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [changes]) =>
-      op === 'apply' ? totalGrowth(listOf(changes).map((change) => this.#growth(listOf(change)))) : NO_GROWTH,
+    growth: commandGrowth(liteCommands, {
+      apply: ([changes]) => totalGrowth(changes.map(([kind, ...args]) => this.#growth(kind, args))),
+    }),
   }
   /** Called during apply when the row or the offset of a key has changed. */
   onChange: (binding: Binding, id: string) => void = () => {}
@@ -192,12 +380,10 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     this.onChange(binding, id)
   }
 
-  apply(op: string, [changes]: readonly unknown[]): unknown {
-    // The store removes expired lite topics. None of them has a row, and `Expiration` deletes their offsets.
-    if (op === 'removeLogicalQueues') return undefined
-    if (op !== 'apply') return unknownOperation(TABLE, op)
-    return listOf(changes).map((change) => this.#change(listOf(change)))
-  }
+  readonly apply = commandHandlers(liteCommands, {
+    apply: ([changes]) => changes.map(([kind, ...args]) => this.#change(kind, args)),
+    removeLogicalQueues() {},
+  })
 
   /** A reset in the parent topic restarts a wildcard group at its committed offsets. */
   offsetReset({ topic, group }: GroupQueue): void {
@@ -220,70 +406,55 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     for (const id of this.#byGroup.get(group)) this.#drop(id)
   }
 
-  #growth([kind, topic, group, ...args]: LiteChange): Growth {
-    const { cursors, offsets } = this.#deps
-    const binding = { topic: String(topic), group: String(group) }
+  readonly #growth = commandGrowth(liteChanges, {
+    open: ([topic, group, queues]) => ({
+      liteCursors: this.#deps.cursors.growth({ topic, group }, queues),
+      offsets: this.#deps.offsets.growth(topic, group, [...Array<void>(queues).keys()]),
+    }),
+    scan: ([topic, group, , , to, keys]) => ({
+      liteKeys: this.#rowGrowth({ topic, group }, keys),
+      liteCursors: this.#deps.cursors.growth({ topic, group }, to.length),
+    }),
+    pop: ([topic, group, , , , isWildcard, taken]) => {
+      if (isWildcard) return NO_GROWTH
+      const [binding, keys] = [{ topic, group }, taken.map(([key]) => key)]
+      return { liteKeys: this.#rowGrowth(binding, keys), offsets: this.offsetGrowth(binding, keys) }
+    },
+  })
+
+  #rowGrowth(binding: Binding, keys: readonly string[]): number {
     const prefix = prefixOf(binding)
-    const rowBytes = (keys: readonly unknown[]): number =>
-      sumOf(keys, (key) => {
-        const id = prefix + String(key)
-        return this.stored.has(id) ? 0 : TableRows.bytesOfNew(id, ROW_BYTES)
-      })
-    if (kind === 'scan')
-      return { liteKeys: rowBytes(listOf(args[3])), liteCursors: cursors.growth(binding, listOf(args[2]).length) }
-    if (kind === 'open') {
-      const queues = Number(args[0])
-      const queueIds = [...Array<void>(queues).keys()]
-      return {
-        liteCursors: cursors.growth(binding, queues),
-        offsets: offsets.growth(binding.topic, binding.group, queueIds),
-      }
-    }
-    if (kind !== 'pop' || args[3] === true) return NO_GROWTH
-    const keys = listOf(args[4]).map((taken) => String(listOf(taken)[0]))
-    return { liteKeys: rowBytes(keys), offsets: this.offsetGrowth(binding, keys) }
+    return sumOf(keys, (key) => (this.stored.has(prefix + key) ? 0 : TableRows.bytesOfNew(prefix + key, ROW_BYTES)))
   }
 
-  #change([kind, topic, group, ...args]: LiteChange): unknown {
-    assert(typeof topic === 'string' && typeof group === 'string', 'a change must have a topic and a group')
-    const binding = { topic, group }
-    const rowOf = (key: unknown): KeyRow | undefined => this.stored.get(prefixOf(binding) + String(key))
-    switch (kind) {
-      case 'open':
-        return this.#open(binding, Number(args[0]))
-      case 'scan':
-        return this.#scan(binding, args)
-      case 'pop':
-        return this.#pop(binding, args)
-      case 'ack': {
-        const [offsets, popTimes] = [listOf(args[1]), listOf(args[2])]
-        return listOf(args[0]).forEach((key, at) => this.#ack(rowOf(key), offsets[at], popTimes[at], false))
-      }
-      case 'bury':
-        return this.#ack(rowOf(args[0]), args[1], args[2], true)
-      case 'hide':
-        return this.#hide(rowOf(args[0]), args)
-      case 'repeat':
-        return listOf(args[0]).map((key) => this.#repeat(rowOf(key), args[1], decodeRecipient(args[2])))
-      case 'confirm':
-        return this.#confirm(this.#rowsHeldBy(String(args[0])))
-      case 'release': {
-        const rows = this.#rowsHeldBy(String(args[0])).filter(({ flight }) => flight?.releasedMs === undefined)
-        for (const row of rows) this.#setRecipient(row, row.flight?.holder, Number(args[1]))
-        return rows.length > 0
-      }
-      case 'pass':
-        return this.#pass(binding, numbersOf(args))
-      case 'forget':
-        if (rowOf(args[0]) !== undefined || this.offsetOf(binding, String(args[0])) !== args[1]) return undefined
-        return this.#deps.offsets.remove(liteQueueName(topic, String(args[0])), group)
-      case 'drop':
-        return args[0] === ''
-          ? this.#deps.cursors.set(binding, undefined)
-          : this.#drop(prefixOf(binding) + String(args[0]))
-      default:
-        return unknownOperation(TABLE, String(kind))
-    }
+  readonly #change = commandHandlers(liteChanges, {
+    open: ([topic, group, queues]) => this.#open({ topic, group }, queues),
+    scan: (args) => this.#scan(args),
+    pop: (args) => this.#pop(args),
+    repeat: ([topic, group, keys, popTimeMs, recipient]) =>
+      keys.map((key) => this.#repeat(this.#rowOf(topic, group, key), popTimeMs, decodeRecipient(recipient))),
+    confirm: ([, , id]) => this.#confirm(this.#rowsHeldBy(id)),
+    release: ([, , id, nowMs]) => {
+      const rows = this.#rowsHeldBy(id).filter(({ flight }) => flight?.releasedMs === undefined)
+      for (const row of rows) this.#setRecipient(row, row.flight?.holder, nowMs)
+      return rows.length > 0
+    },
+    ack: ([topic, group, keys, offsets, popTimes]) =>
+      keys.forEach((key, at) => this.#ack(this.#rowOf(topic, group, key), offsets[at], popTimes[at], false)),
+    bury: ([topic, group, key, queueOffset, popTimeMs]) =>
+      this.#ack(this.#rowOf(topic, group, key), queueOffset, popTimeMs, true),
+    hide: (args) => this.#hide(args),
+    pass: (args) => this.#pass(args),
+    forget: ([topic, group, key, queueOffset]) => {
+      if (this.#rowOf(topic, group, key) === undefined && this.offsetOf({ topic, group }, key) === queueOffset)
+        this.#deps.offsets.remove(liteQueueName(topic, key), group)
+    },
+    drop: ([topic, group, key]) =>
+      key === '' ? this.#deps.cursors.set({ topic, group }, undefined) : this.#drop(prefixOf({ topic, group }) + key),
+  })
+
+  #rowOf(topic: string, group: string, key: string): KeyRow | undefined {
+    return this.stored.get(prefixOf({ topic, group }) + key)
   }
 
   #isOpen(binding: Binding): boolean {
@@ -299,14 +470,15 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     cursors.set(binding, { generation: applying().index, next })
   }
 
-  #scan(binding: Binding, [generation, from, to, keys, firstList, endList]: readonly unknown[]): boolean {
+  #scan([topic, group, generation, from, to, keys, firsts, ends]: ArgsOf<typeof liteChanges.scan>): boolean {
+    const binding = { topic, group }
     const { cursors } = this.#deps
     const cursor = cursors.get(binding)
     if (cursor === undefined || cursor.generation !== generation || String(cursor.next) !== String(from)) return false
-    cursors.set(binding, { generation: cursor.generation, next: numbersOf(to) })
-    const [prefix, firsts, ends] = [prefixOf(binding), numbersOf(firstList), numbersOf(endList)]
-    listOf(keys).forEach((key, at) => {
-      const [id, end] = [prefix + String(key), ends[at] ?? 0]
+    cursors.set(binding, { generation: cursor.generation, next: to })
+    const prefix = prefixOf(binding)
+    keys.forEach((key, at) => {
+      const [id, end] = [prefix + key, ends[at] ?? 0]
       const row = this.stored.get(id)
       if (row === undefined) this.#add(binding, id, firsts[at] ?? 0, end)
       else if (end > row.end && end > row.next) {
@@ -317,35 +489,31 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     return true
   }
 
-  /** Returns, for each key, the failed deliveries of its first message, or `REJECTED`. */
-  #pop(
-    binding: Binding,
-    [popTime, invisibleMs, attemptId, isWildcard, list, encodedRecipient]: readonly unknown[],
-  ): number[] {
+  #pop(args: ArgsOf<typeof liteChanges.pop>): number[] {
+    const [topic, group, popTimeMs, invisibleMs, attemptId, isWildcard, taken, encodedRecipient] = args
+    const binding = { topic, group }
     const holder = decodeRecipient(encodedRecipient)
-    const [prefix, popTimeMs, isOpen] = [prefixOf(binding), Number(popTime), this.#isOpen(binding)]
-    return listOf(list).map((taken) => {
-      const [key, from, end] = listOf(taken)
-      const offsets = numbersOf(listOf(taken).slice(3))
-      const id = prefix + String(key)
+    const [prefix, isOpen] = [prefixOf(binding), this.#isOpen(binding)]
+    return taken.map(([key, from, end, ...offsets]) => {
+      const id = prefix + key
       let row = this.stored.get(id)
       // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
       if (!isOpen || (row !== undefined && (row.next !== from || unblocksAtMs(row) > popTimeMs))) return REJECTED
       if (row === undefined) {
-        if (isWildcard === true || (this.offsetOf(binding, String(key)) ?? 0) !== from) return REJECTED
+        if (isWildcard || (this.offsetOf(binding, key) ?? 0) !== from) return REJECTED
         row = this.#add(binding, id, from, UNSCANNED)
-        this.#commit(binding, String(key), row.next)
+        this.#commit(binding, key, row.next)
       }
       row.failures = failuresOf(row)
-      const visibleMs = offsets.map(() => popTimeMs + Number(invisibleMs))
+      const visibleMs = offsets.map(() => popTimeMs + invisibleMs)
       this.holds.delete(row)
       row.flight = {
         popTimeMs,
-        attemptId: String(attemptId),
+        attemptId,
         offsets,
         visibleMs,
         uncounted: 0,
-        end: Number(end),
+        end,
         holder,
         releasedMs: undefined,
       }
@@ -355,7 +523,12 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     })
   }
 
-  #ack(row: KeyRow | undefined, queueOffset: unknown, popTimeMs: unknown, isBuried: boolean): void {
+  #ack(
+    row: KeyRow | undefined,
+    queueOffset: number | undefined,
+    popTimeMs: number | undefined,
+    isBuried: boolean,
+  ): void {
     const at = positionInFlight(row, queueOffset, popTimeMs)
     if (row?.flight === undefined || at < 0) return
     row.flight.visibleMs[at] = ACKED
@@ -375,7 +548,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     for (const row of rows) this.#setRecipient(row, { response: '', consumer: row.flight?.holder?.consumer ?? '' })
   }
 
-  #repeat(row: KeyRow | undefined, popTimeMs: unknown, holder: PopRecipient | undefined): boolean {
+  #repeat(row: KeyRow | undefined, popTimeMs: number, holder: PopRecipient | undefined): boolean {
     if (row?.flight === undefined || row.flight.popTimeMs !== popTimeMs) return false
     if (row.flight.holder !== undefined) this.#setRecipient(row, holder)
     return true
@@ -407,26 +580,26 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     else this.#touch(row)
   }
 
-  #hide(
-    row: KeyRow | undefined,
-    [, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal]: readonly unknown[],
-  ): boolean {
+  #hide(args: ArgsOf<typeof liteChanges.hide>): boolean {
+    const [topic, group, key, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal] = args
+    const row = this.#rowOf(topic, group, key)
     const first = positionInFlight(row, offset, popTimeMs)
     if (row?.flight === undefined || first < 0) return false
     const { flight } = row
-    for (let at = first; at < (includesLater === true ? flight.offsets.length : first + 1); at++) {
+    for (let at = first; at < (includesLater ? flight.offsets.length : first + 1); at++) {
       if (flight.visibleMs[at] === ACKED) continue
-      flight.visibleMs[at] = Number(visibleMs)
-      if (isUncounted === true || at > first) flight.uncounted |= 1 << at
+      flight.visibleMs[at] = visibleMs
+      if (isUncounted || at > first) flight.uncounted |= 1 << at
       else flight.uncounted &= ~(1 << at)
     }
     // The consumer has chosen when the message reappears, which must hold even if it disconnects.
-    if (isRenewal === true) this.#touch(row)
+    if (isRenewal) this.#touch(row)
     else this.#setRecipient(row, undefined)
     return true
   }
 
-  #pass(binding: Binding, [generation, queueId = 0, from, to = 0]: readonly number[]): void {
+  #pass([topic, group, generation, queueId, from, to]: ArgsOf<typeof liteChanges.pass>): void {
+    const binding = { topic, group }
     const { cursors, offsets } = this.#deps
     if ((cursors.get(binding)?.generation ?? 0) !== generation || !this.#isOpen(binding)) return
     if ((offsets.get(binding.topic, binding.group, queueId) ?? 0) === from) offsets.move({ queueId, ...binding }, to)
@@ -461,124 +634,6 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     if (row.end !== UNSCANNED) this.#deps.cursors.set(row, undefined)
     this.#delete(row)
   }
-}
-
-export const liteCommand = (changes: readonly LiteChange[]): Command => ({ table: TABLE, op: 'apply', args: [changes] })
-
-export const LITE_KEYS_TABLE = TABLE
-
-interface LiteReceipt {
-  readonly liteTopic: string
-  readonly queueOffset: number
-  readonly popTimeMs: number
-}
-
-export const liteChanges = {
-  open: ({ topic, group }: Binding, queues: number): LiteChange => ['open', topic, group, queues],
-  scan: (
-    { topic, group }: Binding,
-    { generation, next }: { readonly generation: number; readonly next: readonly number[] },
-    to: readonly number[],
-    found: readonly { readonly key: string; readonly first: number; readonly end: number }[],
-  ): LiteChange => [
-    'scan',
-    topic,
-    group,
-    generation,
-    next,
-    to,
-    found.map(({ key }) => key),
-    found.map(({ first }) => first),
-    found.map(({ end }) => end),
-  ],
-  pop: (
-    { topic, group }: Binding,
-    pop: {
-      readonly popTimeMs: number
-      readonly invisibleMs: number
-      readonly attemptId: string
-      readonly isWildcard: boolean
-      readonly holder?: PopRecipient | undefined
-    },
-    taken: readonly Taken[],
-  ): LiteChange => [
-    'pop',
-    topic,
-    group,
-    pop.popTimeMs,
-    pop.invisibleMs,
-    pop.attemptId,
-    pop.isWildcard,
-    taken.map(({ key, from, end, offsets }) => [key, from, end, ...offsets]),
-    ...(pop.holder === undefined ? [] : [[pop.holder.response, pop.holder.consumer]]),
-  ],
-  repeat: ({ topic, group }: Binding, keys: readonly string[], popTimeMs: number, holder: PopRecipient): LiteChange => [
-    'repeat',
-    topic,
-    group,
-    keys,
-    popTimeMs,
-    [holder.response, holder.consumer],
-  ],
-  confirm: (holder: PopRecipient): LiteChange => ['confirm', '', '', idOf(holder)],
-  release: (holder: PopRecipient, nowMs: number): LiteChange => ['release', '', '', idOf(holder), nowMs],
-  ack: ({ topic, group }: Binding, acks: readonly LiteReceipt[]): LiteChange => [
-    'ack',
-    topic,
-    group,
-    acks.map(({ liteTopic }) => liteTopic),
-    acks.map(({ queueOffset }) => queueOffset),
-    acks.map(({ popTimeMs }) => popTimeMs),
-  ],
-  bury: ({ topic, group }: Binding, { liteTopic, queueOffset, popTimeMs }: LiteReceipt): LiteChange => [
-    'bury',
-    topic,
-    group,
-    liteTopic,
-    queueOffset,
-    popTimeMs,
-  ],
-  hide: (
-    { topic, group, liteTopic, queueOffset, popTimeMs }: Binding & LiteReceipt,
-    visibleMs: number,
-    {
-      isUncounted = false,
-      includesLater = false,
-      isRenewal = false,
-    }: Partial<Record<'isUncounted' | 'includesLater' | 'isRenewal', boolean | undefined>>,
-  ): LiteChange => [
-    'hide',
-    topic,
-    group,
-    liteTopic,
-    queueOffset,
-    popTimeMs,
-    visibleMs,
-    isUncounted,
-    includesLater,
-    isRenewal,
-  ],
-  pass: ({ topic, group, queueId }: GroupQueue, generation: number, from: number, to: number): LiteChange => [
-    'pass',
-    topic,
-    group,
-    generation,
-    queueId,
-    from,
-    to,
-  ],
-  forget: ({ topic, group }: Binding, key: string, queueOffset: number): LiteChange => [
-    'forget',
-    topic,
-    group,
-    key,
-    queueOffset,
-  ],
-  /** `id` is the key of a row of this table or of the cursors. */
-  drop(id: string): LiteChange {
-    const [topic, group, key = ''] = id.split('@')
-    return ['drop', topic, group, key]
-  },
 }
 
 function encode({ next, end, failures, flight }: KeyRow): unknown {

@@ -25,10 +25,10 @@ import { type Binding, isWildcard } from './groups.ts'
 import {
   ACKED,
   failuresOf,
-  type KeyRow,
   keyOfId,
+  type KeyRow,
   liteChanges,
-  liteCommand,
+  liteCommands,
   positionInFlight,
   prefixOf,
   REJECTED,
@@ -255,7 +255,7 @@ export class LitePops implements Lifecycle {
         `the dead letter of message ${queueOffset} of lite topic ${liteTopic} is not stored yet; retry`,
       )
     const drafts = draft === undefined ? [] : [draft]
-    const command = liteCommand([liteChanges.bury(row, { liteTopic, queueOffset, popTimeMs })])
+    const command = liteCommands.apply([liteChanges.bury(row, { liteTopic, queueOffset, popTimeMs })])
     await whileClaimed(this.#burials, [claim], () => proposals.commandWithRecords(command, drafts))
     stats.delivered(drafts)
     this.deadLetters += drafts.length

@@ -1,19 +1,15 @@
 /**
  * The replicated subscriptions of lite consumers, keyed by `topic@group@clientId` (RocketMQ LiteSubscriptionRegistry, which is not
  * replicated).
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `change` | a `SubscriptionChange` | adds and removes keys. Returns a `Refusal`, and changes nothing, if a limit would be exceeded |
- * | `delete` | row key | removes the client |
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isBoolean, isCount, isString, shape, tupleOf } from '../../../lib/guards.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { NO_GROWTH, sumOf, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { command, commandGrowth, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import { RowTable, TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
 import type { Binding } from './groups.ts'
 import { type LiteKeys, prefixOf } from './keys.ts'
 
@@ -68,11 +64,20 @@ export const subscriberId = (client: Binding & { readonly clientId: string }): s
 const keyBytesOf = ({ topic, group }: Binding, key: string): number =>
   150 + topic.length + group.length + 2 * key.length
 
+export const subscriptionCommands = defineCommands(TABLE, {
+  /** Adds and removes keys. It changes nothing if a limit would be exceeded. */
+  change: command<[change: SubscriptionChange], Refusal | undefined>(SubscriptionChange),
+  /** Removes the client. */
+  delete: command<[id: string]>(isString),
+})
+
 export class LiteSubscriptions extends RowTable<Subscriber> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [change]) => (op === 'change' ? this.#growth(checked(change)) : NO_GROWTH),
+    growth: commandGrowth(subscriptionCommands, {
+      change: ([change]) => this.#growth(change),
+    }),
   }
   /** Called during apply when a client has gained or lost a key. */
   onChange: (subscriber: Subscriber, key: string) => void = () => {}
@@ -112,12 +117,10 @@ export class LiteSubscriptions extends RowTable<Subscriber> implements Replicate
     return this.#byKey.count(keyId) > 0
   }
 
-  apply(op: string, [argument]: readonly unknown[]): Refusal | undefined {
-    if (op === 'change') return this.#change(checked(argument))
-    if (op !== 'delete') return unknownOperation(TABLE, op)
-    this.#delete(String(argument))
-    return undefined
-  }
+  readonly apply = commandHandlers(subscriptionCommands, {
+    change: ([change]) => this.#change(change),
+    delete: ([id]) => this.#delete(id),
+  })
 
   forgetTopic(topic: string): void {
     for (const id of this.#byTopic.get(topic)) this.#delete(id)
@@ -213,16 +216,6 @@ export class LiteSubscriptions extends RowTable<Subscriber> implements Replicate
     for (const key of row.keys) this.#unsubscribe(row, key)
     this.stored.delete(id)
   }
-}
-
-export const subscriptionCommands = {
-  change: (change: SubscriptionChange): Command => ({ table: TABLE, op: 'change', args: [change] }),
-  delete: (id: string): Command => ({ table: TABLE, op: 'delete', args: [id] }),
-}
-
-function checked(value: unknown): SubscriptionChange {
-  assert(SubscriptionChange(value), 'invalid change of lite subscriptions')
-  return value
 }
 
 function decode(value: unknown, id: string): Subscriber {

@@ -1,20 +1,6 @@
-/**
- * The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue.
- *
- * | table | op | arguments | effect |
- * | --- | --- | --- | --- |
- * | `mirrors` | `define` | name, id, `MirrorDefinition` | creates the mirror, or changes one that is copying |
- * | | `change` | id, phases, fields | sets the fields, if the mirror is in one of the phases |
- * | | `advance` | id, queue offset, state of queues | takes carried messages out of the staging queue |
- * | | `delete` | id, phases | removes the mirror, which opens its topics |
- * | `closedTopics` | `close` | `Closure`, keys | sets the rows |
- * | | `open` | keys | removes the topics' rows |
- * | | `forgetPops` | topics | drops their unacknowledged POP messages, which a standby has taken over |
- * | | `restartQueue` | queue and start, whether its consumers' state is dropped | empties the queue |
- * | | `sealQueue` | | none: once it is applied, so is everything that was admitted before it |
- */
+/** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
 import * as field from '../../foundation/api/fields.ts'
-import { assert, present } from '../../../lib/assert.ts'
+import { assert } from '../../../lib/assert.ts'
 import { withoutStack } from '../../../lib/errors.ts'
 import {
   arrayOf,
@@ -31,13 +17,14 @@ import {
 import { isTopicPattern, MirrorPhase, MirrorProgress, Promotion, SourceAccess } from '../../../lib/mirrors.ts'
 import { isRetryTopic, isSystemTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
+import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { isTemporaryTopic } from '../jms/names.ts'
-import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { restartedQueue, restartQueueCommand, sealQueueCommand } from '../../foundation/replication/queue-restarts.ts'
 import { QueueRow, type QueueState } from '../static-topics/queue-state.ts'
 
 export const MirrorDefinition = shape({
@@ -113,6 +100,50 @@ export interface ClosedTopicsDeps {
   readonly checkpoints: Pick<PopCheckpoints, 'forgetQueue'>
 }
 
+const strings = arrayOf(isString)
+
+/** Absent fields are left out, because the log would turn them into null. */
+const plain = <Value>(value: Value): Value => trusted(JSON.parse(JSON.stringify(value)))
+
+const ofMirrors = defineCommands('mirrors', {
+  /** Creates the mirror, or changes one that is copying. */
+  define: command<[name: string, id: string, definition: MirrorDefinition]>(isString, isString, MirrorDefinition).from(
+    (name: string, id: string, definition: MirrorDefinition) => [name, id, plain(definition)],
+  ),
+  /** Sets the fields, if the mirror is in one of the phases. */
+  change: command<[id: string, from: readonly MirrorPhase[], change: MirrorChange]>(
+    isString,
+    arrayOf(MirrorPhase),
+    isObject,
+  ).from((id: string, from: readonly MirrorPhase[], change: MirrorChange) => [id, from, plain(change)]),
+  /** Takes carried messages out of the staging queue. */
+  advance: command<[id: string, next: number, queues: readonly QueueRows[]]>(
+    isString,
+    isCount,
+    arrayOf(QueueRows),
+  ).from((id: string, next: number, queues: readonly QueueRows[]) => [id, next, plain(queues)]),
+  /** Removes the mirror if it is in one of the phases, which opens its topics. */
+  delete: command<[id: string, from: readonly MirrorPhase[]]>(isString, arrayOf(MirrorPhase)),
+})
+
+const ofTopics = defineCommands('closedTopics', {
+  close: command<[closure: Closure, keys: readonly string[]]>(Closure, strings),
+  /** Removes the topics' rows. */
+  open: command<[topics: readonly string[]]>(strings),
+  /** Drops their unacknowledged POP messages, which a standby has taken over. */
+  forgetPops: command<[topics: readonly string[]]>(strings),
+  restart: restartQueue<[forgetsConsumers: boolean]>(isBoolean).from(
+    ({ topic, queueId }: Queue, queueOffset: number, forgetsConsumers: boolean) => [
+      [topic, queueId, queueOffset],
+      forgetsConsumers,
+    ],
+  ),
+  /** Changes nothing. Once it is applied, so is everything that was admitted before it. */
+  barrier: sealQueue().from(() => ['', 0]),
+})
+
+export const mirrorCommands = { ...ofMirrors, ...ofTopics }
+
 const perTopic = { exempt: 'it has at most one row for each topic and for each row of consumer offsets' }
 
 /** The topics that only a mirror may write. The row `topic@group` says that the group consumes the copy here. */
@@ -176,31 +207,25 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
     return closure === undefined || this.mirrorOf(closure.id)?.phase === 'opening' ? undefined : this.refusal(topic)
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    const [first, second] = args
-    const { queueHomes, topics, checkpoints } = this.#deps
-    switch (op) {
-      case 'close':
-        if (Closure(first) && first.kind === 'mirror' && !this.#isCopying(first.id)) return undefined
-        for (const key of checked(strings, second)) this.stored.set(key, checked(Closure, first))
-        return undefined
-      case 'open':
-        for (const topic of checked(strings, first)) this.forgetTopic(topic)
-        return undefined
-      case 'forgetPops':
-        for (const topic of checked(strings, first))
-          for (let queueId = topics.get(topic)?.readQueueNums ?? 0; queueId-- > 0; )
-            checkpoints.forgetQueue({ topic, queueId })
-        return undefined
-      case 'restartQueue':
-        if (second === true) queueHomes.state.forget(present(restartedQueue({ table: this.name, op, args }), 'a queue'))
-        return undefined
-      case 'sealQueue':
-        return undefined
-      default:
-        return unknownOperation(this.name, op)
-    }
-  }
+  readonly apply = commandHandlers(ofTopics, {
+    close: ([closure, keys]) => {
+      if (closure.kind === 'mirror' && !this.#isCopying(closure.id)) return
+      for (const key of keys) this.stored.set(key, closure)
+    },
+    open: ([topics]) => {
+      for (const topic of topics) this.forgetTopic(topic)
+    },
+    forgetPops: ([names]) => {
+      const { topics, checkpoints } = this.#deps
+      for (const topic of names)
+        for (let queueId = topics.get(topic)?.readQueueNums ?? 0; queueId-- > 0; )
+          checkpoints.forgetQueue({ topic, queueId })
+    },
+    restart: ([start, forgetsConsumers]) => {
+      if (forgetsConsumers) this.#deps.queueHomes.state.forget(startOf(start))
+    },
+    barrier() {},
+  })
 
   #isCopying(id: string): boolean {
     const mirror = this.mirrorOf(id)
@@ -235,7 +260,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     return this.stored.get(name)
   }
 
-  byId(id: unknown): Mirror | undefined {
+  byId(id: string | undefined): Mirror | undefined {
     return this.all().find((mirror) => mirror.id === id)
   }
 
@@ -251,22 +276,26 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     return mirror && brokerError('BROKER_NO_PERMISSION', reason)
   }
 
-  apply(op: string, [first, second, third]: readonly unknown[], at: AppliedAt): undefined {
-    if (op === 'define')
-      return this.#define(checked(isString, first), checked(isString, second), checked(MirrorDefinition, third))
-    const mirror = this.byId(first)
-    if (mirror === undefined) return undefined
-    if (op === 'advance') {
-      for (const { rows, ...queue } of checked(arrayOf(QueueRows), third))
+  readonly apply = commandHandlers(ofMirrors, {
+    define: ([name, id, definition]) => this.#define(name, id, definition),
+    change: ([id, from, change]) => {
+      const mirror = this.byId(id)
+      if (mirror !== undefined && from.includes(mirror.phase)) this.#set(checked(Mirror, { ...mirror, ...change }))
+    },
+    advance: ([id, staged, queues], at) => {
+      const mirror = this.byId(id)
+      if (mirror === undefined) return
+      for (const { rows, ...queue } of queues)
         if (this.#deps.topics.get(queue.topic) !== undefined) this.#deps.queueHomes.state.add(queue, rows, at)
-      return this.#set({ ...mirror, staged: checked(isCount, second) })
-    }
-    if (op !== 'change' && op !== 'delete') return unknownOperation(this.name, op)
-    if (!checked(strings, second).includes(mirror.phase)) return undefined
-    if (op === 'change') return this.#set(checked(Mirror, { ...mirror, ...checked(isObject, third) }))
-    this.stored.delete(mirror.name)
-    return this.#open(mirror.id)
-  }
+      this.#set({ ...mirror, staged })
+    },
+    delete: ([id, from]) => {
+      const mirror = this.byId(id)
+      if (mirror === undefined || !from.includes(mirror.phase)) return
+      this.stored.delete(mirror.name)
+      this.#open(id)
+    },
+  })
 
   #define(name: string, id: string, definition: MirrorDefinition): undefined {
     const previous = this.get(name)
@@ -293,30 +322,8 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
   }
 }
 
-const ofMirrors = (op: string, ...args: readonly unknown[]): Command => ({ table: 'mirrors', op, args })
-const ofTopics = (op: string, ...args: readonly unknown[]): Command => ({ table: 'closedTopics', op, args })
-
-/** Absent fields are left out, because the log would turn them into null. */
-const plain = (value: unknown): unknown => JSON.parse(JSON.stringify(value))
-
-export const mirrorCommands = {
-  define: (name: string, id: string, definition: MirrorDefinition) => ofMirrors('define', name, id, plain(definition)),
-  change: (id: string, from: readonly MirrorPhase[], change: MirrorChange) =>
-    ofMirrors('change', id, from, plain(change)),
-  advance: (id: string, next: number, queues: readonly QueueRows[]) => ofMirrors('advance', id, next, plain(queues)),
-  delete: (id: string, from: readonly MirrorPhase[]) => ofMirrors('delete', id, from),
-  close: (closure: Closure, keys: readonly string[]) => ofTopics('close', closure, keys),
-  open: (topics: readonly string[]) => ofTopics('open', topics),
-  forgetPops: (topics: readonly string[]) => ofTopics('forgetPops', topics),
-  restart: ({ topic, queueId }: Queue, queueOffset: number, forgetsConsumers: boolean) =>
-    restartQueueCommand('closedTopics', { topic, queueId, queueOffset }, forgetsConsumers),
-  barrier: () => sealQueueCommand('closedTopics', { topic: '', queueId: 0 }),
-}
-
-const strings = arrayOf(isString)
-
 function checked<Value>(guard: Guard<Value>, value: unknown): Value {
-  assert(guard(value), 'invalid row or command of a mirror')
+  assert(guard(value), 'invalid row of a mirror')
   return value
 }
 

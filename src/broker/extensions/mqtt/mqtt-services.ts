@@ -26,7 +26,7 @@ import { isReserved } from './topics.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import { HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
+import { holdingCommands } from '../protocol-state/holdings.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 
 export type MqttServicesDeps = MqttQueueDeps &
@@ -99,7 +99,7 @@ export class MqttServices implements Lifecycle {
   }
 
   applied(command: Command): void {
-    if (command.table !== HOLDINGS_TABLE || command.op !== 'change') return
+    if (!holdingCommands.change.is(command)) return
     // The gateways must get the full state, because events may have been missed while another group held it.
     this.roleChanged()
   }

@@ -8,7 +8,7 @@ import { errorCode, toError } from '../../../lib/errors.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { SharedEntry, WritePath } from '../../messaging/produce/write-path.ts'
-import { type Change, mqttCommand } from './table.ts'
+import { type Change, mqttCommands } from './table.ts'
 import type { Growth } from '../../foundation/common/budgets.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Reservation, RowOwners } from '../../foundation/limits/row-owners.ts'
@@ -144,7 +144,7 @@ export class Sequencer {
 
   async #propose(changes: readonly Change[], records: SharedEntry): Promise<Error | undefined> {
     try {
-      await records.store(mqttCommand(changes))
+      await records.store(mqttCommands.change(changes))
       return undefined
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error

@@ -27,7 +27,7 @@ import type { MqttQueue } from './queue.ts'
 import { afterProperty } from './records.ts'
 import { checkAction, type SessionRules, takenOver } from './sessions.ts'
 import { isSpreadable, type MqttRejection } from './shapes.ts'
-import { mqttCommand } from './table.ts'
+import { mqttCommands } from './table.ts'
 import { present } from '../../../lib/assert.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
@@ -180,7 +180,9 @@ export class ShardHost {
     const { leadership, proposals } = this.#deps
     const key = `${shard} ${leadership.term}`
     if (this.#seal?.key !== key) {
-      const done = Promise.allSettled(this.#writes).then(() => proposals.commandWithRecords(mqttCommand([]), []))
+      const done = Promise.allSettled(this.#writes).then(() =>
+        proposals.commandWithRecords(mqttCommands.change([]), []),
+      )
       this.#seal = { key, done }
       done.catch(() => (this.#seal = undefined))
     }

@@ -9,8 +9,9 @@ import { assert, present } from '../../../lib/assert.ts'
 import { frameRecordsStart } from '../../../message/entry-frame.ts'
 import type { MqttAction, MqttAssignment, MqttDelivery, MqttRejection, MqttSubscription, Qos } from './shapes.ts'
 import { scopedName } from '../../foundation/auth/scoped-name.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { commandHandlers, defineCommands, listCommand } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import { advanced, cursorIn, type Cursors, type Positions, queueOffsetOf, shardOf } from './positions.ts'
 import { recordsIn } from './records.ts'
 import { RetainedMessages } from './retained.ts'
@@ -127,7 +128,12 @@ export function shortForm(change: Exclude<MqttAction, { kind: 'publish' | 'subsc
   return isPlain && share === undefined && change.serial === undefined ? [packetId, queueOffset, qos] : change
 }
 
-export const mqttCommand = (changes: readonly Change[]): Command => ({ table: MQTT_TABLE, op: 'change', args: changes })
+export const mqttCommands = defineCommands(MQTT_TABLE, {
+  /** The check is shallow, because it runs for every delivery. */
+  change: listCommand((value): value is Change => Array.isArray(value) && typeof value[0] === 'string').from(
+    (changes: readonly Change[]) => changes,
+  ),
+})
 
 /** Estimates of memory use. A filter has several copies, and each of its levels is a node in the gateway's `FilterTree`. */
 export const sessionBytes = (clientId: string, { username, will }: Pick<Attachment, 'username' | 'will'>): number =>
@@ -257,19 +263,18 @@ export class MqttTable implements ReplicatedTable, Movable {
     return this.gateways.get(gateway)?.get(token)
   }
 
-  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
-    if (op !== 'change') return unknownOperation(this.name, op)
-    let records: readonly Buffer[] | undefined
-    for (const change of args) {
-      assert(isChange(change), 'the arguments of change must be changes')
-      if (change[0] === 'retain') {
-        const frame = present(at.frame, 'retained messages are applied with their entry')
-        records ??= [...recordsIn([frame.subarray(frameRecordsStart(frame, 0))])]
-        this.retained.set(present(records[change[1]], 'a retained message is a record of its entry'))
-      } else this.#apply(change, at.timestampMs)
-    }
-    return undefined
-  }
+  readonly apply = commandHandlers(mqttCommands, {
+    change: (changes, at) => {
+      let records: readonly Buffer[] | undefined
+      for (const change of changes) {
+        if (change[0] === 'retain') {
+          const frame = present(at.frame, 'retained messages are applied with their entry')
+          records ??= [...recordsIn([frame.subarray(frameRecordsStart(frame, 0))])]
+          this.retained.set(present(records[change[1]], 'a retained message is a record of its entry'))
+        } else this.#apply(change, at.timestampMs)
+      }
+    },
+  })
 
   takeChanges(): ReadonlyMap<string, unknown> {
     return new Map([
@@ -548,7 +553,6 @@ export class MqttTable implements ReplicatedTable, Movable {
 }
 
 /* Shallow checks: the leader encoded these values, and they passed a checksum. */
-const isChange = (value: unknown): value is Change => Array.isArray(value) && typeof value[0] === 'string'
 const hasCursor = (value: unknown): boolean => typeof value === 'object' && value !== null && 'cursor' in value
 const isShare = (value: unknown): value is Share => hasCursor(value)
 const isSessionRow = (value: unknown): value is SessionRow => hasCursor(value)

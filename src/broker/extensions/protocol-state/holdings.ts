@@ -5,9 +5,11 @@
  * before the successor serves anything. There is therefore at most one holder at any time, however stale the cluster-wide table is.
  */
 import { assert, present } from '../../../lib/assert.ts'
+import { command, commandHandlers, defineCommands, trusted, unchecked } from '../../foundation/common/commands.ts'
+import { restartQueue, sealQueue } from '../../foundation/common/queue-commands.ts'
 import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from './shapes.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 
@@ -69,37 +71,30 @@ export interface PagePart {
   readonly bytes: Buffer
 }
 
-interface Changes {
+export const holdingCommands = defineCommands('holdings', {
   /** Returns false unless the row is `from`. */
-  change: {
-    readonly name: PlacementName
-    readonly from: Pick<Holding, 'state' | 'epoch'> | undefined
-    readonly to: Holding | undefined
-  }
+  change: command<
+    [
+      {
+        readonly name: PlacementName
+        readonly from: Pick<Holding, 'state' | 'epoch'> | undefined
+        readonly to: Holding | undefined
+      },
+    ],
+    boolean
+  >(unchecked),
   /** Makes a later attempt the current one. */
-  attempt: { readonly name: PlacementName; readonly epoch: number; readonly attempt: Attempt }
+  attempt: command<[{ readonly name: PlacementName; readonly epoch: number; readonly attempt: Attempt }]>(unchecked),
   /** Returns false if the part does not continue the copy. */
-  import: PagePart
-  discard: { readonly name: PlacementName; readonly keys: readonly string[] }
-  /** Changes nothing. Once it is applied, so is everything that was proposed before (`sealQueueCommand`). */
-  sealQueue: unknown
-  /** See `restartQueueCommand`. */
-  restartQueue: unknown
-}
-
-export const HOLDINGS_TABLE = 'holdings'
-
-export const holdingCommand = <Op extends keyof Changes>(op: Op, change: Changes[Op]): Command => ({
-  table: HOLDINGS_TABLE,
-  op,
-  args: [change],
+  import: command<[part: PagePart], boolean>(unchecked),
+  discard: command<[{ readonly name: PlacementName; readonly keys: readonly string[] }]>(unchecked),
+  /** Changes nothing. Once it is applied, so is everything that was proposed before. */
+  sealQueue: sealQueue(),
+  restartQueue: restartQueue(),
 })
 
-// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote in a group of this cluster
-export const trusted = (value: unknown): never => value as never
-
 export class Holdings extends RowTable<Row> implements ReplicatedTable {
-  readonly name = HOLDINGS_TABLE
+  readonly name = holdingCommands.change.table
   readonly budget = { exempt: 'it has one row for each placement, and imported rows were admitted by their source' }
   /** Set by the feature that moves placements, because it needs the tables of later features. */
   importQueueRow: (topic: string, row: unknown, at: AppliedAt) => void = () => {}
@@ -147,28 +142,23 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
   /** The command that replaces the current row. Its result is false if another change is applied first. */
   commandToChange(name: PlacementName, to: Holding | undefined): Command {
     const row = this.stored.get(name)
-    return holdingCommand('change', { name, from: row && { state: row.state, epoch: row.epoch }, to })
+    return holdingCommands.change({ name, from: row && { state: row.state, epoch: row.epoch }, to })
   }
 
-  apply(op: string, [change]: readonly unknown[], at: { readonly timestampMs: number }): unknown {
-    const handlers: Readonly<Record<string, (change: never, timestampMs: number) => unknown>> = this.#changes
-    return (handlers[op] ?? unknownOperation(this.name, op))(trusted(change), at.timestampMs)
-  }
-
-  readonly #changes: { readonly [Op in keyof Changes]: (change: Changes[Op], timestampMs: number) => unknown } = {
-    change: ({ name, from, to }) => {
+  readonly apply = commandHandlers(holdingCommands, {
+    change: ([{ name, from, to }]) => {
       const row = this.stored.get(name)
       if (row?.state !== from?.state || row?.epoch !== from?.epoch) return false
       if (to === undefined) this.stored.delete(name)
       else this.stored.set(name, to)
       return true
     },
-    attempt: ({ name, epoch, attempt }) => {
+    attempt: ([{ name, epoch, attempt }]) => {
       const row = this.stored.get(name)
       if (row?.state === 'receiving' && row.epoch === epoch && compareAttempts(attempt, row.attempt) > 0)
         this.stored.set(name, { ...row, attempt, partial: undefined })
     },
-    import: ({ name, epoch, attempt, after, position, isLast, bytes }, timestampMs) => {
+    import: ([{ name, epoch, attempt, after, position, isLast, bytes }], { timestampMs }) => {
       const row = this.stored.get(name)
       if (row?.state !== 'receiving' || row.epoch !== epoch || compareAttempts(attempt, row.attempt) !== 0) return false
       const { cursor: expected = '', partial: parts = [] } = row
@@ -191,13 +181,13 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
       this.stored.set(name, { ...row, cursor, partial: undefined })
       return true
     },
-    discard: ({ name, keys }) => {
+    discard: ([{ name, keys }]) => {
       if (this.stored.get(name)?.state !== 'discarding') return
       for (const key of keys) this.movable(name).leftovers?.discard(key)
     },
     sealQueue() {},
     restartQueue() {},
-  }
+  })
 }
 
 /** For `Movable.exportRows`: the items whose key is above `after`, in key order. */

@@ -1,38 +1,28 @@
-/**
- * The cluster-wide table of placements: the holder of each, as far as that group has reported it, and the group that should hold it.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `report` | name, holder | records a holder with a higher epoch; creates the row |
- * | `target` | name, brokerName | sets the group that should hold it |
- * | `addShard` | name, brokerName | opens a shard, unless the group has a part in the placement or a limit is reached |
- * | `advanceShard` | name, id, state | moves a shard to a later state |
- */
+/** The cluster-wide table of placements: the holder of each, as far as that group has reported it, and the group that should hold it. */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import { isString } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { Holder, Placement, PlacementName, type Shard, SHARD_ID_MAX, SHARDS_MAX } from './shapes.ts'
 
 export const PLACEMENT_TABLE = 'placements'
 
-export const placementCommands = {
-  addShard: (brokerName: string): Command => ({ table: PLACEMENT_TABLE, op: 'addShard', args: ['mqtt', brokerName] }),
-  advanceShard: (id: number, state: Shard['state'] | 'deleted'): Command => ({
-    table: PLACEMENT_TABLE,
-    op: 'advanceShard',
-    args: ['mqtt', id, state],
-  }),
-  report: (name: PlacementName, holder: Holder): Command => ({
-    table: PLACEMENT_TABLE,
-    op: 'report',
-    args: [name, holder],
-  }),
-  target: (name: PlacementName, brokerName: string): Command => ({
-    table: PLACEMENT_TABLE,
-    op: 'target',
-    args: [name, brokerName],
-  }),
-}
+export const placementCommands = defineCommands(PLACEMENT_TABLE, {
+  /** Records a holder with a higher epoch, or creates the row. */
+  report: command<[name: PlacementName, holder: Holder]>(PlacementName, Holder),
+  /** Sets the group that should hold it. */
+  target: command<[name: PlacementName, brokerName: string]>(PlacementName, isString),
+  /** Opens a shard, unless the group has a part in the placement or a limit is reached. */
+  addShard: command<[name: PlacementName, brokerName: string]>(PlacementName, isString).from((brokerName: string) => [
+    'mqtt',
+    brokerName,
+  ]),
+  /** Moves a shard to a later state. */
+  advanceShard: command<[name: PlacementName, id: number, state: string]>(PlacementName, isAnyNumber, isString).from(
+    (id: number, state: Shard['state'] | 'deleted') => ['mqtt', id, state],
+  ),
+})
 
 export class PlacementTable extends RowTable<Placement> implements ReplicatedTable {
   readonly name = PLACEMENT_TABLE
@@ -55,28 +45,24 @@ export class PlacementTable extends RowTable<Placement> implements ReplicatedTab
     return this.stored.get(name)
   }
 
-  apply(op: string, [name, value, state]: readonly unknown[]): undefined {
-    assert(PlacementName(name), '% must name a placement', op)
+  readonly apply = commandHandlers(placementCommands, {
+    report: ([name, { brokerName, epoch, origin }]) => {
+      const row = this.stored.get(name)
+      if (row === undefined) this.stored.set(name, { brokerName, epoch, origin, target: brokerName })
+      else if (origin === row.origin && epoch > row.epoch) {
+        // A shard becomes the holder only after the sessions were lost, and then nobody waits for its messages.
+        const shards = row.shards && { shards: row.shards.filter((shard) => shard.brokerName !== brokerName) }
+        this.stored.set(name, { ...row, brokerName, epoch, ...shards })
+      }
+    },
+    target: ([name, target]) => this.#update(name, (row) => ({ ...row, target })),
+    addShard: ([name, brokerName]) => this.#update(name, (row) => withShard(row, brokerName)),
+    advanceShard: ([name, id, state]) => this.#update(name, (row) => withShardState(row, id, state)),
+  })
+
+  #update(name: PlacementName, change: (row: Placement) => Placement): void {
     const row = this.stored.get(name)
-    if (op === 'addShard' || op === 'advanceShard') {
-      if (row !== undefined)
-        this.stored.set(name, op === 'addShard' ? withShard(row, String(value)) : withShardState(row, value, state))
-      return undefined
-    }
-    if (op === 'target') {
-      if (row !== undefined) this.stored.set(name, { ...row, target: String(value) })
-      return undefined
-    }
-    if (op !== 'report') return unknownOperation(this.name, op)
-    assert(Holder(value), 'report must have a holder')
-    const { brokerName, epoch, origin } = value
-    if (row === undefined) this.stored.set(name, { brokerName, epoch, origin, target: brokerName })
-    else if (origin === row.origin && epoch > row.epoch) {
-      // A shard becomes the holder only after the sessions were lost, and then nobody waits for its messages.
-      const shards = row.shards && { shards: row.shards.filter((shard) => shard.brokerName !== brokerName) }
-      this.stored.set(name, { ...row, brokerName, epoch, ...shards })
-    }
-    return undefined
+    if (row !== undefined) this.stored.set(name, change(row))
   }
 }
 
@@ -88,7 +74,7 @@ function withShard(row: Placement, brokerName: string): Placement {
   return { ...row, shards: [...shards, { id, brokerName, state: 'open' }], lastShardId: id }
 }
 
-function withShardState(row: Placement, id: unknown, state: unknown): Placement {
+function withShardState(row: Placement, id: number, state: string): Placement {
   const shards = (row.shards ?? []).flatMap((shard): Shard[] => {
     if (shard.id !== id) return [shard]
     if (state === 'deleted') return []

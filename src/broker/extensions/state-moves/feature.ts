@@ -3,13 +3,14 @@ import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { QueueCopier, type QueueCopierDeps } from '../../foundation/replication/queue-copier.ts'
-import { type Holdings, trusted } from '../protocol-state/holdings.ts'
+import { type Holdings } from '../protocol-state/holdings.ts'
 import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover, type MoverDeps } from './mover.ts'
 import { stateMoveOperations } from './operations.ts'
 import { placementCommands } from '../protocol-state/placement-table.ts'
 import { QueueState, type QueueStateDeps } from '../static-topics/queue-state.ts'
 import { PLACEMENT_NAMES, SHARD_ID_MAX, SHARDS_MAX } from '../protocol-state/shapes.ts'
+import { trusted } from '../../foundation/common/commands.ts'
 
 export type StateMoveDeps = Pick<BasicDeps, 'listen'> &
   Omit<MoverDeps, 'queueState'> &

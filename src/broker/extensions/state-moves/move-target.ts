@@ -8,8 +8,7 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
-import { restartQueueCommand } from '../../foundation/replication/queue-restarts.ts'
-import { holdingCommand, type Holdings, HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
+import { holdingCommands, type Holdings } from '../protocol-state/holdings.ts'
 import type { StateMoveHandlers } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from '../protocol-state/shapes.ts'
@@ -39,7 +38,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
   return {
     async beginPlacementMove(move) {
       if (holdings.get(move.name)?.epoch !== move.epoch) await startReceiving(move)
-      await propose(holdingCommand('attempt', move))
+      await propose(holdingCommands.attempt(move))
       return { cursor: receiving(move).cursor ?? '' }
     },
 
@@ -54,7 +53,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
         await propose(
           restartAt === undefined
             ? chargedTo(owner, topics.commands.update([config], [changes]))
-            : restartQueueCommand(HOLDINGS_TABLE, { ...queue, queueOffset: restartAt }),
+            : holdingCommands.restartQueue({ ...queue, queueOffset: restartAt }),
         )
         return copier.position(queue)
       })
@@ -82,7 +81,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
 
     async copyPlacedRows(part) {
       receiving(part)
-      return (await proposals.command(holdingCommand('import', part))) === true
+      return (await proposals.command(holdingCommands.import(part))) === true
     },
 
     async completePlacementMove(move) {

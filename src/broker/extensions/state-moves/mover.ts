@@ -21,7 +21,7 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
-import { type Holding, holdingCommand, HOLDINGS_TABLE } from '../protocol-state/holdings.ts'
+import { type Holding, holdingCommands } from '../protocol-state/holdings.ts'
 import { stateMoveOperations } from './operations.ts'
 import { PLACEMENT_TABLE, placementCommands, type PlacementTable } from '../protocol-state/placement-table.ts'
 import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
@@ -94,8 +94,8 @@ export class Mover implements Lifecycle {
     this.#wake()
   }
 
-  applied({ table, op }: Command): void {
-    if (table === HOLDINGS_TABLE && op === 'change') this.#wake()
+  applied(command: Command): void {
+    if (holdingCommands.change.is(command)) this.#wake()
   }
 
   close(): void {
@@ -277,9 +277,9 @@ export class Mover implements Lifecycle {
     let [keys, bytes]: [string[], number] = [[], 0]
     for (const key of holdings.movable(name).leftovers?.keys() ?? []) {
       if (keys.push(key) < DISCARDED_ROWS_MAX && (bytes += key.length) < DISCARDED_KEY_BYTES_MAX) continue
-      await proposals.command(holdingCommand('discard', { name, keys }))
+      await proposals.command(holdingCommands.discard({ name, keys }))
       ;[keys, bytes] = [[], 0]
     }
-    if (keys.length > 0) await proposals.command(holdingCommand('discard', { name, keys }))
+    if (keys.length > 0) await proposals.command(holdingCommands.discard({ name, keys }))
   }
 }

@@ -7,12 +7,11 @@ import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
-import { type Holdings, HOLDINGS_TABLE, type MovedRow, QUEUE_ROW } from '../protocol-state/holdings.ts'
+import { holdingCommands, type Holdings, type MovedRow, QUEUE_ROW } from '../protocol-state/holdings.ts'
 import { stateMoveOperations } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import type { Move } from './move-target.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { sealQueueCommand } from '../../foundation/replication/queue-restarts.ts'
 import type { QueueState } from '../static-topics/queue-state.ts'
 
 export interface StateCopyDeps {
@@ -68,7 +67,7 @@ export class StateCopy {
     const { placements, proposals } = this.#deps
     await placements.changesEnded(this.#move.name)
     // The queues are closed already. This waits for the changes that were proposed before that.
-    await proposals.commandWithRecords(sealQueueCommand(HOLDINGS_TABLE, { topic: '', queueId: 0 }), [])
+    await proposals.commandWithRecords(holdingCommands.sealQueue({ topic: '', queueId: 0 }), [])
     const { cursor } = await this.#begin()
     if (cursor === '') await this.#forEachTopic((config) => this.#copyTopic(config, 0))
     await this.#copyRows(cursor)

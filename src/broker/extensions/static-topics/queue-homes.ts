@@ -6,23 +6,16 @@
  *                ◀── abort ──┘     the point of no return
  *
  * A queue has a row only once it has moved to or from this group. That row counts unless `StaticTopics` has a later generation.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `adopt` | `StaticTopic`, this group's name | creates or updates the topic here |
- * | `sealQueue`, `set` | topic, queue id, `Holding` | sets the row |
- * | `restartQueue` | queue and start, `Holding` | also empties the queue and forgets its consumers |
- * | `stage` | topic, queue id, attempt, page, `QueueRow`s | adds consumers' state to an incoming queue |
- * | `barrier` | | none: once it is applied, so is everything that was proposed before it |
  */
 
-import { assert, present } from '../../../lib/assert.ts'
+import { assert } from '../../../lib/assert.ts'
 import { arrayOf, either, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import { applyTo, command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
+import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
+import { topicCommands, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { restartedQueue, restartQueueCommand, sealQueueCommand } from '../../foundation/replication/queue-restarts.ts'
 import { QueueRow, QueueState, type QueueStateDeps } from './queue-state.ts'
 import { keyOfQueue, StaticTopic, type StaticTopics } from './static-topics.ts'
 
@@ -64,6 +57,37 @@ export const MOVING = 1
 export type Place = typeof HERE | typeof MOVING | string
 
 const exemption = { exempt: 'it has at most one row for each of `staticTopics`, whose budget counts both' }
+
+export const queueHomeCommands = defineCommands(QUEUE_HOMES_TABLE, {
+  /** Creates or updates the topic here. `self` is this group's name. */
+  adopt: command<[topic: StaticTopic, self: string]>(StaticTopic, isString),
+  /** Sets the queue's row. */
+  set: command<[topic: string, queueId: number, holding: Holding]>(isString, isAnyNumber, Holding).from(
+    ({ topic, queueId }: Queue, holding: Holding) => [topic, queueId, holding],
+  ),
+  /** Like `set`, and ends the writes to the queue. */
+  seal: sealQueue<[holding: Holding]>(Holding),
+  /** Like `set`, and empties the queue and forgets its consumers. */
+  restart: restartQueue<[holding: Holding]>(Holding).from(
+    ({ topic, queueId }: Queue, queueOffset: number, holding: Holding) => [[topic, queueId, queueOffset], holding],
+  ),
+  /** Adds consumers' state to an incoming queue. */
+  stage: command<[topic: string, queueId: number, attempt: string, page: number, rows: readonly QueueRow[]]>(
+    isString,
+    isAnyNumber,
+    isString,
+    isCount,
+    arrayOf(QueueRow),
+  ).from(({ topic, queueId }: Queue, attempt: string, page: number, rows: readonly QueueRow[]) => [
+    topic,
+    queueId,
+    attempt,
+    page,
+    rows,
+  ]),
+  /** Changes nothing. Once it is applied, so is everything that was proposed before it. */
+  barrier: command(),
+})
 
 export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
   readonly name = QUEUE_HOMES_TABLE
@@ -147,33 +171,17 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
     return { topic, epoch: adoption.id, queueIds }
   }
 
-  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
-    const [first, second, third, page, rows] = args
-    const queue = { topic: String(first), queueId: Number(second) }
-    switch (op) {
-      case 'adopt':
-        assert(StaticTopic(first) && isString(second), 'adopt must have a topic and a group')
-        return this.#adopt(first, second, at)
-      case 'sealQueue':
-      case 'set':
-        return this.#set(queue, third)
-      case 'restartQueue': {
-        const restarted = present(restartedQueue({ table: this.name, op, args }), 'the queue of a restart')
-        this.state.forget(restarted)
-        return this.#set(restarted, second)
-      }
-      case 'stage':
-        assert(
-          isString(third) && isCount(page) && arrayOf(QueueRow)(rows),
-          'stage must have an attempt, a page and rows',
-        )
-        return this.#stage(queue, third, page, rows, at)
-      case 'barrier':
-        return undefined
-      default:
-        return unknownOperation(this.name, op)
-    }
-  }
+  readonly apply = commandHandlers(queueHomeCommands, {
+    adopt: ([topic, self], at) => this.#adopt(topic, self, at),
+    set: ([topic, queueId, holding]) => this.#set({ topic, queueId }, holding),
+    seal: ([topic, queueId, holding]) => this.#set({ topic, queueId }, holding),
+    restart: ([start, holding]) => {
+      this.state.forget(startOf(start))
+      this.#set(startOf(start), holding)
+    },
+    stage: ([topic, queueId, attempt, page, rows], at) => this.#stage({ topic, queueId }, attempt, page, rows, at),
+    barrier() {},
+  })
 
   forgetTopic(topic: string): void {
     for (const key of this.#byTopic.get(topic)) this.stored.delete(key)
@@ -187,13 +195,12 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
       ...Object.keys(previous).flatMap((name) => (name in attributes ? [] : [[`-${name}`, ''] as const])),
       ...Object.entries(attributes).map(([name, value]) => [`+${name}`, value] as const),
     ])
-    topics.apply('update', [[config], [changes]], at)
+    applyTo(topics, topicCommands.update([config], [changes]), at)
     this.stored.set(topicName, { id, version, self })
     return undefined
   }
 
-  #set(queue: Queue, holding: unknown): undefined {
-    assert(Holding(holding), 'invalid state of a static queue')
+  #set(queue: Queue, holding: Holding): undefined {
     if (this.adoption(queue.topic)?.id === holding.id) this.stored.set(keyOfQueue(queue), holding)
     return undefined
   }
@@ -208,19 +215,6 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
     this.stored.set(keyOfQueue(queue), { ...holding, attempt, pages: page + 1 })
     return undefined
   }
-}
-
-const command = (op: string, ...args: readonly unknown[]): Command => ({ table: QUEUE_HOMES_TABLE, op, args })
-
-export const queueHomeCommands = {
-  adopt: (topic: StaticTopic, self: string) => command('adopt', topic, self),
-  seal: (queue: Queue, holding: Holding) => sealQueueCommand(QUEUE_HOMES_TABLE, queue, holding),
-  set: ({ topic, queueId }: Queue, holding: Holding) => command('set', topic, queueId, holding),
-  restart: ({ topic, queueId }: Queue, queueOffset: number, holding: Holding) =>
-    restartQueueCommand(QUEUE_HOMES_TABLE, { topic, queueId, queueOffset }, holding),
-  stage: ({ topic, queueId }: Queue, attempt: string, page: number, rows: readonly QueueRow[]) =>
-    command('stage', topic, queueId, attempt, page, rows),
-  barrier: () => command('barrier'),
 }
 
 function decode(value: unknown): Row {

@@ -17,15 +17,20 @@ import {
 } from '../../../lib/guards.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { DEDUPLICATION_WINDOW } from '../../../lib/topic-flags.ts'
+import { applyTo } from '../../foundation/common/commands.ts'
 import type { AppliedAt } from '../../foundation/common/ports.ts'
 import { recallDigest } from '../../messaging/deduplication/message-key.ts'
 import type { SendsTable } from '../../messaging/deduplication/sends-table.ts'
 import { IN_OTHER_LOG } from '../../messaging/deduplication/topic-windows.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
-import { isSubscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import { lockCommands, type QueueLocks } from '../../foundation/metadata/queue-locks.ts'
+import {
+  groupCommands,
+  isSubscriptionGroup,
+  type SubscriptionGroups,
+} from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
@@ -205,14 +210,20 @@ export class QueueState {
     const { groups, offsets, locks, checkpoints, sends } = this.#deps
     switch (row.kind) {
       case 'offset':
-        if (row.settings?.groupName === row.group) groups.apply('create', [row.settings], at)
+        if (row.settings?.groupName === row.group) applyTo(groups, groupCommands.create(row.settings), at)
         // This creates the row even for a group that was deleted without its offsets.
         offsets.startAtBeginning(topic, row.group, queueId, queueId + 1)
-        return offsets.apply(row.isReset ? 'reset' : 'commit', [[[topic, row.group, queueId, row.queueOffset]]])
+        return applyTo(
+          offsets,
+          offsetCommands[row.isReset ? 'reset' : 'commit']([
+            { topic, group: row.group, offsets: new Map([[queueId, row.queueOffset]]) },
+          ]),
+          at,
+        )
       case 'removed':
         return this.#deps.floors.restore({ topic, queueId, queueOffset: row.queueOffset })
       case 'lock':
-        return locks.apply('lock', [row.group, row.clientId, [`${topic}@${queueId}`]])
+        return applyTo(locks, lockCommands.lock(row.group, row.clientId, [{ topic, queueId }]), at)
       case 'pop':
         return checkpoints.restore({ topic, group: row.group, queueId }, row)
       case 'orderedPop':

@@ -18,12 +18,11 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
-import { HERE, type Holding, QUEUE_HOMES_TABLE, queueHomeCommands } from './queue-homes.ts'
+import { HERE, type Holding, queueHomeCommands } from './queue-homes.ts'
 import { QueueMove, type QueueMoveDeps } from './mover.ts'
 import { staticTopicOperations } from './operations.ts'
 import { keyOfQueue, STATIC_TOPICS_TABLE, type StaticQueue } from './static-topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
@@ -115,9 +114,10 @@ export class Reconciler implements Lifecycle {
   }
 
   applied(command: Command): void {
-    if (command.table !== QUEUE_HOMES_TABLE || (command.op !== 'set' && command.op !== 'restartQueue')) return
+    const changed = queueHomeCommands.set.argsOf(command) ?? queueHomeCommands.restart.argsOf(command)?.[0]
+    if (changed === undefined) return
     const { queueHomes, polls } = this.#deps
-    const queue = restartedQueue(command) ?? { topic: String(command.args[0]), queueId: Number(command.args[1]) }
+    const queue = { topic: changed[0], queueId: changed[1] }
     const { state } = queueHomes.holding(keyOfQueue(queue)) ?? {}
     // Wake the long polls of a queue that has left. Their clients repeat them, and the new requests are passed on to its home.
     if (state === 'held' || state === 'gone') polls.wakeAll(queue.topic, state === 'held')

@@ -1,15 +1,6 @@
 /**
  * The cluster-wide table of static topics (RocketMQ RIP-21): a row for each topic, and a row `topic@queueId` with the home of each
  * queue. It says where queues should be and where they were last seen. Who may serve one is decided by `QueueHomes`.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `define` | topic, its previous version, homes of the added queues | creates or updates the topic; returns whether it did |
- * | `target` | list of `[key, id, group]` | starts, redirects or cancels moves |
- * | `confirm` | key, id, generation, group | records a finished move |
- * | `recover` | list of `[key, id, generation, group]` | gives the queues of a removed group a new home |
- * | `delete` | name | replaces the topic with a marker, which makes each group delete its part |
- * | `purge` | name, id | removes the marker |
  */
 
 import { assert } from '../../../lib/assert.ts'
@@ -24,9 +15,16 @@ import {
   shape,
   tupleOf,
 } from '../../../lib/guards.ts'
-import { dataBytes, NO_GROWTH, type TableBudget } from '../../foundation/common/budgets.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { dataBytes, type TableBudget } from '../../foundation/common/budgets.ts'
+import {
+  command,
+  commandGrowth,
+  commandHandlers,
+  defineCommands,
+  isAnyNumber,
+} from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
 import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 
@@ -72,17 +70,41 @@ const bytesOf = (row: Row): number => ('config' in row ? 2 * dataBytes(row) : QU
 const asQueue = (row: Row | undefined): StaticQueue | undefined =>
   row !== undefined && 'home' in row ? row : undefined
 
+export const staticTopicCommands = defineCommands(STATIC_TOPICS_TABLE, {
+  /** Creates or updates the topic, if it still has the previous version. Returns whether it did. */
+  define: command<[row: StaticTopic, previousVersion: string, addedHomes: readonly string[]], boolean>(
+    StaticTopic,
+    isString,
+    arrayOf(isString),
+  ).from((row: StaticTopic, previous: StaticTopic | undefined, addedHomes: readonly string[]) => [
+    row,
+    versionOf(previous),
+    addedHomes,
+  ]),
+  /** Starts, redirects or cancels moves. */
+  target: command<[targets: readonly Target[]], true>(arrayOf(tupleOf<[...Target]>(isString, isCount, isString))),
+  /** Records a finished move. Returns whether the queue exists. */
+  confirm: command<[...Home], boolean>(isString, isCount, isCount, isString),
+  /** Gives the queues of a removed group a new home. */
+  recover: command<[homes: readonly Home[]], true>(arrayOf(isHome)),
+  /** Replaces the topic with a marker, which makes each group delete its part. */
+  delete: command<[topic: string], boolean>(isString),
+  /** Removes the marker. */
+  purge: command<[topic: string, id: number], boolean>(isString, isAnyNumber),
+})
+
 export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
   readonly name = STATIC_TOPICS_TABLE
   readonly clusterWide = this.share()
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [topic, , homes]) => {
-      if (op !== 'define' || !StaticTopic(topic) || !Array.isArray(homes)) return NO_GROWTH
-      const name = topic.config.topicName
-      const queues = homes.length * TableRows.bytesOfNew(`${name}@0000`, QUEUE_BYTES)
-      return { staticTopics: this.stored.growth(name, topic) + queues }
-    },
+    growth: commandGrowth(staticTopicCommands, {
+      define: ([topic, , homes]) => {
+        const name = topic.config.topicName
+        const queues = homes.length * TableRows.bytesOfNew(`${name}@0000`, QUEUE_BYTES)
+        return { staticTopics: this.stored.growth(name, topic) + queues }
+      },
+    }),
   }
   /** Topics and their queues, in order. */
   readonly keys = this.stored.indexKeys()
@@ -120,44 +142,31 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
     )
   }
 
-  apply(op: string, args: readonly unknown[]): boolean {
-    const [first, second, third] = args
-    switch (op) {
-      case 'define':
-        assert(StaticTopic(first) && isString(second) && arrayOf(isString)(third), 'invalid static topic')
-        return this.#define(first, second, third)
-      case 'target':
-        assert(arrayOf(tupleOf<[...Target]>(isString, isCount, isString))(first), 'invalid targets')
-        for (const [key, id, target] of first)
-          this.#change(key, id, (row) => ({ ...row, target: target === row.home ? '' : target }))
-        return true
-      case 'confirm': {
-        assert(isHome(args), 'invalid home')
-        const [key, id, generation, home] = args
-        return this.#change(key, id, (row) =>
-          generation > row.generation
-            ? { ...row, home, generation, target: row.target === home ? '' : row.target }
-            : row,
+  readonly apply = commandHandlers(staticTopicCommands, {
+    define: ([row, previousVersion, homes]) => this.#define(row, previousVersion, homes),
+    target: ([targets]) => {
+      for (const [key, id, target] of targets)
+        this.#change(key, id, (row) => ({ ...row, target: target === row.home ? '' : target }))
+      return true
+    },
+    confirm: ([key, id, generation, home]) =>
+      this.#change(key, id, (row) =>
+        generation > row.generation ? { ...row, home, generation, target: row.target === home ? '' : row.target } : row,
+      ),
+    recover: ([homes]) => {
+      // The removed group may have handed the queue over without saying so, which used the next generation.
+      for (const [key, id, generation, home] of homes)
+        this.#change(key, id, (row) =>
+          row.generation === generation ? { id, home, generation: generation + 2, target: '' } : row,
         )
-      }
-      case 'recover':
-        assert(arrayOf(isHome)(first), 'invalid homes')
-        // The removed group may have handed the queue over without saying so, which used the next generation.
-        for (const [key, id, generation, home] of first)
-          this.#change(key, id, (row) =>
-            row.generation === generation ? { id, home, generation: generation + 2, target: '' } : row,
-          )
-        return true
-      case 'delete':
-        return this.#delete(String(first))
-      case 'purge': {
-        const row = this.get(String(first))
-        return row?.isDeleted === true && row.id === second && this.stored.delete(String(first))
-      }
-      default:
-        return unknownOperation(this.name, op)
-    }
-  }
+      return true
+    },
+    delete: ([topic]) => this.#delete(topic),
+    purge: ([topic, id]) => {
+      const row = this.get(topic)
+      return row?.isDeleted === true && row.id === id && this.stored.delete(topic)
+    },
+  })
 
   #define(row: StaticTopic, previous: string, homes: readonly string[]): boolean {
     const { topicName: topic, readQueueNums } = row.config
@@ -187,17 +196,6 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
 }
 
 const versionOf = (row: StaticTopic | undefined): string => (row ? `${row.id} ${row.version} ${row.isDeleted}` : '')
-const command = (op: string, ...args: readonly unknown[]): Command => ({ table: STATIC_TOPICS_TABLE, op, args })
-
-export const staticTopicCommands = {
-  define: (row: StaticTopic, previous: StaticTopic | undefined, addedHomes: readonly string[]) =>
-    command('define', row, versionOf(previous), addedHomes),
-  target: (targets: readonly Target[]) => command('target', targets),
-  confirm: (...home: Home) => command('confirm', ...home),
-  recover: (homes: readonly Home[]) => command('recover', homes),
-  delete: (topic: string) => command('delete', topic),
-  purge: (topic: string, id: number) => command('purge', topic, id),
-}
 
 function decode(value: unknown): Row {
   assert(Row(value), 'invalid static topic or queue')

@@ -2,12 +2,6 @@
  * The replicated state of the tier: the roots of its trees of objects, and how far each topic is uploaded. Its size grows with
  * the logarithm of the data.
  *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `begin` | log id, prefix, writer | starts a new epoch, and returns it |
- * | `hold` | milliseconds | protects the present and all later objects for a backup |
- * | `change` | epoch, sequence, `Change` | returns false, without effect, unless both numbers are current |
- *
  * An object is written in an epoch, and can enter the manifest only in that epoch. After `begin`, an unreferenced object of an
  * earlier epoch is therefore garbage, even if a deposed leader is still uploading it.
  */
@@ -24,9 +18,10 @@ import {
   shape,
   tupleOf,
 } from '../../../lib/guards.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
-import type { QueueStart } from '../../foundation/replication/queue-restarts.ts'
+import { command, commandHandlers, defineCommands, NO_COMMANDS } from '../../foundation/common/commands.ts'
+import type { QueueStart } from '../../foundation/common/queue-commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { ObjectRef, type Series } from './objects.ts'
 
 const TABLE = 'tier'
@@ -82,7 +77,7 @@ const Change = shape({
 export type Change = Guarded<typeof Change>
 
 function checked<T>(guard: Guard<T>, value: unknown): T {
-  assert(guard(value), 'the rows and commands of the tier must be well-formed')
+  assert(guard(value), 'the rows of the tier must be well-formed')
   return value
 }
 
@@ -118,9 +113,7 @@ export class TieredTopics extends RowTable<TieredTopic> implements ReplicatedTab
     this.stored.set(topic, row)
   }
 
-  apply(op: string): never {
-    return unknownOperation(this.name, op)
-  }
+  readonly apply = NO_COMMANDS
 
   forgetTopic(topic: string): void {
     this.stored.delete(topic)
@@ -138,6 +131,17 @@ export const seriesOf = ({ id, queues }: TieredTopic, queueId: number): Series =
   topicId: id,
   queueId,
   generation: queues[queueId]?.[1] ?? 0,
+})
+
+export const manifestCommands = defineCommands(TABLE, {
+  /** Starts a new epoch, and returns it. `prefix` and `writer` are used only if the manifest needs new ones. */
+  begin: command<[logId: string, prefix: string, writer: string], number>(isString, isString, isString),
+  /** Protects the present and all later objects for a backup. */
+  hold: command<[durationMs: number]>(isCount),
+  /** Returns false, without effect, unless both numbers are current. */
+  change: command<[epoch: number, sequence: number, change: Change], boolean>(isCount, isCount, Change).from(
+    ({ epoch, sequence }: Pick<Manifest, 'epoch' | 'sequence'>, change: Change) => [epoch, sequence, change],
+  ),
 })
 
 export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable {
@@ -159,16 +163,16 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
     return this.current?.roots ?? []
   }
 
-  apply(op: string, args: readonly unknown[], { timestampMs }: AppliedAt): unknown {
-    if (op === 'begin') return this.#begin(checked(tupleOf(isString, isString, isString), args), timestampMs)
-    if (op === 'hold') return this.#hold(checked(isCount, args[0]), timestampMs)
-    if (op !== 'change') return unknownOperation(TABLE, op)
-    const [epoch, sequence, change] = checked(tupleOf(isCount, isCount, Change), args)
-    const { current } = this
-    if (current?.epoch !== epoch || current.sequence !== sequence) return false
-    this.#change(current, change)
-    return true
-  }
+  readonly apply = commandHandlers(manifestCommands, {
+    begin: (args, { timestampMs }) => this.#begin(args, timestampMs),
+    hold: ([durationMs], { timestampMs }) => this.#hold(durationMs, timestampMs),
+    change: ([epoch, sequence, change]) => {
+      const { current } = this
+      if (current?.epoch !== epoch || current.sequence !== sequence) return false
+      this.#change(current, change)
+      return true
+    },
+  })
 
   #begin([logId, prefix, writer]: readonly [string, string, string], nowMs: number): number {
     const last = this.current ?? { prefix, writer, logId, epoch: 0, nextTopicId: 1, roots: [], holds: [] }
@@ -222,19 +226,4 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
     if (replace !== undefined) roots = roots.toSpliced(replace.at, replace.count, ...replace.by)
     this.stored.set(KEY, { ...current, sequence: current.sequence + 1, nextTopicId, roots })
   }
-}
-
-export const manifestCommands = {
-  /** `prefix` and `writer` are used only if the manifest needs new ones. */
-  begin: (logId: string, prefix: string, writer: string): Command => ({
-    table: TABLE,
-    op: 'begin',
-    args: [logId, prefix, writer],
-  }),
-  hold: (durationMs: number): Command => ({ table: TABLE, op: 'hold', args: [durationMs] }),
-  change: ({ epoch, sequence }: Pick<Manifest, 'epoch' | 'sequence'>, change: Change): Command => ({
-    table: TABLE,
-    op: 'change',
-    args: [epoch, sequence, change],
-  }),
 }

@@ -4,9 +4,10 @@
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isNumber, isString, literal, shape, tupleOf } from '../../../lib/guards.ts'
+import { NO_COMMANDS } from '../../foundation/common/commands.ts'
 import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 
 /** `age`, `bytes` and `purge` concern one topic. `retention` is `fileReservedTime`, and `disk` a nearly full disk. */
 export const CAUSES = ['age', 'bytes', 'purge', 'retention', 'disk'] as const
@@ -73,9 +74,7 @@ export class Deletions extends RowTable<Row> implements ReplicatedTable {
     this.onDeleted(cause, unconsumed)
   }
 
-  apply(op: string): never {
-    return unknownOperation(this.name, op)
-  }
+  readonly apply = NO_COMMANDS
 
   forgetTopic(topic: string): void {
     for (const key of this.#byTopic.get(topic)) this.stored.delete(key)

@@ -2,19 +2,15 @@
  * The replicated floors of queues: the queue offsets below which a limit or a purge has removed the messages. The store hides those
  * from every reader, and the log drops them with their segments (decision 41). A topic has at most one row.
  *
- * | op | arguments | effect; result |
- * | --- | --- | --- |
- * | `open` | topics | gives each existing topic a row |
- * | `raise` | list of `Raise` | raises floors and counts the unconsumed messages; whether each has taken effect |
- *
  * A `Raise` names the version of the row from which it was planned. It therefore never applies to a topic that was deleted and
  * created again meanwhile, and never counts a message twice.
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, shape, tupleOf } from '../../../lib/guards.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { type RowIndex, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { type RowIndex, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Cause, type Deletions, Unconsumed } from './deletions.ts'
@@ -51,6 +47,13 @@ const TABLE = 'floors'
 const exemption = { exempt: 'it has one number for each queue of `topics`, whose budget counts the queues' }
 const isEncoded = tupleOf<[number, QueueFloors]>(isCount, QueueFloors)
 
+export const floorCommands = defineCommands(TABLE, {
+  /** Gives each existing topic a row. */
+  open: command<[topics: readonly string[]]>(arrayOf(isString)),
+  /** Raises floors and counts the unconsumed messages. Returns whether each has taken effect. */
+  raise: command<[raises: readonly Raise[]], boolean[]>(arrayOf(Raise)),
+})
+
 export class Floors extends RowTable<Row> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = exemption
@@ -83,16 +86,12 @@ export class Floors extends RowTable<Row> implements ReplicatedTable {
     return this.stored.get(topic)?.version
   }
 
-  apply(op: string, [list]: readonly unknown[], at: AppliedAt): unknown {
-    if (op === 'raise') {
-      assert(arrayOf(Raise)(list), 'invalid floors')
-      return list.map((raise) => this.#raise(raise, at))
-    }
-    if (op !== 'open') return unknownOperation(TABLE, op)
-    assert(arrayOf(isString)(list), 'open must have topics')
-    for (const topic of list) if (!this.stored.has(topic)) this.#change(topic)
-    return undefined
-  }
+  readonly apply = commandHandlers(floorCommands, {
+    open: ([topics]) => {
+      for (const topic of topics) if (!this.stored.has(topic)) this.#change(topic)
+    },
+    raise: ([raises], at) => raises.map((raise) => this.#raise(raise, at)),
+  })
 
   /** Sets the floor that comes with a queue from another broker group. */
   restore({ topic, queueId, queueOffset }: QueueStart): void {
@@ -126,11 +125,6 @@ export class Floors extends RowTable<Row> implements ReplicatedTable {
     this.stored.set(topic, { version: this.#deps.applying().index, floors })
     return floors
   }
-}
-
-export const floorCommands = {
-  open: (topics: readonly string[]): Command => ({ table: TABLE, op: 'open', args: [topics] }),
-  raise: (raises: readonly Raise[]): Command => ({ table: TABLE, op: 'raise', args: [raises] }),
 }
 
 const encode = ({ version, floors }: Row): unknown => [version, [...floors].sort(([a], [b]) => a - b)]

@@ -17,7 +17,7 @@ import type { BrokerIdentity } from '../common/identity.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { auditOperations } from './operations.ts'
-import { auditedOwner, type AuditRow, putCommand } from './table.ts'
+import { auditCommands, auditedOwner, type AuditRow } from './table.ts'
 
 export interface AuditorDeps {
   readonly authorizer: Pick<Authorizer, 'allows' | 'verifiesUser' | 'onDenied'>
@@ -166,7 +166,7 @@ export class Auditor implements Lifecycle {
   async #put(row: AuditRow): Promise<boolean> {
     const { leadership, proposals, forwarder, fatal } = this.#deps
     try {
-      if (leadership.isReady) await proposals.command(putCommand(row))
+      if (leadership.isReady) await proposals.command(auditCommands.put(row))
       else await callAsync(forwarder, auditOperations.putAuditEntry, this.#own, row)
       return true
     } catch (error) {

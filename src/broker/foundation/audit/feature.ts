@@ -5,7 +5,7 @@ import type { Proposals } from '../common/ports.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { auditOperations } from './operations.ts'
-import { AuditTable, putCommand } from './table.ts'
+import { auditCommands, AuditTable } from './table.ts'
 
 export interface AuditHandlerDeps {
   readonly auditEntries: AuditTable
@@ -25,7 +25,7 @@ export const auditFeature = defineFeature({
       return auditEntries.list(query, clock)
     },
     async putAuditEntry(row) {
-      await proposals.command(putCommand(row))
+      await proposals.command(auditCommands.put(row))
     },
   }),
 })

@@ -1,5 +1,5 @@
 /**
- * The replicated audit log (decision 56). Its only command, `put`, adds an entry or replaces the one with the same id.
+ * The replicated audit log (decision 56).
  * The capacities and the order of eviction are part of the log format, because every replica must evict the same entries.
  */
 import { assert, present } from '../../../lib/assert.ts'
@@ -7,8 +7,9 @@ import { AuditEntry, type AuditPage, type AuditQuery } from '../../../lib/audit.
 import type { Clock } from '../../../lib/clock.ts'
 import { type Guarded, literal, shape } from '../../../lib/guards.ts'
 import { admitListing, workMeter } from '../../../lib/pacing.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands } from '../common/commands.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from '../metadata/table-rows.ts'
 
 const TABLE = 'audit'
 const EXEMPTION = { exempt: 'it evicts old entries, and the size of each is bounded' }
@@ -23,7 +24,10 @@ const CHARACTERS_PER_UNIT = 10
 export const AuditRow = shape({ ...AuditEntry.fields, pool: literal('administrators', 'users', 'denials') })
 export type AuditRow = Guarded<typeof AuditRow>
 
-export const putCommand = (row: AuditRow): Command => ({ table: TABLE, op: 'put', args: [row] })
+export const auditCommands = defineCommands(TABLE, {
+  /** Adds an entry, or replaces the one with the same id. */
+  put: command<[row: AuditRow]>(AuditRow),
+})
 
 export class AuditTable extends RowTable<AuditRow> implements ReplicatedTable {
   readonly name = TABLE
@@ -35,12 +39,12 @@ export class AuditTable extends RowTable<AuditRow> implements ReplicatedTable {
     super(EXEMPTION, { decode: checked })
   }
 
-  apply(op: string, [argument]: readonly unknown[]): undefined {
-    if (op !== 'put') unknownOperation(TABLE, op)
-    const row = checked(argument)
-    this.stored.set(row.id, { ...row, droppedBefore: this.stored.get(row.id)?.droppedBefore ?? 0 })
-    if (this.#pools.count(row.pool) > POOL_CAPACITY[row.pool]) this.#evict(row.pool)
-  }
+  readonly apply = commandHandlers(auditCommands, {
+    put: ([row]) => {
+      this.stored.set(row.id, { ...row, droppedBefore: this.stored.get(row.id)?.droppedBefore ?? 0 })
+      if (this.#pools.count(row.pool) > POOL_CAPACITY[row.pool]) this.#evict(row.pool)
+    },
+  })
 
   list(query: AuditQuery, clock: Clock): Promise<AuditPage> {
     return admitListing(clock, this.stored.size, () => this.#page(query, workMeter(clock)))

@@ -1,15 +1,10 @@
-/**
- * The cluster-wide table of ACL policies, keyed by user name (RocketMQ AuthorizationMetadataManager).
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `update` | name, policies | replaces the entries for the same resources and keeps the others |
- * | `delete` | name, policy type, resource | removes that entry, or all of the user's policies if no resource is given |
- */
+/** The cluster-wide table of ACL policies, keyed by user name (RocketMQ AuthorizationMetadataManager). */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
-import { dataBytes, NO_GROWTH, type TableBudget } from '../common/budgets.ts'
+import { command, commandGrowth, commandHandlers, defineCommands, unchecked } from '../common/commands.ts'
+import { isString } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from '../metadata/table-rows.ts'
+import { dataBytes, type TableBudget } from '../common/budgets.ts'
 
 /** One ACL rule, with RocketMQ's field names (PolicyEntry). */
 export interface PolicyEntry {
@@ -35,16 +30,31 @@ export const ACL_BYTES_MAX = 12 << 20
 
 const TABLE = 'acls'
 
+export const aclCommands = defineCommands(TABLE, {
+  /** Replaces the entries for the same resources and keeps the others. `decode` checks the policies. */
+  update: command<[username: string, policies: readonly Policy[]], AclOutcome>(isString, unchecked),
+  /** Removes that entry, or all of the user's policies if no resource is given. */
+  delete: command<[username: string, policyType: Policy['policyType'], resource: string | null], AclOutcome>(
+    isString,
+    unchecked,
+    unchecked,
+  ).from((username: string, policyType: Policy['policyType'], resource: string | undefined) => [
+    username,
+    policyType,
+    resource ?? null,
+  ]),
+})
+
 export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable {
   readonly name = TABLE
   readonly clusterWide = this.share()
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [username, policies]) => {
-      if (op !== 'update') return NO_GROWTH
-      const key = String(username)
-      return { acls: this.stored.growth(key, decode(policies).reduce(merged, this.get(key) ?? [])) }
-    },
+    growth: commandGrowth(aclCommands, {
+      update: ([username, policies]) => ({
+        acls: this.stored.growth(username, decode(policies).reduce(merged, this.get(username) ?? [])),
+      }),
+    }),
   }
   readonly #isUser: (username: string) => boolean
 
@@ -66,20 +76,20 @@ export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable
     }))
   }
 
-  apply(op: string, args: readonly unknown[]): AclOutcome {
-    const [username, ...rest] = args
-    assert(typeof username === 'string', 'ACL command must have a user name')
-    if (op !== 'update' && op !== 'delete') return unknownOperation(TABLE, op)
-    if (!this.#isUser(username)) return 'missing'
-    const policies = this.get(username) ?? []
-    if (op === 'update') {
-      const updated = decode(rest[0]).reduce(merged, policies)
+  readonly apply = commandHandlers(aclCommands, {
+    update: ([username, policies]) => {
+      if (!this.#isUser(username)) return 'missing'
+      const updated = decode(policies).reduce(merged, this.get(username) ?? [])
       if (dataBytes(updated) > ACL_BYTES_MAX) return 'tooLarge'
       this.#set(username, updated)
-    } else if (typeof rest[1] === 'string') this.#set(username, without(policies, rest[0], rest[1]))
-    else this.stored.delete(username)
-    return 'done'
-  }
+      return 'done'
+    },
+    delete: ([username, policyType, resource]) => {
+      if (!this.#isUser(username)) return 'missing'
+      this.#set(username, typeof resource === 'string' ? without(this.get(username) ?? [], policyType, resource) : [])
+      return 'done'
+    },
+  })
 
   /** Called while applying the entry that deletes the user. */
   forget(username: string): void {
@@ -92,19 +102,6 @@ export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable
   }
 }
 
-export const aclCommands = {
-  update: (username: string, policies: readonly Policy[]): Command => ({
-    table: TABLE,
-    op: 'update',
-    args: [username, policies],
-  }),
-  delete: (username: string, policyType: Policy['policyType'], resource: string | undefined): Command => ({
-    table: TABLE,
-    op: 'delete',
-    args: [username, policyType, resource ?? null],
-  }),
-}
-
 function merged(policies: readonly Policy[], { policyType, entries }: Policy): readonly Policy[] {
   const existing = policies.find((policy) => policy.policyType === policyType)
   const byResource = new Map((existing?.entries ?? []).map((entry) => [entry.resource, entry]))
@@ -115,7 +112,7 @@ function merged(policies: readonly Policy[], { policyType, entries }: Policy): r
     : policies.map((policy) => (policy === existing ? changed : policy))
 }
 
-function without(policies: readonly Policy[], policyType: unknown, resource: string): readonly Policy[] {
+function without(policies: readonly Policy[], policyType: string, resource: string): readonly Policy[] {
   return policies
     .map((policy) =>
       policy.policyType === policyType

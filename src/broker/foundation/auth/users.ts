@@ -1,18 +1,14 @@
 /**
  * The cluster-wide table of users, keyed by name (RocketMQ AuthenticationMetadataManager).
  *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `create` | user, isBySuper | adds the user unless the name exists |
- * | `update` | name, changes, isBySuper | replaces the given fields |
- * | `delete` | name, isBySuper | removes the user and its ACL policies |
- *
  * Only a super user can create, change or delete a super user. Passwords are stored in plain text, because verifying a
  * RocketMQ signature requires them.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
+import { command, commandGrowth, commandHandlers, defineCommands, unchecked } from '../common/commands.ts'
+import { isBoolean, isString } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from '../metadata/table-rows.ts'
 import { NO_GROWTH, type TableBudget, textBytes } from '../common/budgets.ts'
 
 /** Uses RocketMQ's values (UserType, UserStatus). */
@@ -30,22 +26,33 @@ export type UserOutcome = 'done' | 'exists' | 'missing' | 'onlyBySuper'
 
 const TABLE = 'users'
 
+export const userCommands = defineCommands(TABLE, {
+  /** Adds the user unless the name exists. `decode` checks it. */
+  create: command<[user: User, isBySuper: boolean], UserOutcome>(unchecked, isBoolean),
+  /** Replaces the given fields. */
+  update: command<[username: string, changes: UserChanges, isBySuper: boolean], UserOutcome>(
+    isString,
+    unchecked,
+    isBoolean,
+  ),
+  /** Removes the user and its ACL policies. */
+  delete: command<[username: string, isBySuper: boolean], UserOutcome>(isString, isBoolean),
+})
+
 export class Users extends RowTable<User> implements ReplicatedTable {
   readonly name = TABLE
   readonly clusterWide = this.share()
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [first, changes]) => {
-      if (op === 'delete') return NO_GROWTH
-      const existing = op === 'create' ? decode(first) : this.get(nameOf(first))
-      if (existing === undefined) return NO_GROWTH
-      return {
-        users: this.stored.growth(
-          existing.username,
-          decode({ ...existing, ...(typeof changes === 'object' && changes) }),
-        ),
-      }
-    },
+    growth: commandGrowth(userCommands, {
+      create: ([user]) => ({ users: this.stored.growth(user.username, decode(user)) }),
+      update: ([username, changes]) => {
+        const existing = this.get(username)
+        return existing === undefined
+          ? NO_GROWTH
+          : { users: this.stored.growth(username, decode({ ...existing, ...changes })) }
+      },
+    }),
   }
   readonly #deleted: (username: string) => void
 
@@ -81,18 +88,11 @@ export class Users extends RowTable<User> implements ReplicatedTable {
     )
   }
 
-  apply(op: string, args: readonly unknown[]): UserOutcome {
-    switch (op) {
-      case 'create':
-        return this.#create(decode(args[0]), args[1] === true)
-      case 'update':
-        return this.#update(nameOf(args[0]), args[1], args[2] === true)
-      case 'delete':
-        return this.#delete(nameOf(args[0]), args[1] === true)
-      default:
-        return unknownOperation(TABLE, op)
-    }
-  }
+  readonly apply = commandHandlers(userCommands, {
+    create: ([user, isBySuper]) => this.#create(decode(user), isBySuper),
+    update: ([username, changes, isBySuper]) => this.#update(username, changes, isBySuper),
+    delete: ([username, isBySuper]) => this.#delete(username, isBySuper),
+  })
 
   /** Creating an identical user succeeds, because `mqadmin -c` sends the request to every node of a group. */
   #create(user: User, isBySuper: boolean): UserOutcome {
@@ -104,10 +104,10 @@ export class Users extends RowTable<User> implements ReplicatedTable {
     return 'done'
   }
 
-  #update(username: string, changes: unknown, isBySuper: boolean): UserOutcome {
+  #update(username: string, changes: UserChanges, isBySuper: boolean): UserOutcome {
     const existing = this.get(username)
     if (existing === undefined) return 'missing'
-    const user = decode({ ...existing, ...(typeof changes === 'object' && changes) })
+    const user = decode({ ...existing, ...changes })
     if ((existing.userType === 'Super' || user.userType === 'Super') && !isBySuper) return 'onlyBySuper'
     this.stored.set(username, user)
     return 'done'
@@ -121,27 +121,8 @@ export class Users extends RowTable<User> implements ReplicatedTable {
   }
 }
 
-export const userCommands = {
-  create: (user: User, isBySuper: boolean): Command => ({ table: TABLE, op: 'create', args: [user, isBySuper] }),
-  update: (username: string, changes: UserChanges, isBySuper: boolean): Command => ({
-    table: TABLE,
-    op: 'update',
-    args: [username, changes, isBySuper],
-  }),
-  delete: (username: string, isBySuper: boolean): Command => ({
-    table: TABLE,
-    op: 'delete',
-    args: [username, isBySuper],
-  }),
-}
-
 function isSame(one: User, other: User): boolean {
   return one.password === other.password && one.userType === other.userType && one.userStatus === other.userStatus
-}
-
-function nameOf(value: unknown): string {
-  assert(typeof value === 'string', 'user command must have a user name')
-  return value
 }
 
 /** The log and snapshots contain only what this table wrote, so a wrong shape is a bug. */

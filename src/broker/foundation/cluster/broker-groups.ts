@@ -1,17 +1,11 @@
-/**
- * The cluster-wide table of broker groups, keyed by name. The row of a removed group is kept, so that it cannot return unnoticed.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `register` | `GroupRegistration` | adds the group or updates its addresses; returns whether it is a member |
- * | `setState` | name, state, allowed previous states | returns whether the group now has the state |
- */
+/** The cluster-wide table of broker groups, keyed by name. The row of a removed group is kept, so that it cannot return unnoticed. */
 import { isDeepStrictEqual } from 'node:util'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import * as field from '../api/fields.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands } from '../common/commands.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from '../metadata/table-rows.ts'
 import { BrokerGroupRow, BrokerGroupState, GroupAddresses } from './shapes.ts'
 
 const TABLE = 'brokerGroups'
@@ -21,6 +15,21 @@ const exemption = { exempt: `only nodes add rows, and at most ${BROKER_GROUPS_MA
 /** `generation` is absent while the group is joining, and has no copy of the metadata yet. */
 export const GroupRegistration = shape({ name: field.name, generation: maybe(isCount), ...GroupAddresses.fields })
 export type GroupRegistration = Guarded<typeof GroupRegistration>
+
+export const brokerGroupCommands = defineCommands(TABLE, {
+  /** Adds the group or updates its addresses. Returns whether it is a member. */
+  register: command<[registration: GroupRegistration], boolean>(GroupRegistration).from(
+    ({ name, generation, members, nameServers }: GroupRegistration) => [
+      { name, generation, members: members.map(({ id, address }) => ({ id, address })), nameServers },
+    ],
+  ),
+  /** Changes the state if it is one of `from`. Returns whether the group now has the state. */
+  setState: command<[name: string, state: BrokerGroupState, from: readonly BrokerGroupState[]], boolean>(
+    isString,
+    BrokerGroupState,
+    arrayOf(BrokerGroupState),
+  ),
+})
 
 export class BrokerGroups extends RowTable<BrokerGroupRow> implements ReplicatedTable {
   readonly name = TABLE
@@ -49,18 +58,15 @@ export class BrokerGroups extends RowTable<BrokerGroupRow> implements Replicated
     return this.all().flatMap(({ name, state }) => (states.includes(state) ? name : []))
   }
 
-  apply(op: string, [first, state, from]: readonly unknown[]): boolean {
-    if (op === 'register') {
-      assert(GroupRegistration(first), 'register must have a registration')
-      return this.#register(first)
-    }
-    if (op !== 'setState') return unknownOperation(TABLE, op)
-    assert(isString(first) && BrokerGroupState(state) && arrayOf(isString)(from), 'setState must have valid states')
-    const row = this.get(first)
-    if (row === undefined || row.state === state) return row !== undefined
-    if (from.includes(row.state)) this.stored.set(first, { ...row, state })
-    return from.includes(row.state)
-  }
+  readonly apply = commandHandlers(brokerGroupCommands, {
+    register: ([registration]) => this.#register(registration),
+    setState: ([name, state, from]) => {
+      const row = this.get(name)
+      if (row === undefined || row.state === state) return row !== undefined
+      if (from.includes(row.state)) this.stored.set(name, { ...row, state })
+      return from.includes(row.state)
+    },
+  })
 
   #register({ name, generation, members, nameServers }: GroupRegistration): boolean {
     const known = this.get(name)
@@ -73,19 +79,6 @@ export class BrokerGroups extends RowTable<BrokerGroupRow> implements Replicated
     if (!isDeepStrictEqual(row, known)) this.stored.set(name, row)
     return true
   }
-}
-
-export const brokerGroupCommands = {
-  register: ({ name, generation, members, nameServers }: GroupRegistration): Command => ({
-    table: TABLE,
-    op: 'register',
-    args: [{ name, generation, members: members.map(({ id, address }) => ({ id, address })), nameServers }],
-  }),
-  setState: (name: string, state: BrokerGroupState, from: readonly BrokerGroupState[]): Command => ({
-    table: TABLE,
-    op: 'setState',
-    args: [name, state, from],
-  }),
 }
 
 function decode(value: unknown): BrokerGroupRow {

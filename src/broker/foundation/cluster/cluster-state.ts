@@ -2,23 +2,25 @@
  * This group's place in its cluster: the position that its cluster-wide tables have reached. In the metadata group, every entry
  * that changes one of those tables advances the position. Elsewhere only `cache` changes them.
  *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `found` | own name, cluster id, log id | founds a cluster of this group, unless it has one |
- * | `beginCopy` | stamp, own name, position | starts a full copy from a group at that position |
- * | `cache` | stamp, rows, position, isWhole | writes rows of another group, and adopts the position if there is one |
- * | `move` | stamp or null, group, its log id, epochs | changes the metadata group |
- * | `import` | rows | adds the missing rows of a cluster that is being merged |
- * | `conflicts` | names | records the groups that belong to another cluster of the same name |
- *
  * A command with a stamp has no effect, and returns false, unless the position still has that stamp.
  */
 import { assert } from '../../../lib/assert.ts'
-import { arrayOf, type Guarded, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import {
+  arrayOf,
+  either,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isString,
+  literal,
+  maybe,
+  shape,
+} from '../../../lib/guards.ts'
 import type { TableDeps } from '../api/feature.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
+import { command, commandHandlers, commandReader, defineCommands } from '../common/commands.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from '../metadata/table-rows.ts'
 import type { BrokerGroups } from './broker-groups.ts'
 import { ChangeJournal, type ChangePage } from './change-journal.ts'
 import { type BrokerGroupState, Position, SharedRow } from './shapes.ts'
@@ -39,6 +41,44 @@ const State = shape({
 })
 type State = Guarded<typeof State>
 const isRows = arrayOf(SharedRow)
+
+const commands = defineCommands(TABLE, {
+  /** Founds a cluster of this group, unless it has one. */
+  found: command<[ownName: string, clusterId: string, logId: string], boolean>(isString, isString, isString),
+  /** Starts a full copy from a group at that position. */
+  beginCopy: command<[stamp: string, ownName: string, position: Position], boolean>(isString, isString, Position),
+  /** Writes rows of another group, and adopts the position if there is one. `isWhole`: no other rows differ between the two positions. */
+  cache: command<
+    [stamp: string, rows: readonly SharedRow[], position: Position | undefined, isWhole: boolean],
+    boolean
+  >(isString, isRows, maybe(Position), isBoolean).from(
+    (stamp: string, rows: readonly SharedRow[], position?: Position, isWhole: boolean = false) => [
+      stamp,
+      rows,
+      position,
+      isWhole,
+    ],
+  ),
+  /** Changes the metadata group. Without a stamp, it has an effect only in the metadata group. */
+  move: command<[stamp: string | null, to: string, logId: string, epochs: number], boolean>(
+    either(isString, literal(null)),
+    isString,
+    isString,
+    isCount,
+  ),
+  /** Adds the missing rows of a cluster that is being merged. */
+  import: command<[rows: readonly SharedRow[]], true>(isRows),
+  /** Records the groups that belong to another cluster of the same name. */
+  conflicts: command<[names: readonly string[]]>(arrayOf(isString)),
+})
+
+export const clusterCommands = {
+  ...commands,
+  /** In the metadata group. It accepts no change after this entry. */
+  handOver: (to: string, logId: string) => commands.move(null, to, logId, 1),
+  /** Skips an epoch, so that it prevails over a handover that only the lost groups know of. */
+  takeOver: (stamp: string, ownName: string, logId: string) => commands.move(stamp, ownName, logId, 2),
+}
 
 export class ClusterState extends RowTable<State> implements ReplicatedTable {
   readonly name = TABLE
@@ -102,10 +142,11 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
     this.shared.track(tables, (table, key) => this.#changed(table, key))
   }
 
-  featureLevelOf(op: string, args: readonly unknown[]): number {
-    const rows = op === 'cache' ? args[1] : args[0]
-    return isRows(rows) ? Math.max(1, ...rows.map(({ id }) => this.#levelOf(splitId(id)[0]))) : 1
-  }
+  readonly featureLevelOf = commandReader(
+    commands,
+    { cache: ([, rows]) => this.#levelOfRows(rows), import: ([rows]) => this.#levelOfRows(rows) },
+    1,
+  )
 
   /** See `ChangeJournal.pageSince`. */
   changesSince(stamp: string, after: string): ChangePage | undefined {
@@ -127,36 +168,35 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
     this.#changedKeys = undefined
   }
 
-  apply(op: string, args: readonly unknown[]): unknown {
-    const state = this.#state
-    const [first, second, third, fourth] = args
-    const isExpected = first === (state?.position.stamp ?? '')
-    switch (op) {
-      case 'found':
-        assert(isString(first) && isString(second) && isString(third), 'found must have names')
-        return state === undefined && this.#found(first, second, third)
-      case 'beginCopy':
-        assert(isString(second) && Position(third), 'beginCopy must have a position')
-        return isExpected && this.#beginCopy(second, third)
-      case 'cache':
-        assert(isRows(second) && maybe(Position)(third), 'cache must have rows')
-        return state !== undefined && isExpected && !isSource(state) && this.#cache(state, second, third, fourth)
-      case 'move':
-        assert(isString(second) && isString(third) && isCount(fourth), 'move must have a group')
-        if (state === undefined || !(first === null ? isSource(state) : isExpected)) return false
-        this.#advance(state, { metadataGroup: second, logId: third, epoch: state.position.epoch + fourth })
-        return true
-      case 'import':
-        assert(isRows(first), 'import must have rows')
-        if (this.refusal !== undefined) return this.refusal
-        for (const row of first) if (this.shared.read(row.id).value === undefined) this.shared.write(row)
-        return true
-      case 'conflicts':
-        assert(arrayOf(isString)(first), 'conflicts must have names')
-        return state && this.stored.set(KEY, { ...state, conflicts: first })
-      default:
-        return unknownOperation(TABLE, op)
-    }
+  readonly apply = commandHandlers(commands, {
+    found: ([ownName, clusterId, logId]) => this.#state === undefined && this.#found(ownName, clusterId, logId),
+    beginCopy: ([stamp, ownName, position]) => this.#hasStamp(stamp) && this.#beginCopy(ownName, position),
+    cache: ([stamp, rows, position, isWhole]) => {
+      const state = this.#state
+      return (
+        state !== undefined && this.#hasStamp(stamp) && !isSource(state) && this.#cache(state, rows, position, isWhole)
+      )
+    },
+    move: ([stamp, metadataGroup, logId, epochs]) => {
+      const state = this.#state
+      if (state === undefined || !(stamp === null ? isSource(state) : this.#hasStamp(stamp))) return false
+      this.#advance(state, { metadataGroup, logId, epoch: state.position.epoch + epochs })
+      return true
+    },
+    import: ([rows]) => {
+      if (this.refusal !== undefined) return this.refusal
+      for (const row of rows) if (this.shared.read(row.id).value === undefined) this.shared.write(row)
+      return true
+    },
+    conflicts: ([conflicts]) => this.#state && this.stored.set(KEY, { ...this.#state, conflicts }),
+  })
+
+  #hasStamp(stamp: string): boolean {
+    return stamp === (this.position?.stamp ?? '')
+  }
+
+  #levelOfRows(rows: readonly SharedRow[]): number {
+    return Math.max(1, ...rows.map(({ id }) => this.#levelOf(splitId(id)[0])))
   }
 
   #found(ownName: string, clusterId: string, logId: string): true {
@@ -179,14 +219,14 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
     return true
   }
 
-  #cache(state: State, rows: readonly SharedRow[], position: Position | undefined, isWhole: unknown): true {
+  #cache(state: State, rows: readonly SharedRow[], position: Position | undefined, isWhole: boolean): true {
     const from = state.position.stamp
     for (const row of rows) this.shared.write(row)
     if (position === undefined) return true
     const generation = state.generation ?? this.#groups.get(state.ownName)?.generation ?? 0
     this.stored.set(KEY, { ...state, position, generation, isUnchanged: false, conflicts: [] })
     // This group may become the metadata group, and others would then ask it for these changes.
-    if (isWhole === true && from !== '') {
+    if (isWhole && from !== '') {
       const ids = this.#beginStep(from, position)
       for (const { id } of rows) this.#record(ids, id)
     } else this.#journal.clear()
@@ -227,22 +267,6 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
 }
 
 const isSource = ({ ownName, position }: State): boolean => position.metadataGroup === ownName && position.stamp !== ''
-
-const command = (op: string, ...args: readonly unknown[]): Command => ({ table: TABLE, op, args })
-
-export const clusterCommands = {
-  found: (ownName: string, clusterId: string, logId: string) => command('found', ownName, clusterId, logId),
-  beginCopy: (stamp: string, ownName: string, position: Position) => command('beginCopy', stamp, ownName, position),
-  /** `isWhole`: the rows are all that have changed between the two positions. */
-  cache: (stamp: string, rows: readonly SharedRow[], position?: Position, isWhole = false) =>
-    command('cache', stamp, rows, position, isWhole),
-  /** In the metadata group. It accepts no change after this entry. */
-  handOver: (to: string, logId: string) => command('move', null, to, logId, 1),
-  /** Skips an epoch, so that it prevails over a handover that only the lost groups know of. */
-  takeOver: (stamp: string, ownName: string, logId: string) => command('move', stamp, ownName, logId, 2),
-  import: (rows: readonly SharedRow[]) => command('import', rows),
-  conflicts: (names: readonly string[]) => command('conflicts', names),
-}
 
 function decode(value: unknown): State {
   assert(State(value), 'invalid cluster state')

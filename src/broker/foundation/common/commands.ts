@@ -92,6 +92,8 @@ export interface DeclaredCommand<Params extends List, Args extends List, Result>
   is(other: Command | undefined): boolean
   /** The arguments of `other` if it is this command. */
   argsOf(other: Command | undefined): Args | undefined
+  /** Like `argsOf`, for a command that several tables declare (`queue-commands.ts`). */
+  argsInAnyTable(other: Command | undefined): Args | undefined
 }
 
 /** An item of a command that batches the requests of many clients. */
@@ -147,8 +149,10 @@ export function defineCommands<Specs extends Readonly<Record<string, AnySpec>>>(
     const is = (other: Command | undefined): other is Command => other?.table === table && other.op === op
     const argsOf = (other: Command | undefined): List | undefined =>
       is(other) ? decoder.decode(other.args) : undefined
+    const argsInAnyTable = (other: Command | undefined): List | undefined =>
+      other?.op === op ? decoder.decode(other.args) : undefined
     const build = (...params: List): Command => ({ table, op, args: encode(...params) })
-    return Object.assign(build, decoder, { table, is, argsOf })
+    return Object.assign(build, decoder, { table, is, argsOf, argsInAnyTable })
   })
 }
 
@@ -189,11 +193,11 @@ const NO_ENTRY: AppliedAt = {
   },
 }
 
-/** Builds `ReplicatedTable.apply` from a handler for each command. */
+/** Builds `ReplicatedTable.apply` from a handler for each command. A returned error rejects the proposal. */
 export function commandHandlers<Commands extends Decoders>(
   commands: Commands,
   handlers: NoInfer<{
-    readonly [Key in keyof Commands]: (args: ArgsOf<Commands[Key]>, at: AppliedAt) => ResultOf<Commands[Key]>
+    readonly [Key in keyof Commands]: (args: ArgsOf<Commands[Key]>, at: AppliedAt) => ResultOf<Commands[Key]> | Error
   }>,
 ): Apply {
   const found = byOp(commands, handlers)

@@ -124,7 +124,7 @@ export interface TableListener {
   /** At most how much `topicChanged` would add. */
   growthOfTopic?(row: TopicQueueCount, previous: TopicQueueCount | undefined): Growth
   forgetTopic?(topic: string, readers: TopicReaders): void
-  /** The queue was emptied (`restartQueueCommand`), and its next message gets `queueOffset`. */
+  /** The queue was emptied (`restartQueue`), and its next message gets `queueOffset`. */
   queueRestarted?(start: { readonly topic: string; readonly queueId: number; readonly queueOffset: number }): void
   forgetGroup?(group: string, withOffsets: boolean): void
   offsetReset?(queue: { readonly topic: string; readonly group: string; readonly queueId: number }): void
@@ -163,8 +163,7 @@ export interface ReplicatedTable extends TableListener {
   refusesRecords?(topic: string): Error | undefined
   /** Whether another cluster is taking over the consumers of the topic, so that their state must not change. */
   isFenced?(topic: string): boolean
-  /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
-  readonly apply: ((op: string, args: readonly unknown[], at: AppliedAt) => unknown) & Partial<Pick<Apply, 'commands'>>
+  readonly apply: Apply
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>
   /** All rows in key order, for full snapshots and digests. */

@@ -20,10 +20,13 @@ import {
 } from '../../../lib/guards.ts'
 import { groupNameError } from '../../../message/topic-name.ts'
 import { isNodeId } from '../../../raft/protocol/message-guards.ts'
+import { offsetCommands } from '../metadata/consumer-offsets.ts'
+import { modeCommands } from '../metadata/group-mode.ts'
+import { lossCommands } from '../metadata/losses.ts'
 import type { Command } from '../common/ports.ts'
-import { subscriptionGroup } from '../metadata/subscription-groups.ts'
+import { groupCommands, subscriptionGroup } from '../metadata/subscription-groups.ts'
 import { digestRows } from '../metadata/table-rows.ts'
-import { TOPIC_QUEUES_MAX, type TopicConfig } from '../metadata/topics.ts'
+import { TOPIC_QUEUES_MAX, topicCommands, type TopicConfig } from '../metadata/topics.ts'
 
 /** `@` is reserved as a separator and marker in row keys. */
 const isName: Guard<string> = (value): value is string => isString(value) && /^[^@]{1,512}$/.test(value)
@@ -62,15 +65,15 @@ const isLossReport = either(
   tupleOf(isCount, isNodeId, isCount, isCount, isCount),
 )
 
-const argumentsOf: ReadonlyMap<string, Guard<unknown>> = new Map<string, Guard<unknown>>([
-  ['topics create', arrayOf(isTopic)],
-  ['topics update', tupleOf(arrayOf(isTopic), tupleOf())],
-  ['subscriptionGroups create', arrayOf(isDefaultGroup)],
-  ['consumerOffsets commit', tupleOf(arrayOf(isOffsetCommit))],
-  ['mode set', tupleOf(isModeChange, isModeChange)],
-  ['losses seen', isLossReport],
-])
+const forwardable = [
+  [topicCommands.create, arrayOf(isTopic)],
+  [topicCommands.update, tupleOf(arrayOf(isTopic), tupleOf())],
+  [groupCommands.create, arrayOf(isDefaultGroup)],
+  [offsetCommands.commit, tupleOf(arrayOf(isOffsetCommit))],
+  [modeCommands.set, tupleOf(isModeChange, isModeChange)],
+  [lossCommands.seen, isLossReport],
+] as const
 
-export function isForwardable({ table, op, args }: Command): boolean {
-  return argumentsOf.get(`${table} ${op}`)?.(args) === true
+export function isForwardable(command: Command): boolean {
+  return forwardable.some(([declared, isValid]) => declared.is(command) && isValid(command.args))
 }

@@ -2,8 +2,7 @@
  * Charges every row of the replicated tables to an owner, and admits the commands that would add to them.
  *
  * A row belongs to the owner of the last command that created or enlarged it, so nobody can grow a row at another's expense.
- * This is itself a replicated table: it has a row `budget/key` for each row that a client owns. Its only command, `drop`, deletes
- * the listed rows of a budget ahead of their topic or group.
+ * This is itself a replicated table: it has a row `budget/key` for each row that a client owns.
  */
 import { assert, present } from '../../../lib/assert.ts'
 import { arrayOf, isString } from '../../../lib/guards.ts'
@@ -18,6 +17,7 @@ import {
   type TableBudgetSpec,
 } from '../common/budgets.ts'
 import { brokerError } from '../common/errors.ts'
+import { command, commandHandlers, defineCommands } from '../common/commands.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import type { Budget, Ledger } from './ledger.ts'
 import { BROKER_OWNER } from './owner.ts'
@@ -70,8 +70,13 @@ interface Meter {
   readonly reassigned: Set<string>
 }
 
+const ownerCommands = defineCommands('owners', {
+  /** Deletes the listed rows of a budget ahead of their topic or group. */
+  drop: command<[budget: string, keys: readonly string[]]>(isString, arrayOf(isString)),
+})
+
 export class RowOwners implements ReplicatedTable {
-  readonly name = 'owners'
+  readonly name = ownerCommands.drop.table
   readonly budget = { exempt: 'the size of each row includes its entry here' }
   #tables: ReadonlyMap<string, ReplicatedTable> = new Map()
   /** In the order of their keys in this table. */
@@ -234,14 +239,15 @@ export class RowOwners implements ReplicatedTable {
     const { meter } = parts.reduce((a, b) => (b.count > a.count ? b : a))
     const keys: string[] = []
     for (const key of meter.rows.dependents?.[parent]?.values(name) ?? []) if (keys.push(key) >= DROPPED_ROWS_MAX) break
-    return { table: this.name, op: 'drop', args: [meter.name, keys] }
+    return ownerCommands.drop(meter.name, keys)
   }
 
-  apply(op: string, [budget, keys]: readonly unknown[]): undefined {
-    assert(op === 'drop' && arrayOf(isString)(keys), 'invalid operation % for table %', op, this.name)
-    const { rows } = this.#meter(String(budget))
-    for (const key of keys) rows.drop?.(key)
-  }
+  readonly apply = commandHandlers(ownerCommands, {
+    drop: ([budget, keys]) => {
+      const { rows } = this.#meter(budget)
+      for (const key of keys) rows.drop?.(key)
+    },
+  })
 
   takeChanges(): ReadonlyMap<string, unknown> {
     const changes = new Map<string, unknown>()

@@ -1,18 +1,10 @@
-/**
- * A replicated table of named configurations, used for topics and subscription groups.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `initialize` | rows | adds the missing rows; initializes a new group |
- * | `create` | one row each | adds the rows whose names do not exist |
- * | `update` | rows, attribute changes per row | replaces the rows and merges their attributes |
- * | `touch` | name | changes only the version, so that the row is registered again |
- * | `delete` | name, detail | removes the row and, through `deleted`, related rows in other tables |
- */
+/** A replicated table of named configurations, used for topics and subscription groups. */
 import { assert } from '../../../lib/assert.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { type RowIndex, TableRows, unknownOperation } from './table-rows.ts'
+import { command, commandGrowth, commandHandlers, defineCommands, listCommand, unchecked } from '../common/commands.ts'
+import { arrayOf, isString } from '../../../lib/guards.ts'
+import type { AppliedAt, Apply, Command, ReplicatedTable } from '../common/ports.ts'
+import { type RowIndex, TableRows } from './table-rows.ts'
 import { dataBytes, type Growth, NO_GROWTH, type TableBudget, totalGrowth } from '../common/budgets.ts'
 
 export interface Config {
@@ -26,7 +18,7 @@ export interface TableVersion {
 }
 
 export interface ConfigTableDeps<Row extends Config> {
-  readonly name: string
+  readonly commands: ConfigCommands<Row>
   readonly budgetName: string
   /** Memory that a row causes outside the table. */
   readonly extraBytes?: (row: Row) => number
@@ -44,7 +36,26 @@ export interface ConfigTableDeps<Row extends Config> {
   readonly deleted: (name: string, detail: unknown, row: Row | undefined) => void
 }
 
-type ConfigOp = 'initialize' | 'create' | 'update' | 'touch' | 'delete'
+export function configCommands<Row extends Config>(table: string) {
+  const isRow = (value: unknown): value is Row => typeof value === 'object' && value !== null
+  return defineCommands(table, {
+    /** Adds the missing rows of a new group. */
+    initialize: command<[rows: readonly Row[]]>(arrayOf(isRow)),
+    /** Adds the rows whose names do not exist. */
+    create: listCommand(isRow),
+    /** Replaces the rows and merges their attributes. `changes` may be shorter than `rows`. */
+    update: command<[rows: readonly Row[], changes: readonly AttributeChanges[]]>(arrayOf(isRow), arrayOf(unchecked)),
+    /** Changes only the version, so that the row is registered again. */
+    touch: command<[name: string]>(isString),
+    /** Removes the row and, through `deleted`, related rows in other tables. */
+    delete: command<[name: string, detail: unknown]>(isString, unchecked).from((name: string, detail?: unknown) => [
+      name,
+      detail,
+    ]),
+  })
+}
+
+type ConfigCommands<Row extends Config> = ReturnType<typeof configCommands<Row>>
 
 /** Cannot collide with a topic or group, because `@` is not allowed in names. */
 const VERSION_KEY = '@version'
@@ -52,6 +63,8 @@ const FIRST_VERSION: TableVersion = { timestampMs: 0, counter: 0 }
 
 export class ConfigTable<Row extends Config> implements ReplicatedTable {
   readonly name: string
+  readonly commands: ConfigCommands<Row>
+  readonly apply: Apply
   readonly budget: TableBudget
   readonly #deps: ConfigTableDeps<Row>
   readonly #rows: TableRows<Row>
@@ -61,14 +74,57 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   #isVersionChanged = false
 
   constructor(deps: ConfigTableDeps<Row>) {
-    this.name = deps.name
+    const commands = (this.commands = deps.commands)
+    this.name = commands.create.table
     this.#deps = deps
     this.#rows = new TableRows<Row>({
       name: deps.budgetName,
       bytes: (row) => dataBytes(row) + (deps.extraBytes?.(row) ?? 0),
     })
     this.names = this.#rows.indexKeys()
-    this.budget = { parts: [this.#rows], growth: (op, args) => this.#growth(op, args) }
+    this.budget = {
+      parts: [this.#rows],
+      growth: commandGrowth(commands, {
+        initialize: ([rows]) => this.#growth(rows),
+        create: (rows) => this.#growth(rows),
+        update: ([rows, changes]) => this.#growth(rows, changes),
+      }),
+    }
+    this.apply = commandHandlers(commands, {
+      initialize: ([rows], at) => {
+        const added = this.#rowsOf(rows).filter((row) => !this.has(deps.nameOf(row)))
+        for (const row of added) this.#rows.set(deps.nameOf(row), row)
+        if (added.length > 0) this.#advanceVersion(at)
+      },
+      create: (rows, at) => {
+        const { size } = this
+        for (const row of this.#rowsOf(rows)) {
+          if (this.has(deps.nameOf(row))) continue
+          this.#rows.set(deps.nameOf(row), row)
+          deps.changed?.(row, undefined)
+        }
+        if (this.size > size) this.#advanceVersion(at)
+      },
+      update: ([rows, changes], at) => {
+        this.#rowsOf(rows).forEach((row, position) => {
+          const name = deps.nameOf(row)
+          const previous = this.get(name)
+          const updated = this.#updated(row, previous, changes[position])
+          this.#rows.set(name, updated)
+          deps.changed?.(updated, previous)
+        })
+        this.#advanceVersion(at)
+      },
+      touch: ([name], at) => {
+        if (this.has(name)) this.#advanceVersion(at)
+      },
+      delete: ([name, detail], at) => {
+        const row = this.get(name)
+        this.#rows.delete(name)
+        deps.deleted(name, detail, row)
+        if (row !== undefined) this.#advanceVersion(at)
+      },
+    })
   }
 
   get version(): TableVersion {
@@ -99,13 +155,6 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
 
   namesWithPrefix(prefix: string): string[] {
     return this.names.withPrefix(prefix)
-  }
-
-  apply(op: string, args: readonly unknown[], at: { readonly timestampMs: number }): undefined {
-    if (!this.#change(op, args)) return undefined
-    this.#version = { timestampMs: at.timestampMs, counter: this.#version.counter + 1 }
-    this.#isVersionChanged = true
-    return undefined
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
@@ -140,78 +189,31 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     this.#isVersionChanged = false
   }
 
-  readonly commands = {
-    initialize: (rows: readonly Row[]): Command => this.#command('initialize', [rows]),
-    create: (...rows: readonly Row[]): Command => this.#command('create', rows),
-    update: (rows: readonly Row[], changes: readonly AttributeChanges[]): Command =>
-      this.#command('update', [rows, changes]),
-    touch: (name: string): Command => this.#command('touch', [name]),
-    delete: (name: string, detail?: unknown): Command => this.#command('delete', [name, detail]),
-  }
-
   /** The names of the rows that a command of this table affects. */
-  namesIn({ op, args }: Command): string[] {
-    if (op === 'delete' || op === 'touch') return typeof args[0] === 'string' ? [args[0]] : []
-    const rows: unknown = op === 'create' ? args : args[0]
-    return this.#rowsOf(rows).map((row) => this.#deps.nameOf(row))
+  namesIn(command: Command): string[] {
+    const { initialize, create, update, touch, delete: remove } = this.commands
+    const [name] = touch.argsOf(command) ?? remove.argsOf(command) ?? []
+    if (name !== undefined) return [name]
+    const rows = create.argsOf(command) ?? (initialize.argsOf(command) ?? update.argsOf(command))?.[0] ?? []
+    return rows.map(this.#deps.nameOf)
   }
 
-  #growth(op: string, args: readonly unknown[]): Growth {
-    if (op === 'delete' || op === 'touch') return NO_GROWTH
+  /** Only an update has `changes`. */
+  #growth(rows: readonly Row[], changes?: readonly AttributeChanges[]): Growth {
     const { nameOf, budgetName, cascadeGrowth } = this.#deps
-    const changes = isList(args[1]) ? args[1] : []
     return totalGrowth(
-      this.#rowsOf(op === 'create' ? args : args[0]).flatMap((row, position) => {
+      this.#rowsOf(rows).flatMap((row, position) => {
         const previous = this.get(nameOf(row))
-        if (op !== 'update' && previous !== undefined) return []
-        const next = op === 'update' ? this.#updated(row, previous, changes[position]) : row
+        if (changes === undefined && previous !== undefined) return []
+        const next = changes === undefined ? row : this.#updated(row, previous, changes[position])
         return [{ [budgetName]: this.#rows.growth(nameOf(row), next) }, cascadeGrowth?.(next, previous) ?? NO_GROWTH]
       }),
     )
   }
 
-  /** Returns whether anything changed. */
-  #change(op: string, args: readonly unknown[]): boolean {
-    switch (op) {
-      case 'initialize': {
-        const added = this.#rowsOf(args[0]).filter((row) => !this.has(this.#deps.nameOf(row)))
-        for (const row of added) this.#rows.set(this.#deps.nameOf(row), row)
-        return added.length > 0
-      }
-      case 'create': {
-        const { size } = this
-        for (const row of this.#rowsOf(args)) {
-          if (this.has(this.#deps.nameOf(row))) continue
-          this.#rows.set(this.#deps.nameOf(row), row)
-          this.#deps.changed?.(row, undefined)
-        }
-        return this.size > size
-      }
-      case 'update': {
-        const changes = args[1]
-        assert(isList(changes), 'update must have attribute changes')
-        this.#rowsOf(args[0]).forEach((row, position) => {
-          const name = this.#deps.nameOf(row)
-          const previous = this.get(name)
-          const updated = this.#updated(row, previous, changes[position])
-          this.#rows.set(name, updated)
-          this.#deps.changed?.(updated, previous)
-        })
-        return true
-      }
-      case 'touch':
-        return this.has(String(args[0]))
-      case 'delete': {
-        const name = args[0]
-        assert(typeof name === 'string', 'delete must have a name')
-        const row = this.get(name)
-        this.#rows.delete(name)
-        this.#deps.deleted(name, args[1], row)
-        return row !== undefined
-      }
-      default:
-        return unknownOperation(this.name, op)
-    }
+  #advanceVersion({ timestampMs }: AppliedAt): void {
+    this.#version = { timestampMs, counter: this.#version.counter + 1 }
+    this.#isVersionChanged = true
   }
 
   #updated(row: Row, previous: Row | undefined, changes: unknown): Row {
@@ -219,13 +221,8 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     return this.#deps.replaced?.(updated, previous) ?? updated
   }
 
-  #command(op: ConfigOp, args: readonly unknown[]): Command {
-    return { table: this.name, op, args }
-  }
-
-  #rowsOf(value: unknown): Row[] {
-    assert(Array.isArray(value), 'rows must be an array')
-    return value.map((row: unknown) => this.#rowOf(row))
+  #rowsOf(rows: readonly Row[]): Row[] {
+    return rows.map((row) => this.#rowOf(row))
   }
 
   /** The log and snapshots contain only what this table wrote, so a wrong shape is a bug. */
@@ -250,10 +247,6 @@ function changesOf(value: unknown): AttributeChanges {
   const changes: Record<string, string> = {}
   for (const [name, text] of Object.entries(value ?? {})) changes[name] = String(text)
   return changes
-}
-
-function isList(value: unknown): value is readonly unknown[] {
-  return Array.isArray(value)
 }
 
 function identity<Row>(row: Row): Row {

@@ -2,22 +2,18 @@
  * The replicated table of committed consumer offsets (RocketMQ ConsumerOffsetManager). Each `topic@group` row holds the
  * offsets of all queues. One command batches the commits of many consumers.
  *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `commit` | list of `[topic, group, queueId, queueOffset, queueId, …]` | sets the offsets, which may decrease |
- * | `reset` | like `commit` | an admin reset; also invalidates the group's in-flight messages of those queues |
- * | `remove` | topic, group | removes the group's offsets for the topic |
- * | `restartQueue` | queue and start | none here; a migration gives an empty queue its end offset with it |
- *
  * Commits never create a row for a deleted topic or group. A late commit may follow the deletion in the log, and a
  * recreated topic or group would otherwise inherit its offset.
  */
 import { assert } from '../../../lib/assert.ts'
 import { parseLiteQueueName } from '../../../message/logical-queues.ts'
-import type { Command, ReplicatedTable, TopicReaders } from '../common/ports.ts'
-import { NO_GROWTH, sumOf, type TableBudget } from '../common/budgets.ts'
+import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
+import { arrayOf, isString } from '../../../lib/guards.ts'
+import { restartQueue } from '../common/queue-commands.ts'
+import type { ReplicatedTable, TopicReaders } from '../common/ports.ts'
+import { type Growth, sumOf, type TableBudget } from '../common/budgets.ts'
 import { MovedOffsets, QUEUES_KEPT } from './moved-offsets.ts'
-import { keyPart, RowTable, TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, RowTable, TableRows } from './table-rows.ts'
 
 /** One group's committed offsets for the queues of one topic. */
 export interface OffsetCommit {
@@ -56,18 +52,40 @@ const SEPARATOR = '@'
 const ROW_BYTES = 360
 const QUEUE_BYTES = 48
 
+/** Pairs of a queueId and a queueOffset follow the names. */
+type EncodedCommit = readonly [topic: string, group: string, ...pairs: number[]]
+
+function isCommit(commit: unknown): commit is EncodedCommit {
+  if (!Array.isArray(commit) || commit.length < 2 || commit.length % 2 !== 0) return false
+  for (let at = 2; at < commit.length; at++) if (typeof commit[at] !== 'number') return false
+  return typeof commit[0] === 'string' && typeof commit[1] === 'string'
+}
+
+const withCommits = command<[commits: readonly EncodedCommit[]]>(arrayOf(isCommit)).from(
+  (commits: Iterable<OffsetCommit>) => [
+    Array.from(commits, ({ topic, group, offsets }): EncodedCommit => [topic, group, ...[...offsets].flat()]),
+  ],
+)
+
+export const offsetCommands = defineCommands(TABLE, {
+  /** Sets the offsets, which may decrease. */
+  commit: withCommits,
+  /** An administrator's commit, which also invalidates the group's in-flight messages of those queues. */
+  reset: withCommits,
+  /** Removes the group's offsets for the topic. */
+  remove: command<[topic: string, group: string]>(isString, isString),
+  /** It has no effect here. A migration gives an empty queue its end offset with it. */
+  restartQueue: restartQueue(),
+})
+
 export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [commits]) => {
-      if ((op !== 'commit' && op !== 'reset') || !Array.isArray(commits)) return NO_GROWTH
-      return {
-        offsets: sumOf<readonly unknown[]>(commits, (commit) =>
-          this.growth(String(commit[0]), String(commit[1]), queueIdsOf(commit)),
-        ),
-      }
-    },
+    growth: commandGrowth(offsetCommands, {
+      commit: ([commits]) => this.#growthOf(commits),
+      reset: ([commits]) => this.#growthOf(commits),
+    }),
   }
   readonly #byTopic = this.stored.indexBy(keyPart(0))
   /** The offsets in lite topics, which are deleted with their parent. */
@@ -140,34 +158,25 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     return this.stored.entries()
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    switch (op) {
-      case 'commit':
-      case 'reset': {
-        const commits = args[0]
-        assert(Array.isArray(commits), 'commits must be an array')
-        const list: readonly unknown[] = commits
-        for (const commit of list) {
-          this.#commit(commit)
-          if (op === 'commit') continue
-          for (const queue of queuesOf(commit)) {
-            this.#deps.onReset(queue)
-            const { topic, group, queueId } = queue
-            if (this.get(topic, group, queueId) !== undefined) this.#deps.moved.add(keyOf(topic, group), [queueId])
-          }
+  readonly apply = commandHandlers(offsetCommands, {
+    commit: ([commits]) => {
+      for (const commit of commits) this.#commit(commit)
+      this.#deps.moved.evict()
+    },
+    reset: ([commits]) => {
+      for (const commit of commits) {
+        this.#commit(commit)
+        const [topic, group] = commit
+        for (const queueId of queueIdsOf(commit)) {
+          this.#deps.onReset({ topic, group, queueId })
+          if (this.get(topic, group, queueId) !== undefined) this.#deps.moved.add(keyOf(topic, group), [queueId])
         }
-        this.#deps.moved.evict()
-        return undefined
       }
-      case 'restartQueue':
-        return undefined
-      case 'remove':
-        this.remove(String(args[0]), String(args[1]))
-        return undefined
-      default:
-        return unknownOperation(TABLE, op)
-    }
-  }
+      this.#deps.moved.evict()
+    },
+    remove: ([topic, group]) => this.remove(topic, group),
+    restartQueue() {},
+  })
 
   /** Sets an offset while applying another table's entry, such as a POP checkpoint. */
   move({ topic, group, queueId }: GroupQueue, queueOffset: number): void {
@@ -233,10 +242,12 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     }
   }
 
-  #commit(commit: unknown): void {
-    assert(Array.isArray(commit) && commit.length % 2 === 0, 'commit must be a topic, a group and offset pairs')
-    const [topic, group]: readonly unknown[] = commit
-    assert(typeof topic === 'string' && typeof group === 'string', 'commit must have a topic and a group')
+  #growthOf(commits: readonly EncodedCommit[]): Growth {
+    return { offsets: sumOf(commits, (commit) => this.growth(commit[0], commit[1], queueIdsOf(commit))) }
+  }
+
+  #commit(commit: EncodedCommit): void {
+    const [topic, group] = commit
     const key = keyOf(topic, group)
     let queues = this.stored.get(key)
     if (queues === undefined) {
@@ -249,16 +260,6 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     const advanced = queueIdsOf(commit).filter((queueId) => queues.get(queueId) !== 0)
     this.#deps.moved.remove(key, advanced)
   }
-}
-
-export const offsetCommands = {
-  commit: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'commit', args: [listOf(commits)] }),
-  reset: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'reset', args: [listOf(commits)] }),
-  remove: (topic: string, group: string): Command => ({ table: TABLE, op: 'remove', args: [topic, group] }),
-}
-
-function listOf(commits: Iterable<OffsetCommit>): unknown[] {
-  return Array.from(commits, ({ topic, group, offsets }) => [topic, group, ...[...offsets].flat()])
 }
 
 function keyOf(topic: string, group: string): string {
@@ -279,14 +280,7 @@ function decodeQueues(value: unknown): Queues {
   return queues
 }
 
-/** The queues named by a commit that has already been applied. */
-function queuesOf(commit: unknown): GroupQueue[] {
-  assert(Array.isArray(commit), 'commit must be an array')
-  const [topic, group]: readonly unknown[] = commit
-  return queueIdsOf(commit).map((queueId) => ({ topic: String(topic), group: String(group), queueId }))
-}
-
-function queueIdsOf(commit: readonly unknown[]): number[] {
+function queueIdsOf(commit: EncodedCommit): number[] {
   return commit.filter((_value, at) => at >= 2 && at % 2 === 0).map(Number)
 }
 

@@ -1,18 +1,14 @@
 /**
  * The group's feature level, as a replicated table of one row (like Kafka's `metadata.version`). A build writes nothing that belongs
  * to a higher level, on disk or to its peers, so every node can return to an earlier build until the level is raised.
- *
- * | op | argument | effect |
- * | --- | --- | --- |
- * | `initialize` | level | sets the level of a new group |
- * | `finalize` | level | raises the level |
  */
 import { assert } from '../../../lib/assert.ts'
 import { isCount } from '../../../lib/guards.ts'
 import type { LevelGate } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
+import { command, commandHandlers, defineCommands } from '../common/commands.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from './table-rows.ts'
+import { RowTable } from './table-rows.ts'
 
 /** The highest level that this build supports, unless a feature declares a higher one. Raise it with the first change of a format after a release. */
 export const FEATURE_LEVEL = 2
@@ -21,6 +17,13 @@ const TABLE = 'featureLevel'
 const KEY = 'level'
 
 const EXEMPTION = { exempt: 'it has one row' }
+
+export const featureLevelCommands = defineCommands(TABLE, {
+  /** Sets the level of a new group. */
+  initialize: command<[level: number]>(isCount),
+  /** Raises the level. */
+  finalize: command<[level: number]>(isCount),
+})
 
 export class FeatureLevel extends RowTable<number> implements ReplicatedTable, LevelGate {
   readonly name = TABLE
@@ -47,11 +50,13 @@ export class FeatureLevel extends RowTable<number> implements ReplicatedTable, L
   }
 
   /** Throws `BROKER_UPGRADE_REQUIRED`, which stops the node, if this build could not apply the entries that follow. */
-  apply(op: string, [level]: readonly unknown[]): undefined {
-    if (op !== 'initialize' && op !== 'finalize') return unknownOperation(TABLE, op)
-    if (op === 'initialize' && this.isInitialized) return undefined
+  readonly apply = commandHandlers(featureLevelCommands, {
+    initialize: ([level]) => (this.isInitialized ? undefined : this.#raise(level)),
+    finalize: ([level]) => this.#raise(level),
+  })
+
+  #raise(level: number): void {
     this.stored.set(KEY, Math.max(this.current, checked(level, this.supported)))
-    return undefined
   }
 }
 
@@ -72,11 +77,4 @@ export function levelRefusal(current: number, level: number, what: string): Erro
   )
 }
 
-export const featureLevelCommand = (op: 'initialize' | 'finalize', level: number): Command => ({
-  table: TABLE,
-  op,
-  args: [level],
-})
-
-export const isFinalization = (command: Command | undefined): boolean =>
-  command?.table === TABLE && command.op === 'finalize'
+export const isFinalization = (command: Command | undefined): boolean => featureLevelCommands.finalize.is(command)

@@ -2,19 +2,26 @@
  * The group's durability mode, which determines when a send is acknowledged. It is a replicated table, so all nodes
  * switch at the same log position. Configuration files supply only the initial value.
  */
-import { assert } from '../../../lib/assert.ts'
+import { type ArgsOf, command, commandHandlers, defineCommands, unchecked } from '../common/commands.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import type { Mode, SyncMode } from '../config/mode.ts'
 
 const TABLE = 'mode'
 const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
 
-/**
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `initialize` | flush, replication | sets the initial mode if there is none |
- * | `set` | flush or null, replication or null | changes the non-null values |
- */
+/** Any other value counts as null. */
+const modeChange = command<[flush: SyncMode | null, replication: SyncMode | null]>(unchecked, unchecked)
+
+export const modeCommands = defineCommands(TABLE, {
+  /** Sets the initial mode if there is none. */
+  initialize: modeChange.from(({ flush, replication }: Mode) => [flush, replication]),
+  /** Changes the values that are not null. */
+  set: modeChange.from(({ flush = null, replication = null }: Partial<{ [Key in keyof Mode]: Mode[Key] | null }>) => [
+    flush,
+    replication,
+  ]),
+})
+
 export class GroupMode implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = { exempt: 'it has one row' }
@@ -32,10 +39,12 @@ export class GroupMode implements ReplicatedTable {
     return this.#mode
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    const [flush, replication] = args
-    assert(op === 'initialize' || op === 'set', 'unknown mode operation %', op)
-    if (op === 'initialize' && this.#mode !== undefined) return undefined
+  readonly apply = commandHandlers(modeCommands, {
+    initialize: (change) => (this.#mode === undefined ? this.#set(change) : undefined),
+    set: (change) => this.#set(change),
+  })
+
+  #set([flush, replication]: ArgsOf<typeof modeCommands.set>): void {
     const before = this.#mode ?? { flush: 'sync', replication: 'sync' }
     this.#mode = {
       flush: parseSyncMode(flush) ?? before.flush,
@@ -43,7 +52,6 @@ export class GroupMode implements ReplicatedTable {
     }
     this.#isChanged = true
     if (replication === 'sync') this.#onSyncReplication()
-    return undefined
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
@@ -65,19 +73,6 @@ export class GroupMode implements ReplicatedTable {
   }
 }
 
-export const modeCommands = {
-  initialize: ({ flush, replication }: Mode): Command => ({
-    table: TABLE,
-    op: 'initialize',
-    args: [flush, replication],
-  }),
-  set: ({ flush = null, replication = null }: Partial<{ [Key in keyof Mode]: Mode[Key] | null }>): Command => ({
-    table: TABLE,
-    op: 'set',
-    args: [flush, replication],
-  }),
-}
-
 /** Whether `command` changes the mode. */
 export function isModeCommand(command: Command | undefined): boolean {
   return command?.table === TABLE
@@ -85,8 +80,13 @@ export function isModeCommand(command: Command | undefined): boolean {
 
 /** Whether `command` selects sync replication, so that later entries need a majority before they are acknowledged. */
 export function selectsSyncReplication(command: Command | undefined): boolean {
-  return isModeCommand(command) && command?.args[1] === 'sync'
+  return changeIn(command)?.[1] === 'sync'
 }
+
+export const selectsSyncFlush = (command: Command): boolean => changeIn(command)?.[0] === 'sync'
+
+const changeIn = (command: Command | undefined) =>
+  modeCommands.initialize.argsOf(command) ?? modeCommands.set.argsOf(command)
 
 /** Validates a value from the log or another process. Returns undefined if it is invalid. */
 export function parseSyncMode(value: unknown): SyncMode | undefined {

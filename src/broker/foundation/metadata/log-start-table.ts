@@ -2,14 +2,22 @@
  * The group's log start, as a replicated table of one row. Retention is replicated so that a failover never changes a
  * queue's minimum offset.
  */
-import { assert } from '../../../lib/assert.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../common/ports.ts'
+import { command, commandHandlers, defineCommands, unchecked } from '../common/commands.ts'
+import type { AppliedAt, ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from './table-rows.ts'
 
 const TABLE = 'logStart'
 const KEY = 'offset'
 
 const EXEMPTION = { exempt: 'it has one row' }
+
+export const logStartCommands = defineCommands(TABLE, {
+  /** `deleted` says which unconsumed messages the move deletes. */
+  move: command<[offset: number, deleted?: unknown]>(
+    (offset): offset is number => Number.isSafeInteger(offset),
+    unchecked,
+  ).from((offset: number, deleted?: unknown) => (deleted === undefined ? [offset] : [offset, deleted])),
+})
 
 export class LogStartTable extends RowTable<number> implements ReplicatedTable {
   readonly name = TABLE
@@ -26,21 +34,12 @@ export class LogStartTable extends RowTable<number> implements ReplicatedTable {
     return this.stored.get(KEY) ?? 0
   }
 
-  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
-    assert(op === 'move', 'unknown log start operation %', op)
-    const [offset, deleted] = args
-    assert(typeof offset === 'number' && Number.isSafeInteger(offset), 'log start must be an integer offset')
-    // The start never decreases, because deleted segments cannot be restored.
-    if (offset <= this.offset) return
-    this.stored.set(KEY, offset)
-    if (deleted !== undefined) this.onMove(deleted, at)
-  }
-}
-
-export const logStartCommands = {
-  move: (offset: number, deleted?: unknown): Command => ({
-    table: TABLE,
-    op: 'move',
-    args: deleted === undefined ? [offset] : [offset, deleted],
-  }),
+  readonly apply = commandHandlers(logStartCommands, {
+    move: ([offset, deleted], at) => {
+      // The start never decreases, because deleted segments cannot be restored.
+      if (offset <= this.offset) return
+      this.stored.set(KEY, offset)
+      if (deleted !== undefined) this.onMove(deleted, at)
+    },
+  })
 }

@@ -3,14 +3,10 @@
  * with an upper bound if the previous leader made early acknowledgements, or if possibly incomplete logs decided the
  * vote. When the previous leader rejoins and its log is reconciled, the row records exactly what it quarantined
  * (`lost-messages.ts`).
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `early` | term, maxBytes | the term's leader may acknowledge up to maxBytes before the commit |
- * | `open` | term, maxBytes, logs possibly incomplete | the term's election may have lost up to maxBytes |
- * | `seen` | former term, node id, messages, bytes, unrecoverable bytes | a former leader reports its actual loss |
  */
 import { assert } from '../../../lib/assert.ts'
+import { command, commandHandlers, defineCommands, isAnyNumber } from '../common/commands.ts'
+import { isBoolean, isString, maybe } from '../../../lib/guards.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 
 const TABLE = 'losses'
@@ -58,6 +54,27 @@ interface Report extends Count {
   readonly term: number
 }
 
+export const lossCommands = defineCommands(TABLE, {
+  /** The term's leader may acknowledge up to `maxBytes` before the commit. */
+  early: command<[term: number, maxBytes: number]>(isAnyNumber, isAnyNumber).from(
+    ({ term, maxBytes }: EarlyAckBound) => [term, maxBytes],
+  ),
+  /** The term's election may have lost up to `maxBytes`. */
+  open: command<[term: number, maxBytes: number, isUnclean: boolean]>(isAnyNumber, isAnyNumber, isBoolean).from(
+    ({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>) => [term, maxBytes, isUnclean],
+  ),
+  /** A former leader reports its actual loss. */
+  seen: command<[term: number, node: string, messages: number, bytes: number, corruptBytes?: number]>(
+    isAnyNumber,
+    isString,
+    isAnyNumber,
+    isAnyNumber,
+    maybe(isAnyNumber),
+  ).from((term: number, { node, messages, bytes, corruptBytes = 0 }: Omit<Report, 'term'>) =>
+    corruptBytes > 0 ? [term, node, messages, bytes, corruptBytes] : [term, node, messages, bytes],
+  ),
+})
+
 export class Losses implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = { exempt: 'only leaders report losses, at most one for each term' }
@@ -81,28 +98,17 @@ export class Losses implements ReplicatedTable {
     return this.#rows.findLast(({ isUnclean, found }) => isUnclean || found === undefined || isLoss(found))?.term ?? 0
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    const [term, second, third, bytes, corruptBytes = 0] = args
-    assert(typeof term === 'number', 'loss command must have a term')
-    if (op === 'early') {
-      assert(typeof second === 'number', 'early must have a byte bound')
-      this.#setEarly({ term, maxBytes: second })
-    } else if (op === 'open') {
+  readonly apply = commandHandlers(lossCommands, {
+    early: ([term, maxBytes]) => this.#setEarly({ term, maxBytes }),
+    open: ([term, maxBytes, isUnclean]) => {
       if (term > this.#early.term) this.#setEarly(NO_EARLY)
-      assert(typeof second === 'number' && typeof third === 'boolean', 'open must have a byte bound and a flag')
-      this.#open({ term, maxBytes: second, isUnclean: third })
-    } else {
-      assert(op === 'seen', 'unknown loss operation %', op)
-      assert(
-        typeof second === 'string' && typeof third === 'number' && typeof bytes === 'number',
-        'seen must have a node and counts',
-      )
-      assert(typeof corruptBytes === 'number', 'unrecoverable bytes must be a number')
+      this.#open({ term, maxBytes, isUnclean })
+    },
+    seen: ([term, node, messages, bytes, corruptBytes = 0]) => {
       this.account(term)
-      this.#addReport({ node: second, term, messages: third, bytes, ...unrecoverableOf(corruptBytes) })
-    }
-    return undefined
-  }
+      this.#addReport({ node, term, messages, bytes, ...unrecoverableOf(corruptBytes) })
+    },
+  })
 
   /** Marks the early acknowledgements of `term` as accounted for: they are committed, or their loss was reported. */
   account(term: number): void {
@@ -175,23 +181,9 @@ export class Losses implements ReplicatedTable {
   }
 }
 
-export const lossCommands = {
-  early: ({ term, maxBytes }: EarlyAckBound): Command => ({ table: TABLE, op: 'early', args: [term, maxBytes] }),
-  open: (row: Pick<Loss, 'term' | 'maxBytes' | 'isUnclean'>): Command => ({
-    table: TABLE,
-    op: 'open',
-    args: [row.term, row.maxBytes, row.isUnclean],
-  }),
-  seen: (term: number, { node, messages, bytes, corruptBytes = 0 }: Omit<Report, 'term'>): Command => ({
-    table: TABLE,
-    op: 'seen',
-    args: [term, node, messages, bytes, ...(corruptBytes > 0 ? [corruptBytes] : [])],
-  }),
-}
-
 /** Whether `command` announces early acknowledgements or reports their loss. */
 export function isEarlyAckCommand(command: Command | undefined): boolean {
-  return command?.table === TABLE && (command.op === 'early' || command.op === 'seen')
+  return lossCommands.early.is(command) || lossCommands.seen.is(command)
 }
 
 /** Whether the row was created by a report, in which case its bound equals the reported bytes. */

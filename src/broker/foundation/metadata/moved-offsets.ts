@@ -5,8 +5,9 @@
  */
 import { assert } from '../../../lib/assert.ts'
 import { isNumber } from '../../../lib/guards.ts'
+import { NO_COMMANDS } from '../common/commands.ts'
 import type { ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from './table-rows.ts'
+import { RowTable } from './table-rows.ts'
 
 interface Row {
   /** The index of the last entry that added a queue. */
@@ -45,9 +46,7 @@ export class MovedOffsets extends RowTable<Row> implements ReplicatedTable {
     return this.stored.entries()
   }
 
-  apply(op: string): never {
-    return unknownOperation(TABLE, op)
-  }
+  readonly apply = NO_COMMANDS
 
   /** The caller must call `evict` before it has finished applying the entry. */
   add(key: string, added: readonly number[]): void {

@@ -2,18 +2,15 @@
  * Queue locks for ordered consumption (RocketMQ RebalanceLockManager). The holder is replicated, but the lease is
  * local: a lock expires 60 s after its last renewal. A new leader restarts every lease, so a queue never has two
  * holders across a failover.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `lock` | group, clientId, list of `topic@queueId` | grants the locks to the client |
- * | `unlock` | group, clientId, list of `topic@queueId` | releases the locks that the client holds |
  */
 import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import type { Command, Proposals, ReplicatedTable } from '../common/ports.ts'
-import { NO_GROWTH, sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
+import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
+import { arrayOf, isString } from '../../../lib/guards.ts'
+import type { Proposals, ReplicatedTable } from '../common/ports.ts'
+import { sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import { keyPart, keyParts, RowTable, unknownOperation } from './table-rows.ts'
+import { keyPart, keyParts, RowTable } from './table-rows.ts'
 
 export interface LockedQueue {
   readonly topic: string
@@ -28,23 +25,37 @@ export interface QueueLocksDeps {
   readonly leaseMs: number
 }
 
-type LockOp = 'lock' | 'unlock'
-
 const TABLE = 'queueLocks'
 /** The memory of a lock's renewal time and index entries. */
 const LOCK_BYTES = 200
+
+const withQueues = command<[group: string, clientId: string, queues: readonly string[]]>(
+  isString,
+  isString,
+  arrayOf(isString),
+).from((group: string, clientId: string, queues: readonly LockedQueue[]) => [
+  group,
+  clientId,
+  queues.map(({ topic, queueId }) => `${topic}@${queueId}`),
+])
+
+export const lockCommands = defineCommands(TABLE, {
+  /** Grants the locks to the client. */
+  lock: withQueues,
+  /** Releases those of the locks that the client holds. */
+  unlock: withQueues,
+})
 
 export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   readonly name = TABLE
   readonly #deps: QueueLocksDeps
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [group, clientId, queues]) => {
-      if (op !== 'lock' || !Array.isArray(queues)) return NO_GROWTH
-      return {
-        queueLocks: sumOf(queues, (queue) => this.stored.growth(`${String(group)}@${String(queue)}`, String(clientId))),
-      }
-    },
+    growth: commandGrowth(lockCommands, {
+      lock: ([group, clientId, queues]) => ({
+        queueLocks: sumOf(queues, (queue) => this.stored.growth(`${group}@${queue}`, clientId)),
+      }),
+    }),
   }
   readonly #byGroup = this.stored.indexBy(keyPart(0), 'group')
   readonly #byTopic = this.stored.indexBy(keyPart(1), 'topic')
@@ -91,7 +102,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     if (wanted.length === 0) return held
     for (const queue of wanted) this.#acquiring.set(keyOf(group, queue), clientId)
     try {
-      await this.#deps.proposals.commandWithRecords({ owner, ...command('lock', group, clientId, wanted) }, [])
+      await this.#deps.proposals.commandWithRecords({ owner, ...lockCommands.lock(group, clientId, wanted) }, [])
     } catch (error) {
       // If only the new locks exceed the budget, the renewed ones are returned, because an error makes a client give up all
       // queues.
@@ -115,7 +126,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   async unlock(group: string, clientId: string, queues: readonly LockedQueue[], owner?: string): Promise<void> {
     const held = queues.filter((queue) => this.stored.get(keyOf(group, queue)) === clientId)
     if (held.length === 0) return
-    await this.#deps.proposals.commandWithRecords({ owner, ...command('unlock', group, clientId, held) }, [])
+    await this.#deps.proposals.commandWithRecords({ owner, ...lockCommands.unlock(group, clientId, held) }, [])
   }
 
   /** Releases the lock with this row key, whoever holds it. */
@@ -158,29 +169,17 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     this.#forget(this.#byTopic.get(topic))
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    const [group, clientId, queues] = args
-    assert(typeof group === 'string' && typeof clientId === 'string', 'lock command must have a group and a client id')
-    assert(Array.isArray(queues), 'lock command must have a list of queues')
-    for (const queue of queues as unknown[]) {
-      const key = `${group}@${String(queue)}`
-      switch (op) {
-        case 'lock':
-          this.stored.set(key, clientId)
-          this.#renewed.set(key, this.#deps.clock.monotonicMs())
-          break
-        case 'unlock':
-          if (this.stored.get(key) === clientId) {
-            this.stored.delete(key)
-            this.#renewed.delete(key)
-          }
-          break
-        default:
-          return unknownOperation(TABLE, op)
+  readonly apply = commandHandlers(lockCommands, {
+    lock: ([group, clientId, queues]) => {
+      for (const queue of queues) {
+        const key = `${group}@${queue}`
+        this.stored.set(key, clientId)
+        this.#renewed.set(key, this.#deps.clock.monotonicMs())
       }
-    }
-    return undefined
-  }
+    },
+    unlock: ([group, clientId, queues]) =>
+      this.#forget(queues.map((queue) => `${group}@${queue}`).filter((key) => this.stored.get(key) === clientId)),
+  })
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)
@@ -205,10 +204,6 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     const sinceMs = Math.max(this.#renewed.get(key) ?? 0, this.#electedMs)
     return this.#deps.clock.monotonicMs() - sinceMs > this.#deps.leaseMs ? undefined : holder
   }
-}
-
-function command(op: LockOp, group: string, clientId: string, queues: readonly LockedQueue[]): Command {
-  return { table: TABLE, op, args: [group, clientId, queues.map(({ topic, queueId }) => `${topic}@${queueId}`)] }
 }
 
 function keyOf(group: string, { topic, queueId }: LockedQueue): string {

@@ -4,7 +4,7 @@ import { arrayOf, either, isBoolean, isInteger, jsonOf, literal, maybe, struct }
 import { groupNameError, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../../message/topic-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
-import { ConfigTable } from './config-table.ts'
+import { configCommands, ConfigTable } from './config-table.ts'
 
 /** A row, with RocketMQ's field names (SubscriptionGroupConfig). */
 export interface SubscriptionGroup {
@@ -40,6 +40,8 @@ export interface GroupSubscription {
 
 export type SubscriptionGroups = ConfigTable<SubscriptionGroup>
 
+export const groupCommands = configCommands<SubscriptionGroup>('subscriptionGroups')
+
 /**
  * Creates the table. `deleted` removes a group's rows from other tables, including its offsets if `withOffsets`. It
  * runs during apply and must be deterministic.
@@ -48,7 +50,7 @@ export function createSubscriptionGroups(deps: {
   readonly deleted: (group: string, withOffsets: boolean) => void
 }): SubscriptionGroups {
   return new ConfigTable<SubscriptionGroup>({
-    name: 'subscriptionGroups',
+    commands: groupCommands,
     budgetName: 'groups',
     nameOf: (row) => row.groupName,
     deleted: (group, withOffsets) => deps.deleted(group, withOffsets === true),

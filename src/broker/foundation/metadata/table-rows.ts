@@ -3,7 +3,6 @@
  * rows that a table returns.
  */
 import { createHash } from 'node:crypto'
-import { AssertionError } from '../../../lib/assert.ts'
 import {
   type BudgetedRows,
   type Dependents,
@@ -291,11 +290,6 @@ export const keyPart =
 export function keyParts(key: string): [string, string, number] {
   const [first = '', second = '', queueId] = key.split('@')
   return [first, second, Number(queueId)]
-}
-
-/** A node stops at the entry that raises the feature level beyond its own, so an unknown operation is a bug. */
-export function unknownOperation(table: string, op: string): never {
-  throw new AssertionError(`unknown operation ${op} for table ${table}`)
 }
 
 /** A digest of rows in key order, equal on replicas that applied the same entries. Field order is ignored. */

@@ -10,7 +10,7 @@ import type { RecordDraft } from '../../../message/record.ts'
 import { replyTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
 import { brokerError } from '../common/errors.ts'
-import { ConfigTable, type ConfigTableDeps } from './config-table.ts'
+import { configCommands, ConfigTable, type ConfigTableDeps } from './config-table.ts'
 
 /** Maximum number of queues per topic. RocketMQ has no limit, but each queue costs memory and disk on every replica. */
 export const TOPIC_QUEUES_MAX = 16_384
@@ -48,6 +48,8 @@ export const clampQueueCount = (count: number): number => Math.max(0, Math.min(c
 
 export type Topics = ConfigTable<TopicConfig>
 
+export const topicCommands = configCommands<TopicConfig>('topics')
+
 /**
  * Creates the table. `deleted` removes a topic's rows from other tables; it runs during apply and must be
  * deterministic. `row` is the deleted topic, if it existed, and `readers` are the groups that were pulling from it.
@@ -58,7 +60,7 @@ export function createTopics(deps: {
   readonly deleted: (topic: string, row: TopicConfig | undefined, readers: readonly string[]) => void
 }): Topics {
   return new ConfigTable<TopicConfig>({
-    name: 'topics',
+    commands: topicCommands,
     budgetName: 'topics',
     nameOf: (row) => row.topicName,
     // The counts are clamped, because a group may ask for any number of retry queues and the broker iterates over them.

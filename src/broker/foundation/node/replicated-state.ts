@@ -105,7 +105,7 @@ export class ReplicatedState<Tables = unknown> {
   /** The feature level that a group must have reached before `command` enters its log. */
   featureLevelOf({ table: name, op, args }: Command): number {
     const table = present(this.byName.get(name), 'the table of a command')
-    const declared = table.apply.commands?.get(op)?.featureLevel ?? 1
+    const declared = table.apply.commands.get(op)?.featureLevel ?? 1
     return Math.max(this.#levels.get(table) ?? 1, declared, table.featureLevelOf?.(op, args) ?? 1)
   }
 

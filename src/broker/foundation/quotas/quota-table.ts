@@ -1,17 +1,11 @@
-/**
- * The cluster-wide table of quotas. A quota outlives its user, topic or group, so deleting one of those does not lift it.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `set` | `QuotaChange` | changes the limits that it names; a quota without limits is removed |
- * | `delete` | `QuotaEntity` | removes the quota; returns whether there was one |
- */
+/** The cluster-wide table of quotas. A quota outlives its user, topic or group, so deleting one of those does not lift it. */
 import { assert } from '../../../lib/assert.ts'
 import { DEFAULT_QUOTA, QUOTA_LIMITS, QUOTA_TYPES, type QuotaLimitName, type QuotaType } from '../../../lib/quota.ts'
 import { QuotaChange, QuotaEntity, QuotaRow } from './shapes.ts'
-import { NO_GROWTH, type TableBudget, textBytes } from '../common/budgets.ts'
-import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { RowTable, unknownOperation } from '../metadata/table-rows.ts'
+import { type TableBudget, textBytes } from '../common/budgets.ts'
+import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from '../metadata/table-rows.ts'
 
 const TABLE = 'quotas'
 /** A row and its entries in the indexes, without its name. */
@@ -24,15 +18,25 @@ export function entityOf(key: string): QuotaEntity | undefined {
 
 const keyOf = ({ type, name }: QuotaEntity): string => `${type}:${name}`
 
+export const quotaCommands = defineCommands(TABLE, {
+  /** Changes the limits that it names. A quota without limits is removed, as by `delete`. */
+  set: command<[change: QuotaChange], boolean>(QuotaChange).from(
+    ({ type, name, messagesPerSecond, bytesPerSecond, connections }: QuotaChange) => [
+      { type, name, messagesPerSecond, bytesPerSecond, connections },
+    ],
+  ),
+  /** Returns whether there was a quota. */
+  delete: command<[entity: QuotaEntity], boolean>(QuotaEntity).from(({ type, name }: QuotaEntity) => [{ type, name }]),
+})
+
 export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
   readonly name = TABLE
   readonly clusterWide = this.share()
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [entity]) =>
-      op === 'set' && QuotaEntity(entity)
-        ? { quotas: this.stored.growth(keyOf(entity), { type: entity.type, name: entity.name }) }
-        : NO_GROWTH,
+    growth: commandGrowth(quotaCommands, {
+      set: ([{ type, name }]) => ({ quotas: this.stored.growth(keyOf({ type, name }), { type, name }) }),
+    }),
   }
   readonly #byType: Record<QuotaType, Map<string, QuotaRow>> = { user: new Map(), topic: new Map(), group: new Map() }
 
@@ -63,22 +67,21 @@ export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
     return { quotas: keys.slice(0, count).flatMap((key) => this.stored.get(key) ?? []), next }
   }
 
-  apply(op: string, [argument]: readonly unknown[]): unknown {
-    assert(QuotaEntity(argument), 'command must name a quota')
-    if (op === 'delete') return this.#delete(argument)
-    if (op !== 'set') return unknownOperation(TABLE, op)
-    assert(QuotaChange(argument), 'command must have valid limits')
-    const { type, name } = argument
-    const current = this.#byType[type].get(name)
-    const limits: Partial<Record<QuotaLimitName, number | 'unlimited'>> = {}
-    for (const limit of QUOTA_LIMITS) {
-      const value = argument[limit] ?? current?.[limit]
-      if (value !== undefined && value !== 'default') limits[limit] = value
-    }
-    if (Object.keys(limits).length === 0) return this.#delete(argument)
-    this.put(keyOf(argument), { type, name, ...limits })
-    return true
-  }
+  readonly apply = commandHandlers(quotaCommands, {
+    set: ([change]) => {
+      const { type, name } = change
+      const current = this.#byType[type].get(name)
+      const limits: Partial<Record<QuotaLimitName, number | 'unlimited'>> = {}
+      for (const limit of QUOTA_LIMITS) {
+        const value = change[limit] ?? current?.[limit]
+        if (value !== undefined && value !== 'default') limits[limit] = value
+      }
+      if (Object.keys(limits).length === 0) return this.#delete(change)
+      this.put(keyOf(change), { type, name, ...limits })
+      return true
+    },
+    delete: ([entity]) => this.#delete(entity),
+  })
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)
@@ -103,11 +106,4 @@ export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
 function decode(row: unknown, key: string): QuotaRow {
   assert(QuotaRow(row), 'invalid quota %', key)
   return row
-}
-
-export const quotaCommands = {
-  set({ type, name, messagesPerSecond, bytesPerSecond, connections }: QuotaChange): Command {
-    return { table: TABLE, op: 'set', args: [{ type, name, messagesPerSecond, bytesPerSecond, connections }] }
-  },
-  delete: ({ type, name }: QuotaEntity): Command => ({ table: TABLE, op: 'delete', args: [{ type, name }] }),
 }

@@ -5,7 +5,7 @@
 import type { Command } from '../common/ports.ts'
 import { isFinalization } from '../metadata/feature-level.ts'
 import { isEarlyAckCommand } from '../metadata/losses.ts'
-import { isModeCommand } from '../metadata/group-mode.ts'
+import { isModeCommand, selectsSyncFlush } from '../metadata/group-mode.ts'
 
 /**
  * Whether `command` starts or ends an override. Only one may be in flight, or the first applied would end the other's.
@@ -22,5 +22,5 @@ export function changesFlush(command: Command | undefined): boolean {
  * - a loss report, after which the node discards its own record that a report is pending.
  */
 export function requiresSyncFlush(command: Command): boolean {
-  return isEarlyAckCommand(command) || isFinalization(command) || (isModeCommand(command) && command.args[0] === 'sync')
+  return isEarlyAckCommand(command) || isFinalization(command) || selectsSyncFlush(command)
 }

@@ -5,6 +5,7 @@ import type { EntryDraft } from '../../../message/entry-frame.ts'
 import { SENDS_TABLE } from '../../../message/send-id.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
 import type { Appended } from '../../../store/index.ts'
+import { defineCommands, listCommand } from '../common/commands.ts'
 import type { AckWhen, Command, SendReceipt, Stored } from '../common/ports.ts'
 import type { Reservation } from '../limits/row-owners.ts'
 
@@ -65,16 +66,27 @@ export function draftsOf(items: readonly ProposalItem[]): readonly MessagesDraft
   return all
 }
 
+/** `first` is the position in the entry of a request's first message. */
+export type PlacedReceipt<Receipt> = readonly [first: number, receipt: Receipt, owner?: string]
+
+/** The check is shallow: it runs for every send, on bytes that the leader encoded and that passed the frame checksum. */
+export const storedReceipts = <Receipt>() =>
+  listCommand((arg): arg is PlacedReceipt<Receipt> => Array.isArray(arg) && Array.isArray(arg[1])).from(
+    (receipts: readonly PlacedReceipt<Receipt>[]) => receipts,
+  )
+
+const { stored } = defineCommands(SENDS_TABLE, { stored: storedReceipts<unknown>() })
+
 /** The command that records the items' receipts, if they have any. Unlike other commands, it delays no acknowledgement. */
 export function receiptsCommand(items: readonly ProposalItem[]): Command | undefined {
-  const args: unknown[] = []
+  const args: PlacedReceipt<unknown>[] = []
   let record = 0
   for (const { receipt, records } of items) {
     if (receipt !== undefined)
       args.push(receipt.owner === undefined ? [record, receipt.value] : [record, receipt.value, receipt.owner])
     record += records
   }
-  return args.length === 0 ? undefined : { table: SENDS_TABLE, op: 'stored', args }
+  return args.length === 0 ? undefined : stored(args)
 }
 
 export function inFlightEntry(

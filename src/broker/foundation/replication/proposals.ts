@@ -49,7 +49,7 @@ import { type Capacity, ProposalQueue } from './proposal-queue.ts'
 import type { QueueCounters } from './queue-counters.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 import { dataBytes } from '../common/budgets.ts'
-import { advancedQueue, emptiedQueue, sealsQueue } from './queue-restarts.ts'
+import { advancedQueue, emptiedQueue, sealedQueue, sealsQueue } from './queue-restarts.ts'
 
 export interface ProposalOptions {
   /**
@@ -611,7 +611,10 @@ export class ExclusiveChanges {
   }
 
   isSealing(topic: string, queueId: number): boolean {
-    return this.#seals.size > 0 && [...this.#seals].some(({ args }) => args[0] === topic && args[1] === queueId)
+    return (
+      this.#seals.size > 0 &&
+      [...this.#seals].map(sealedQueue).some((queue) => queue?.[0] === topic && queue[1] === queueId)
+    )
   }
 
   began(command: Command | undefined): void {

@@ -5,7 +5,7 @@
  */
 import { draftMessages, type MessagesDraft } from '../../../message/batch-draft.ts'
 import { isListed, withListingOffsets } from '../../../message/logical-queues.ts'
-import type { QueueStart } from './queue-restarts.ts'
+import type { QueueStart } from '../common/queue-commands.ts'
 
 export interface AppliedQueues {
   /** The queueOffset after the queue's last applied record, or 0 if it has none. */

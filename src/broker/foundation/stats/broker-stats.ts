@@ -11,6 +11,8 @@ import { type MessagesDraft, draftMessages, draftLength } from '../../../message
 import { messagesInRecord } from '../../../message/batch-record.ts'
 import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
+import { topicCommands } from '../metadata/topics.ts'
+import { groupCommands } from '../metadata/subscription-groups.ts'
 import type { Command } from '../common/ports.ts'
 import type { Budget } from '../limits/ledger.ts'
 import { BROKER_OWNER, type OwnerSource, ownerOf } from '../limits/owner.ts'
@@ -283,13 +285,14 @@ export class BrokerStats {
   }
 
   /** Drops the statistics of a deleted topic or group on every node, which frees capacity for new items. */
-  applied({ table, op, args }: Command): void {
-    const [name] = args
-    if (op !== 'delete' || typeof name !== 'string') return
-    if (table === 'topics') {
-      this.#puts.delete(name)
-      this.#forget([name, ...this.#keysByTopic.get(name)])
-    } else if (table === 'subscriptionGroups') this.#forget(this.#keysByGroup.get(name))
+  applied(command: Command): void {
+    const [topic] = topicCommands.delete.argsOf(command) ?? []
+    if (topic !== undefined) {
+      this.#puts.delete(topic)
+      this.#forget([topic, ...this.#keysByTopic.get(topic)])
+    }
+    const [group] = groupCommands.delete.argsOf(command) ?? []
+    if (group !== undefined) this.#forget(this.#keysByGroup.get(group))
   }
 
   /** A counter's rate per second over the last 10, 60 and 600 seconds. */

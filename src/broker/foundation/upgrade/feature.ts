@@ -5,7 +5,7 @@ import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
 import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
 import { brokerError } from '../common/errors.ts'
-import { FeatureLevel, featureLevelCommand } from '../metadata/feature-level.ts'
+import { FeatureLevel, featureLevelCommands } from '../metadata/feature-level.ts'
 import type { PeerServices } from '../peers/peers.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { upgradeOperations } from './operations.ts'
@@ -100,6 +100,6 @@ async function finalize(deps: UpgradeDeps, requested: number | undefined) {
       `cannot finalize feature level ${level}: ${obstacles.join(', ')}; ${remedy}`,
     )
   }
-  await proposals.command(featureLevelCommand('finalize', level))
+  await proposals.command(featureLevelCommands.finalize(level))
   return { previousLevel, level }
 }

@@ -1,10 +1,4 @@
-/**
- * The replicated table of the revisions of each definition that this group has dealt with. It is not cluster-wide.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `set` | pairs of key and row | sets each row, or removes it if it is null |
- */
+/** The replicated table of the revisions of each definition that this group has dealt with. It is not cluster-wide. */
 import { assert } from '../../../lib/assert.ts'
 import {
   arrayOf,
@@ -17,8 +11,9 @@ import {
   shape,
   tupleOf,
 } from '../../../lib/guards.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 
 const Applied = shape({
   /** The last variant and the last deletion that have taken effect. */
@@ -33,6 +28,11 @@ export type AppliedChange = readonly [key: string, row: Applied | null]
 const TABLE = 'appliedDefinitions'
 const exemption = { exempt: 'it has a row for each definition, whose size includes it' }
 const isChanges = arrayOf(tupleOf<[string, Applied | null]>(isString, either(Applied, literal(null))))
+
+export const appliedCommands = defineCommands(TABLE, {
+  /** Sets each row, or removes it if it is null. */
+  set: command<[changes: readonly AppliedChange[]]>(isChanges),
+})
 
 export class AppliedDefinitions extends RowTable<Applied> implements ReplicatedTable {
   readonly name = TABLE
@@ -50,19 +50,12 @@ export class AppliedDefinitions extends RowTable<Applied> implements ReplicatedT
     return this.stored.keys()
   }
 
-  apply(op: string, [changes]: readonly unknown[]): undefined {
-    if (op !== 'set') return unknownOperation(TABLE, op)
-    assert(isChanges(changes), 'set must have keys and rows')
-    for (const [key, row] of changes) this.put(key, row ?? undefined)
-    return undefined
-  }
+  readonly apply = commandHandlers(appliedCommands, {
+    set: ([changes]) => {
+      for (const [key, row] of changes) this.put(key, row ?? undefined)
+    },
+  })
 }
-
-export const appliedCommand = (changes: readonly AppliedChange[]): Command => ({
-  table: TABLE,
-  op: 'set',
-  args: [changes],
-})
 
 function decode(value: unknown): Applied {
   assert(Applied(value), 'invalid applied definition')

@@ -14,10 +14,13 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { ClusterState } from '../../foundation/cluster/cluster-state.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import { topicCommands } from '../../foundation/metadata/topics.ts'
+import { groupCommands } from '../../foundation/metadata/subscription-groups.ts'
+import { scriptFilterCommands } from '../../messaging/script-filters/table.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import { type Applied, type AppliedChange, appliedCommand, type AppliedDefinitions } from './applied-table.ts'
+import { type Applied, type AppliedChange, appliedCommands, type AppliedDefinitions } from './applied-table.ts'
 import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } from './definitions-table.ts'
 import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
 import { definitionOperations, type Outcome } from './operations.ts'
@@ -41,6 +44,12 @@ const BATCH_KEYS = 64
 const RETRY_MS = 1_000
 const REFUSALS_KEPT = 4
 const REASONS_MAX = 1_024
+
+const DELETIONS = [
+  ['topic', topicCommands.delete],
+  ['group', groupCommands.delete],
+  ['scriptFilter', scriptFilterCommands.delete],
+] as const
 
 export class DefinitionApplier implements Lifecycle {
   readonly #deps: ApplierDeps
@@ -97,13 +106,13 @@ export class DefinitionApplier implements Lifecycle {
   }
 
   /** What is deleted in this group alone leaves its definition. */
-  applied({ table, op, args: [name] }: Command): void {
-    if (op !== 'delete' || typeof name !== 'string' || !this.#deps.leadership.isReady) return
-    const { topics, groups, scriptFilters, definitions } = this.#deps
-    const kind = ({ [topics.name]: 'topic', [groups.name]: 'group', [scriptFilters.name]: 'scriptFilter' } as const)[
-      table
-    ]
-    if (kind !== undefined) this.#changed([keyOf(kind, name), ...definitions.dependentsOf(keyOf(kind, name))])
+  applied(command: Command): void {
+    const { leadership, definitions } = this.#deps
+    if (!leadership.isReady) return
+    for (const [kind, deletion] of DELETIONS) {
+      const name = deletion.argsOf(command)?.[0]
+      if (name !== undefined) this.#changed([keyOf(kind, name), ...definitions.dependentsOf(keyOf(kind, name))])
+    }
   }
 
   close(): void {
@@ -160,7 +169,7 @@ export class DefinitionApplier implements Lifecycle {
         one.status === 'fulfilled' && one.value !== undefined ? [one.value] : [],
       )
       this.#checkTerm(term)
-      if (changes.length > 0) await this.#deps.proposals.command(appliedCommand(changes))
+      if (changes.length > 0) await this.#deps.proposals.command(appliedCommands.set(changes))
       for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     }
     for (const key of keys) if (this.#isAbandoned(key)) this.#withdraw(key)

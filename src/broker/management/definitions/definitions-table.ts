@@ -1,22 +1,31 @@
 /**
  * The cluster-wide table of definitions: how topics and consumer groups should be configured, and in which broker groups. Each
  * change has a revision, which every group that it concerns applies once to its own tables (`applier.ts`).
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `define` | key, `Variant` | sets the configuration for the variant's groups; returns the previous row |
- * | `delete` | key, `Deletion` | replaces all variants with a deletion; returns the previous row |
- * | `revert` | key, revision, row or null | restores or removes the row, if it still has that revision |
- * | `withdraw` | key, revision, member | takes a group out of the variant with that revision |
- * | `forget` | keys | removes the rows, and leaves what they define |
  */
 import { assert } from '../../../lib/assert.ts'
-import { arrayOf, type Guarded, isCount, isString, maybe, recordOf, shape } from '../../../lib/guards.ts'
+import {
+  arrayOf,
+  either,
+  type Guarded,
+  isCount,
+  isString,
+  literal,
+  maybe,
+  recordOf,
+  shape,
+} from '../../../lib/guards.ts'
 import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
-import { dataBytes, NO_GROWTH, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { dataBytes, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
+import {
+  command,
+  commandGrowth,
+  commandHandlers,
+  defineCommands,
+  isAnyNumber,
+} from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 
 /** In the order in which they are applied. The name of a request mode is `topic@group`. */
 export const KINDS = ['topic', 'group', 'requestMode', 'scriptFilter'] as const
@@ -62,18 +71,35 @@ const TABLE = 'definitions'
 /** A row of `AppliedDefinitions`, and the entries in the indexes, without the key. */
 const EXTRA_BYTES = 160
 
+/** The row before the command. */
+type Previous = Definition | undefined
+
+export const definitionCommands = defineCommands(TABLE, {
+  /** Sets the configuration for the variant's groups. */
+  define: command<[key: string, variant: Variant], Previous>(isString, Variant),
+  /** Replaces all variants with a deletion. */
+  delete: command<[key: string, deletion: Deletion], Previous>(isString, Deletion),
+  /** Restores or removes the row, if it still has that revision. */
+  revert: command<[key: string, revision: number, row: Definition | null], Previous>(
+    isString,
+    isAnyNumber,
+    either(Definition, literal(null)),
+  ).from((key: string, revision: number, row: Definition | undefined) => [key, revision, row ?? null]),
+  /** Takes a group out of the variant with that revision. */
+  withdraw: command<[key: string, revision: number, member: string], Previous>(isString, isAnyNumber, isString),
+  /** Removes the rows, and leaves what they define. */
+  forget: command<[keys: readonly string[]]>(arrayOf(isString)),
+})
+
 export class Definitions extends RowTable<Definition> implements ReplicatedTable {
   readonly name = TABLE
   readonly clusterWide = this.share()
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [key, change]) => {
-      if (!isString(key)) return NO_GROWTH
-      if (op === 'define' && Variant(change))
-        return { definitions: this.stored.growth(key, defined(this.get(key), change)) }
-      if (op !== 'delete' || !Deletion(change)) return NO_GROWTH
-      return { definitions: this.stored.growth(key, { variants: [], deletion: change }) }
-    },
+    growth: commandGrowth(definitionCommands, {
+      define: ([key, variant]) => ({ definitions: this.stored.growth(key, defined(this.get(key), variant)) }),
+      delete: ([key, deletion]) => ({ definitions: this.stored.growth(key, { variants: [], deletion }) }),
+    }),
   }
   readonly #deleted = this.stored.indexBy(({ variants }) => (variants.length === 0 ? '' : undefined))
   readonly #byTopic = this.stored.indexBy((_row, key) => parentsOf(key).topic)
@@ -102,27 +128,27 @@ export class Definitions extends RowTable<Definition> implements ReplicatedTable
     return index?.values(nameOf(key)) ?? []
   }
 
-  apply(op: string, [key, second, third]: readonly unknown[]): Definition | undefined {
-    if (op === 'forget') {
-      assert(arrayOf(isString)(key), 'forget must have keys')
-      for (const one of key) this.stored.delete(one)
-      return undefined
-    }
-    assert(isString(key), 'a definition command must have a key')
-    const row = this.get(key)
-    if (op === 'define') {
-      assert(Variant(second), 'define must have a variant')
-      this.stored.set(key, defined(row, second))
-    } else if (op === 'delete') {
-      assert(Deletion(second), 'delete must have a deletion')
-      this.stored.set(key, { variants: [], deletion: second })
-    } else if (op === 'revert') {
-      if (latestOf(row)?.revision === second) this.put(key, third === null ? undefined : decode(third))
-    } else if (op === 'withdraw') {
-      if (row?.variants.some(({ revision }) => revision === second) === true)
-        this.put(key, withdrawn(row, second, third))
-    } else unknownOperation(TABLE, op)
-    return row
+  readonly apply = commandHandlers(definitionCommands, {
+    define: ([key, variant]) => this.#replace(key, defined(this.get(key), variant)),
+    delete: ([key, deletion]) => this.#replace(key, { variants: [], deletion }),
+    revert: ([key, revision, restored]) => {
+      const row = this.get(key)
+      return latestOf(row)?.revision === revision ? this.#replace(key, restored ?? undefined) : row
+    },
+    withdraw: ([key, revision, member]) => {
+      const row = this.get(key)
+      if (row?.variants.some((variant) => variant.revision === revision) !== true) return row
+      return this.#replace(key, withdrawn(row, revision, member))
+    },
+    forget: ([keys]) => {
+      for (const key of keys) this.stored.delete(key)
+    },
+  })
+
+  #replace(key: string, row: Definition | undefined): Previous {
+    const previous = this.get(key)
+    this.put(key, row)
+    return previous
   }
 }
 
@@ -153,23 +179,13 @@ function defined(row: Definition | undefined, change: Variant): Definition {
   return { ...row, variants: [...kept, ...changed.values()] }
 }
 
-function withdrawn(row: Definition, revision: unknown, member: unknown): Definition | undefined {
+function withdrawn(row: Definition, revision: number, member: string): Definition | undefined {
   const variants = row.variants.flatMap((variant) => {
     if (variant.revision !== revision) return variant
     const members = variant.members?.filter((other) => other !== member) ?? []
     return members.length === 0 ? [] : { ...variant, members }
   })
   return variants.length === 0 && row.deletion === undefined ? undefined : { ...row, variants }
-}
-
-const command = (op: string, ...args: readonly unknown[]): Command => ({ table: TABLE, op, args })
-
-export const definitionCommands = {
-  define: (key: string, variant: Variant) => command('define', key, variant),
-  delete: (key: string, deletion: Deletion) => command('delete', key, deletion),
-  revert: (key: string, revision: number, row: Definition | undefined) => command('revert', key, revision, row ?? null),
-  withdraw: (key: string, revision: number, member: string) => command('withdraw', key, revision, member),
-  forget: (keys: readonly string[]) => command('forget', keys),
 }
 
 function decode(value: unknown): Definition {

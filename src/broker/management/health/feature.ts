@@ -5,7 +5,7 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { ClusterState } from '../../foundation/cluster/cluster-state.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import { GroupTopics, setGroupTopics } from './group-topics.ts'
+import { groupTopicCommands, GroupTopics } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
 import { OtherConsumers, type OtherConsumersDeps } from './other-consumers.ts'
 import { TopicReporter, type TopicReporterDeps } from './topic-reporter.ts'
@@ -51,7 +51,8 @@ export const healthFeature = defineFeature({
       }
     },
     async reportGroupTopics({ brokerName, topics }) {
-      if (brokerGroups.get(brokerName) !== undefined) await proposals.command(setGroupTopics(brokerName, topics))
+      if (brokerGroups.get(brokerName) !== undefined)
+        await proposals.command(groupTopicCommands.set(brokerName, topics))
     },
     listConsumedTopics({ from }) {
       const keys: string[] = []

@@ -1,16 +1,13 @@
 /**
  * The cluster-wide table of the topics that each broker group has, however they were created. Name servers forget the routes of a
  * group that is down, so only this table can tell which topics its outage affects.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `set` | broker name, `TopicList` | replaces the row of the group |
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, shape } from '../../../lib/guards.ts'
 import * as field from '../../foundation/api/fields.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 
 const TABLE = 'groupTopics'
 export const LISTED_TOPICS_MAX = 1_000
@@ -19,6 +16,13 @@ const exemption = { exempt: `only nodes add rows: one for each broker group, wit
 /** The first `LISTED_TOPICS_MAX` of `count` names, sorted. */
 export const TopicList = shape({ names: arrayOf(field.name, LISTED_TOPICS_MAX), count: isCount })
 export type TopicList = Guarded<typeof TopicList>
+
+export const groupTopicCommands = defineCommands(TABLE, {
+  /** Replaces the row of the group. */
+  set: command<[brokerName: string, topics: TopicList]>(isString, TopicList).from(
+    (brokerName: string, { names, count }: TopicList) => [brokerName, { names, count }],
+  ),
+})
 
 export class GroupTopics extends RowTable<TopicList> implements ReplicatedTable {
   readonly name = TABLE
@@ -39,19 +43,10 @@ export class GroupTopics extends RowTable<TopicList> implements ReplicatedTable 
     return names.includes(topic) || (count > names.length && topic > (names.at(-1) ?? ''))
   }
 
-  apply(op: string, [brokerName, topics]: readonly unknown[]): undefined {
-    if (op !== 'set') return unknownOperation(TABLE, op)
-    assert(isString(brokerName), 'set must have a broker name')
-    this.stored.set(brokerName, decode(topics))
-    return undefined
-  }
+  readonly apply = commandHandlers(groupTopicCommands, {
+    set: ([brokerName, topics]) => this.stored.set(brokerName, topics),
+  })
 }
-
-export const setGroupTopics = (brokerName: string, { names, count }: TopicList): Command => ({
-  table: TABLE,
-  op: 'set',
-  args: [brokerName, { names, count }],
-})
 
 function decode(value: unknown): TopicList {
   assert(TopicList(value), 'invalid list of topics')

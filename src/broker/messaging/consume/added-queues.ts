@@ -5,20 +5,23 @@
  * Groups with offsets in this broker group get theirs from the entry that adds the queues. The others are known only to
  * the other broker groups of the topic, so this replicated table lists the topics for which those have yet to be asked
  * (`offset-inheritance.ts`).
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `inherit` | topic, consumers | starts the consumers of other broker groups at 0 in the added queues |
- * | `complete` | topic | removes the topic from the table |
  */
 import { assert } from '../../../lib/assert.ts'
-import { arrayOf, isCount } from '../../../lib/guards.ts'
+import { arrayOf, isCount, isString } from '../../../lib/guards.ts'
 import { isRetryTopic, isSystemTopic } from '../../../message/topic-name.ts'
 import { TopicConsumer } from './topic-consumer.ts'
-import type { Command, ReplicatedTable, TopicQueueCount } from '../../foundation/common/ports.ts'
+import {
+  applyTo,
+  command,
+  commandGrowth,
+  commandHandlers,
+  defineCommands,
+  growthIn,
+} from '../../foundation/common/commands.ts'
+import type { ReplicatedTable, TopicQueueCount } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import {
   dataBytes,
@@ -38,31 +41,29 @@ export interface AddedQueuesDeps {
 
 const TABLE = 'addedQueues'
 
-export const addedQueueCommands = {
-  inherit: (topic: string, consumers: readonly TopicConsumer[], owner?: string): Command => ({
-    owner,
-    table: TABLE,
-    op: 'inherit',
-    args: [topic, consumers],
-  }),
-  complete: (topic: string): Command => ({ table: TABLE, op: 'complete', args: [topic] }),
-}
+export const addedQueueCommands = defineCommands(TABLE, {
+  /** Starts the consumers of other broker groups at 0 in the added queues. */
+  inherit: command<[topic: string, consumers: readonly TopicConsumer[]]>(isString, arrayOf(TopicConsumer)),
+  /** Removes the topic from the table. */
+  complete: command<[topic: string]>(isString),
+})
 
 export class AddedQueues extends RowTable<number> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [topic, consumers]) => {
-      if (op !== 'inherit' || typeof topic !== 'string' || !arrayOf(TopicConsumer)(consumers)) return NO_GROWTH
-      const { topics, groups, offsets } = this.#deps
-      const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.stored.get(topic) ?? 0))
-      return totalGrowth(
-        consumers.flatMap(({ group, settings, subscription }) => [
-          { offsets: offsets.growth(topic, group, added), jmsSubscriptions: dataBytes(subscription) },
-          settings === undefined ? NO_GROWTH : groups.budget.growth('create', [settings]),
-        ]),
-      )
-    },
+    growth: commandGrowth(addedQueueCommands, {
+      inherit: ([topic, consumers]) => {
+        const { topics, groups, offsets } = this.#deps
+        const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.stored.get(topic) ?? 0))
+        return totalGrowth(
+          consumers.flatMap(({ group, settings, subscription }) => [
+            { offsets: offsets.growth(topic, group, added), jmsSubscriptions: dataBytes(subscription) },
+            settings === undefined ? NO_GROWTH : growthIn(groups, groupCommands.create(settings)),
+          ]),
+        )
+      },
+    }),
   }
   readonly #deps: AddedQueuesDeps
 
@@ -117,19 +118,17 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
     this.stored.delete(topic)
   }
 
-  apply(op: string, [topic, consumers]: readonly unknown[], at: { readonly timestampMs: number }): undefined {
-    assert(typeof topic === 'string', '% must have a topic', op)
-    if (op === 'complete') return void this.stored.delete(topic)
-    if (op !== 'inherit') return unknownOperation(TABLE, op)
-    assert(arrayOf(TopicConsumer)(consumers), 'inherit must have a list of consumers')
-    const { topics, groups, offsets, jmsTable } = this.#deps
-    const first = this.stored.get(topic)
-    if (first === undefined) return undefined
-    for (const { group, settings, subscription } of consumers) {
-      if (subscription !== undefined && !jmsTable.adopt(subscription)) continue
-      if (settings !== undefined) groups.apply('create', [settings], at)
-      offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
-    }
-    return undefined
-  }
+  readonly apply = commandHandlers(addedQueueCommands, {
+    inherit: ([topic, consumers], at) => {
+      const { topics, groups, offsets, jmsTable } = this.#deps
+      const first = this.stored.get(topic)
+      if (first === undefined) return
+      for (const { group, settings, subscription } of consumers) {
+        if (subscription !== undefined && !jmsTable.adopt(subscription)) continue
+        if (settings !== undefined) applyTo(groups, groupCommands.create(settings), at)
+        offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
+      }
+    },
+    complete: ([topic]) => void this.stored.delete(topic),
+  })
 }

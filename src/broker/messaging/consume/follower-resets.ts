@@ -7,7 +7,7 @@ import { isCount, isNumber, isString, shape } from '../../../lib/guards.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import type { LeaderLocator } from '../../foundation/group/leader-locator.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { fromPeer } from '../../foundation/peers/peer-wire.ts'
 import type { PeerServices } from '../../foundation/peers/peers.ts'
 import type { GroupOffset } from './offset-commits.ts'
@@ -53,8 +53,8 @@ export class FollowerResets {
   }
 
   /** Held pulls must learn of a reset without waiting for the next message. */
-  applied({ table, op }: Command): void {
-    const { leadership, offsets, polls } = this.#deps
-    if (table === offsets.name && op === 'reset' && !leadership.isReady) polls.wakeAll()
+  applied(command: Command): void {
+    const { leadership, polls } = this.#deps
+    if (offsetCommands.reset.is(command) && !leadership.isReady) polls.wakeAll()
   }
 }

@@ -133,7 +133,7 @@ export class OffsetInheritance {
 
   async #adopt(topic: string, consumers: readonly TopicConsumer[], owner: string): Promise<void> {
     const { proposals, autoCreate } = this.#deps
-    await proposals.command(addedQueueCommands.inherit(topic, consumers, owner))
+    await proposals.command({ owner, ...addedQueueCommands.inherit(topic, consumers) })
     // Stock tools look for a group's offsets only in the broker groups that have its retry topic.
     await Promise.all(
       consumers.map(

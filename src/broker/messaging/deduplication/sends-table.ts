@@ -1,15 +1,16 @@
 /**
  * Replicated table of recently stored sends. Its main command, `stored`, is part of the entry that holds the sends (see
- * also `Command.receipts`), so a message and the knowledge that it is stored commit, or are lost, together. Each argument is
- * `[position of a request's first message in the entry, Receipt, owner?]`.
+ * also `Command.receipts`), so a message and the knowledge that it is stored commit, or are lost, together.
  */
 import { assert, present } from '../../../lib/assert.ts'
 import { BatchRecord, isBatchRecord } from '../../../message/batch-record.ts'
 import { frameOffset, frameRecordsStart } from '../../../message/entry-frame.ts'
 import { recordOffset, recordQueueOffset, recordSize } from '../../../message/record.ts'
 import { SENDS_TABLE } from '../../../message/send-id.ts'
-import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import { isString } from '../../../lib/guards.ts'
+import { type PlacedReceipt, storedReceipts } from '../../foundation/replication/proposal-flight.ts'
+import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
 import { type IsAboveAverage, ProducerSessions, type SessionLimits } from './producer-sessions.ts'
 import { TopicWindows } from './topic-windows.ts'
 import { NO_GROWTH, type TableBudget } from '../../foundation/common/budgets.ts'
@@ -51,11 +52,12 @@ export interface SendOwners {
   readonly ownerOfTopic: (topic: string) => string
 }
 
-/** An administrator's deletions. Afterwards, a retry of a forgotten send is stored again. */
-export const sendsCommands = {
-  forgetProducer: (producerId: string): Command => ({ table: SENDS_TABLE, op: 'forgetProducer', args: [producerId] }),
-  forgetKeys: (rowKey: string): Command => ({ table: SENDS_TABLE, op: 'forgetKeys', args: [rowKey] }),
-}
+export const sendsCommands = defineCommands(SENDS_TABLE, {
+  stored: storedReceipts<Receipt>(),
+  /** These two are an administrator's deletions. Afterwards, a retry of a forgotten send is stored again. */
+  forgetProducer: command<[producerId: string]>(isString),
+  forgetKeys: command<[rowKey: string]>(isString),
+})
 
 const SESSION = 'p'
 const WINDOW = 'w'
@@ -76,21 +78,17 @@ export class SendsTable implements ReplicatedTable {
     this.budget = { parts: [this.sessions.rows, this.windows.rows], growth: () => NO_GROWTH }
   }
 
-  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
-    if (op === 'stored') this.#stored(args, at)
-    else if (op === 'forgetProducer') this.sessions.delete(String(args[0]))
-    else if (op === 'forgetKeys') this.windows.forgetThrough(String(args[0]))
-    else unknownOperation(this.name, op)
-    return undefined
-  }
+  readonly apply = commandHandlers(sendsCommands, {
+    stored: (receipts, at) => this.#stored(receipts, at),
+    forgetProducer: ([producerId]) => void this.sessions.delete(producerId),
+    forgetKeys: ([rowKey]) => void this.windows.forgetThrough(rowKey),
+  })
 
-  #stored(args: readonly unknown[], at: AppliedAt): void {
+  #stored(receipts: readonly PlacedReceipt<Receipt>[], at: AppliedAt): void {
     const frame = present(at.frame, 'sends are applied with their entry')
     const placed = new EntryMessages(frame)
     let payer: string | undefined
-    for (const arg of args) {
-      assert(isPlacedReceipt(arg), 'the arguments of stored must be receipts')
-      const [first, [runs, keys = [], maxKeys = Infinity], owner = BROKER_OWNER] = arg
+    for (const [first, [runs, keys = [], maxKeys = Infinity], owner = BROKER_OWNER] of receipts) {
       if (owner !== payer) this.#owners?.chargeTo((payer = owner))
       for (const [from, producerId, sequence, firstPending, sends] of runs) {
         const results: number[] = []
@@ -181,10 +179,6 @@ class EntryMessages {
     return this
   }
 }
-
-/** A shallow check: this runs for every send, on bytes that the leader encoded and that passed the frame checksum. */
-const isPlacedReceipt = (arg: unknown): arg is readonly [number, Receipt, string?] =>
-  Array.isArray(arg) && Array.isArray(arg[1])
 
 const unchanged = (row: unknown): unknown => row
 

@@ -1,20 +1,23 @@
-/**
- * The replicated progress of hand-overs between broker groups, on both sides.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `shipped` | target, next queueOffset | the messages of the target's outbox before it are no longer needed |
- * | `received` | source, term, queueOffset | the same entry holds the source's messages up to this position |
- */
+/** The replicated progress of hand-overs between broker groups, on both sides. */
 import { assert } from '../../../lib/assert.ts'
-import { isCount, tupleOf } from '../../../lib/guards.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { isCount, isString, tupleOf } from '../../../lib/guards.ts'
+import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { isAfter, type Position } from './envelope.ts'
 
 const TABLE = 'outbox'
 const EXEMPTION = { exempt: 'it has two rows for each other broker group, and clients cannot add groups' }
 const isPosition = tupleOf(isCount, isCount)
+
+export const outboxCommands = defineCommands(TABLE, {
+  /** The messages of the target's outbox before `next` are no longer needed. */
+  shipped: command<[target: string, next: number]>(isString, isCount),
+  /** The same entry holds the source's messages up to this position. */
+  received: command<[source: string, term: number, queueOffset: number]>(isString, isCount, isCount).from(
+    (source: string, last: Position) => [source, ...last],
+  ),
+})
 
 export class OutboxTable extends RowTable<Position> implements ReplicatedTable {
   readonly name = TABLE
@@ -34,18 +37,14 @@ export class OutboxTable extends RowTable<Position> implements ReplicatedTable {
     return this.stored.get(`received ${source}`)
   }
 
-  apply(op: string, [name, ...numbers]: readonly unknown[]): undefined {
-    if (op !== 'shipped' && op !== 'received') return unknownOperation(TABLE, op)
-    const key = `${op} ${String(name)}`
-    const position = checked(op === 'shipped' ? [0, ...numbers] : numbers)
-    if (isAfter(position, this.stored.get(key))) this.stored.set(key, position)
-    return undefined
-  }
-}
+  readonly apply = commandHandlers(outboxCommands, {
+    shipped: ([target, next]) => this.#advance(`shipped ${target}`, [0, next]),
+    received: ([source, term, queueOffset]) => this.#advance(`received ${source}`, [term, queueOffset]),
+  })
 
-export const outboxCommands = {
-  shipped: (target: string, next: number): Command => ({ table: TABLE, op: 'shipped', args: [target, next] }),
-  received: (source: string, last: Position): Command => ({ table: TABLE, op: 'received', args: [source, ...last] }),
+  #advance(key: string, position: Position): void {
+    if (isAfter(position, this.stored.get(key))) this.stored.set(key, position)
+  }
 }
 
 function checked(value: unknown): Position {

@@ -15,11 +15,12 @@ import { consumableTopic, type Topics } from '../../foundation/metadata/topics.t
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
-import { type PopCheckpoints, checkpointKey, popChanges, type PopChange } from './checkpoints.ts'
+import { type PopCheckpoints, checkpointKey, popChanges } from './checkpoints.ts'
 import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { Change } from '../../foundation/common/commands.ts'
 
 export interface AckDeps {
   readonly topics: Topics
@@ -151,7 +152,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
     return room > 0 && room <= (acknowledging.get(queueKey(queue)) ?? 0)
   }
 
-  function change(key: string, offsets: readonly number[], popChange: PopChange, owner?: string): Promise<unknown> {
+  function change(key: string, offsets: readonly number[], popChange: Change, owner?: string): Promise<unknown> {
     return deps.acks.during(key, offsets, () => proposer.propose(popChange, owner))
   }
 

@@ -1,13 +1,13 @@
 /** Batches the checkpoint changes of one event loop turn into one log entry for each owner. */
 import type { Clock } from '../../../lib/clock.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Change } from '../../foundation/common/commands.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import { listOf } from './lists.ts'
-import type { PopChange } from './checkpoints.ts'
 import { errorCode } from '../../../lib/errors.ts'
 
 interface Pending {
-  readonly change: PopChange
+  readonly change: Change
   readonly resolve: (result: unknown) => void
   readonly reject: (error: unknown) => void
 }
@@ -18,7 +18,7 @@ export interface PopProposerDeps {
   /** Maximum number of pending changes; further changes are rejected with `BROKER_BUSY`. */
   readonly maxPending: number
   /** The command that applies a list of changes and returns their results. */
-  readonly command: (changes: readonly PopChange[]) => Command
+  readonly command: (changes: readonly Change[]) => Command
   readonly changesPerEntry: number
 }
 
@@ -35,7 +35,7 @@ export class PopProposer {
    * Resolves with the result of applying the change. Rejects like `Proposals.command`. A change that may add a row needs an
    * `owner`. The others share an entry that is never refused.
    */
-  propose(change: PopChange, owner?: string): Promise<unknown> {
+  propose(change: Change, owner?: string): Promise<unknown> {
     const { maxPending, clock } = this.#deps
     if (this.#pendingCount >= maxPending) {
       return Promise.reject(
@@ -61,7 +61,7 @@ export class PopProposer {
     }
   }
 
-  async #alone(change: PopChange, owner: string | undefined): Promise<unknown> {
+  async #alone(change: Change, owner: string | undefined): Promise<unknown> {
     return listOf(await this.#deps.proposals.command({ owner, ...this.#deps.command([change]) }))[0]
   }
 

@@ -2,29 +2,26 @@
  * Replicated table of popped, unacknowledged messages; it replaces RocketMQ's revive topic. A row is a checkpoint: the
  * messages that one pop took from one queue. A group's pop position is its committed offset (`consumer-offsets.ts`),
  * which advances in the same entry.
- *
- * | change | arguments | effect; result |
- * | --- | --- | --- |
- * | `pop` | queue, popTime, invisible, from, next, offsets, uncounted | if the offset is `from`, sets it to `next` and adds a checkpoint; success |
- * | `ack` | checkpoint, offsets | removes the messages |
- * | `move` | checkpoint, offset, popTime, invisible, uncounted | moves the message to a new checkpoint; whether it was pending |
- * | `orderPop` | queue, popTime, invisible, from, offsets, attempt, recipient | sets the ordered checkpoint; earlier delivery counts |
- * | `orderAck` | queue, popTime, offset | acknowledges, and commits the first unacknowledged offset |
- * | `orderMove` | queue, popTime, offset, visible at, uncounted, renewal | changes when the message becomes visible |
- * | `orderConfirm` | queue, popTime | records that the recipient has received the messages |
- * | `orderRelease` | queue, popTime, recipient id, time | unblocks the queue, if that id still stands for the messages |
- * | `orderDrop` | key | unblocks the queue; its unacknowledged messages are delivered again |
- *
- * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of
- * `[checkpoint, offsets]`; the same entry carries the redelivered records.
  */
 import { assert, present } from '../../../lib/assert.ts'
-import type { Command, IsQueueClosed, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
-import { listOf, numbersOf } from './lists.ts'
-import { OrderedPops } from './ordered-pops.ts'
+import {
+  type ArgsOf,
+  type Change,
+  command,
+  commandGrowth,
+  commandHandlers,
+  defineChanges,
+  defineCommands,
+  isAnyNumber,
+  isChange,
+} from '../../foundation/common/commands.ts'
+import { arrayOf, isString, maybe, tupleOf } from '../../../lib/guards.ts'
+import type { IsQueueClosed, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { TableRows } from '../../foundation/metadata/table-rows.ts'
+import { isNumbers, numbersOf } from './lists.ts'
+import { orderChanges, OrderedPops } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
-import { type Growth, NO_GROWTH, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
+import { NO_GROWTH, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import type { Unacknowledged } from '../../foundation/progress/consumer-kind.ts'
 
 /** Read-only view of a checkpoint. `pending` holds the unacknowledged queue offsets. */
@@ -49,7 +46,14 @@ export interface PopCheckpointsDeps {
   readonly offsetGrowth: (queue: PopQueue) => number
 }
 
-export type PopChange = readonly unknown[]
+interface Taken {
+  readonly popTimeMs: number
+  readonly invisibleMs: number
+  readonly from: number | undefined
+  readonly next: number
+  readonly offsets: readonly number[]
+  readonly isUncounted?: boolean | undefined
+}
 
 const TABLE = 'popCheckpoints'
 
@@ -66,6 +70,62 @@ interface InFlight {
   /** Number of unacknowledged messages. */
   pending: number
 }
+
+export const popCommands = defineCommands(TABLE, {
+  /** Takes `popChanges` and `orderChanges`, and returns their results. */
+  apply: command<[changes: readonly Change[]], readonly unknown[]>(arrayOf(isChange)),
+  /** Acknowledges messages. The same entry carries their redelivered records. */
+  revive: command<[ends: readonly (readonly [key: string, offsets: readonly number[]])[]]>(
+    arrayOf(tupleOf(isString, isNumbers)),
+  ),
+})
+
+export const popChanges = defineChanges({
+  /** If the group's offset is `from` (-1 for none), sets it to `next` and adds a checkpoint. Returns whether it did. */
+  pop: command<
+    [
+      topic: string,
+      group: string,
+      queueId: number,
+      popTimeMs: number,
+      invisibleMs: number,
+      from: number,
+      next: number,
+      offsets: readonly number[],
+      uncounted?: number,
+    ],
+    boolean
+  >(
+    isString,
+    isString,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    isNumbers,
+    maybe(isAnyNumber),
+  ).from(({ topic, group, queueId }: PopQueue, { popTimeMs, invisibleMs, from, next, offsets, isUncounted }: Taken) => {
+    const args = [topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, next, offsets] as const
+    return isUncounted === true ? [...args, 1] : [...args]
+  }),
+  /** Removes the messages from the checkpoint. */
+  ack: command<[key: string, offsets: readonly number[]], true>(isString, isNumbers),
+  /** Moves the message to a new checkpoint. Returns whether it was pending. */
+  move: command<[key: string, offset: number, popTimeMs: number, invisibleMs: number, uncounted: number], boolean>(
+    isString,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+  ).from((key: string, offset: number, popTimeMs: number, invisibleMs: number, isUncounted: boolean) => [
+    key,
+    offset,
+    popTimeMs,
+    invisibleMs,
+    Number(isUncounted),
+  ]),
+})
 
 export class PopCheckpoints implements ReplicatedTable {
   readonly name = TABLE
@@ -91,8 +151,9 @@ export class PopCheckpoints implements ReplicatedTable {
     }
     this.budget = {
       parts: [this.#rows, this.ordered.part],
-      growth: (op, [changes]) =>
-        op === 'apply' ? totalGrowth(listOf(changes).map((change) => this.#growth(listOf(change)))) : NO_GROWTH,
+      growth: commandGrowth(popCommands, {
+        apply: ([changes]) => totalGrowth(changes.map(([kind, ...args]) => this.#growth(kind, args))),
+      }),
     }
   }
 
@@ -141,18 +202,15 @@ export class PopCheckpoints implements ReplicatedTable {
     return { count: state.pending, first, queueOffsets }
   }
 
-  apply(op: string, args: readonly unknown[]): unknown {
-    const list = listOf(args[0])
-    if (op === 'apply') return list.map((change) => this.#change(change))
-    if (op === 'revive') {
-      for (const end of list) {
-        const [key, offsets] = listOf(end)
-        this.#acknowledge(String(key), numbersOf(offsets))
-      }
-      return undefined
-    }
-    return unknownOperation(TABLE, op)
-  }
+  readonly apply = commandHandlers(popCommands, {
+    apply: ([changes]) =>
+      changes.map(([kind, ...args]) =>
+        (this.#change.commands.has(kind) ? this.#change : this.ordered.change)(kind, args),
+      ),
+    revive: ([ends]) => {
+      for (const [key, offsets] of ends) this.#acknowledge(key, offsets)
+    },
+  })
 
   forgetTopic(topic: string): void {
     this.#forget('topic', topic)
@@ -223,53 +281,50 @@ export class PopCheckpoints implements ReplicatedTable {
     for (const row of this.#rows.values()) this.#index(row)
   }
 
-  #growth([kind, ...args]: readonly unknown[]): Growth {
-    if (kind === 'move') {
-      // Moving the last message replaces the checkpoint, so a consumer can always renew a single message.
-      const row = this.#rows.get(String(args[0]))
-      if (row === undefined || row.pending.size === 1) return NO_GROWTH
-      return { popCheckpoints: TableRows.bytesOfNew(row.key, checkpointBytes(row.key, 1)) }
-    }
-    if (kind !== 'pop' && kind !== 'orderPop') return NO_GROWTH
-    const queue = { topic: String(args[0]), group: String(args[1]), queueId: Number(args[2]) }
-    const offsets = this.#deps.offsetGrowth(queue)
-    if (kind === 'orderPop')
-      return {
-        offsets,
-        orderedPops: this.ordered.growth(queue, listOf(args[6]).length, String(args[7]), args[8] !== undefined),
-      }
-    const taken = listOf(args[7])
-    const key = checkpointKey(queue, Number(taken[0]), Number(args[3]))
-    return {
-      offsets,
-      popCheckpoints: taken.length === 0 ? 0 : TableRows.bytesOfNew(key, checkpointBytes(key, taken.length)),
-    }
-  }
+  readonly #growth = commandGrowth(
+    { pop: popChanges.pop, move: popChanges.move, orderPop: orderChanges.pop },
+    {
+      pop: ([topic, group, queueId, popTimeMs, , , , taken]) => {
+        const queue = { topic, group, queueId }
+        const key = checkpointKey(queue, taken[0] ?? 0, popTimeMs)
+        return {
+          offsets: this.#deps.offsetGrowth(queue),
+          popCheckpoints: taken.length === 0 ? 0 : TableRows.bytesOfNew(key, checkpointBytes(key, taken.length)),
+        }
+      },
+      move: ([key]) => {
+        // Moving the last message replaces the checkpoint, so a consumer can always renew a single message.
+        const row = this.#rows.get(key)
+        if (row === undefined || row.pending.size === 1) return NO_GROWTH
+        return { popCheckpoints: TableRows.bytesOfNew(key, checkpointBytes(key, 1)) }
+      },
+      orderPop: ([topic, group, queueId, , , , taken, attemptId, recipient]) => {
+        const queue = { topic, group, queueId }
+        return {
+          offsets: this.#deps.offsetGrowth(queue),
+          orderedPops: this.ordered.growth(queue, taken.length, attemptId, recipient !== undefined),
+        }
+      },
+    },
+  )
 
-  #change(change: unknown): unknown {
-    const [kind, ...args] = listOf(change)
-    switch (kind) {
-      case 'pop':
-        return this.#pop(args)
-      case 'ack':
-        this.#acknowledge(String(args[0]), numbersOf(args[1]))
-        return true
-      case 'move':
-        return this.#move(args)
-      default:
-        return this.ordered.change(String(kind), args)
-    }
-  }
+  readonly #change = commandHandlers(popChanges, {
+    pop: (args) => this.#pop(args),
+    ack: ([key, offsets]) => {
+      this.#acknowledge(key, offsets)
+      return true
+    },
+    move: (args) => this.#move(args),
+  })
 
-  #pop([topic, group, ...rest]: readonly unknown[]): boolean {
-    const [queueId, popTimeMs, invisibleMs, from, next] = numbersOf(rest.slice(0, 5))
-    const offsets = numbersOf(rest[5])
-    const queue = { topic: String(topic), group: String(group), queueId: queueId ?? 0 }
+  #pop(args: ArgsOf<typeof popChanges.pop>): boolean {
+    const [topic, group, queueId, popTimeMs, invisibleMs, from, next, offsets, uncounted] = args
+    const queue = { topic, group, queueId }
     if (this.#deps.isQueueClosed(queue.topic, queue.queueId)) return false
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const start = offsets[0]
     if (start !== undefined) {
-      const key = checkpointKey(queue, start, popTimeMs ?? 0)
+      const key = checkpointKey(queue, start, popTimeMs)
       if (this.#rows.has(key)) return false
       // A spread would give every row a hidden class of its own.
       this.#add({
@@ -278,19 +333,18 @@ export class PopCheckpoints implements ReplicatedTable {
         queueId: queue.queueId,
         key,
         start,
-        popTimeMs: popTimeMs ?? 0,
-        invisibleMs: invisibleMs ?? 0,
-        isUncounted: rest[6] === 1,
+        popTimeMs,
+        invisibleMs,
+        isUncounted: uncounted === 1,
         pending: new Set(offsets),
       })
     }
-    this.#deps.commit(queue, next ?? 0)
+    this.#deps.commit(queue, next)
     return true
   }
 
-  #move([key, ...rest]: readonly unknown[]): boolean {
-    const [offset = 0, popTimeMs = 0, invisibleMs = 0, uncounted] = numbersOf(rest)
-    const row = this.#rows.get(String(key))
+  #move([key, offset, popTimeMs, invisibleMs, uncounted]: ArgsOf<typeof popChanges.move>): boolean {
+    const row = this.#rows.get(key)
     if (row?.pending.has(offset) !== true) return false
     this.#acknowledge(row.key, [offset])
     const { topic, group, queueId } = row
@@ -334,42 +388,6 @@ export class PopCheckpoints implements ReplicatedTable {
     inFlight.pending -= row.pending.size
     if (inFlight.rows.size === 0) this.#queues.delete(key)
   }
-}
-
-export const popCommands = {
-  apply: (changes: readonly PopChange[]): Command => ({ table: TABLE, op: 'apply', args: [changes] }),
-  revive: (ends: readonly (readonly [key: string, offsets: readonly number[]])[]): Command => ({
-    table: TABLE,
-    op: 'revive',
-    args: [ends],
-  }),
-}
-
-export const popChanges = {
-  pop: (
-    { topic, group, queueId }: PopQueue,
-    taken: {
-      readonly popTimeMs: number
-      readonly invisibleMs: number
-      readonly from: number | undefined
-      readonly next: number
-      readonly offsets: readonly number[]
-      readonly isUncounted?: boolean | undefined
-    },
-  ): PopChange => {
-    const { popTimeMs, invisibleMs, from, next, offsets, isUncounted } = taken
-    const change = ['pop', topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, next, offsets]
-    return isUncounted === true ? [...change, 1] : change
-  },
-  ack: (key: string, offsets: readonly number[]): PopChange => ['ack', key, offsets],
-  move: (key: string, offset: number, popTimeMs: number, invisibleMs: number, isUncounted: boolean): PopChange => [
-    'move',
-    key,
-    offset,
-    popTimeMs,
-    invisibleMs,
-    Number(isUncounted),
-  ],
 }
 
 export function checkpointKey(queue: PopQueue, start: number, popTimeMs: number): string {

@@ -1,4 +1,4 @@
-/** Type assertions for command arguments and snapshot rows. The broker wrote them, so a wrong shape is a bug. */
+/** Type assertions for snapshot rows. The broker wrote them, so a wrong shape is a bug. */
 import { assert } from '../../../lib/assert.ts'
 
 export function listOf(value: unknown): readonly unknown[] {
@@ -15,6 +15,6 @@ function isList(value: unknown): value is readonly unknown[] {
   return Array.isArray(value)
 }
 
-function isNumbers(value: unknown): value is readonly number[] {
+export function isNumbers(value: unknown): value is readonly number[] {
   return isList(value) && value.every((item) => typeof item === 'number')
 }

@@ -1,14 +1,16 @@
 /**
  * Ordered pops (RocketMQ ConsumerOrderInfoManager). A queue is blocked for a group until the delivered messages are
  * acknowledged or visible again; delivery then resumes at the first unacknowledged message. There is at most one row
- * per queue and group. The rows belong to the table in `checkpoints.ts`, which documents the changes.
+ * per queue and group. The rows belong to the table in `checkpoints.ts`.
  */
-import { TableRows, unknownOperation } from '../../foundation/metadata/table-rows.ts'
-import type { PopChange, PopCheckpointsDeps } from './checkpoints.ts'
-import { listOf, numbersOf } from './lists.ts'
+import { TableRows } from '../../foundation/metadata/table-rows.ts'
+import type { PopCheckpointsDeps } from './checkpoints.ts'
+import { isNumbers, listOf, numbersOf } from './lists.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { type BudgetedRows, textBytes } from '../../foundation/common/budgets.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
+import { type ArgsOf, command, commandHandlers, defineChanges, isAnyNumber } from '../../foundation/common/commands.ts'
+import { isString, maybe, tupleOf } from '../../../lib/guards.ts'
 
 interface Row extends PopQueue {
   readonly popTimeMs: number
@@ -54,6 +56,98 @@ const rowBytes = (key: string, messages: number, attemptId: string, hasRecipient
 const isHeld = (row: Row | undefined): row is Row & HeldPop => row?.holder !== undefined && row.releasedMs === undefined
 /** The id that currently stands for the messages. */
 export const idOf = ({ response, consumer }: PopRecipient): string => response || consumer
+
+export type EncodedRecipient = readonly [response: string, consumer: string]
+export const isRecipient = tupleOf<[...EncodedRecipient]>(isString, isString)
+
+interface Taken {
+  readonly popTimeMs: number
+  readonly invisibleMs: number
+  readonly from: number | undefined
+  readonly offsets: readonly number[]
+  readonly attemptId: string | undefined
+  readonly holder?: PopRecipient | undefined
+}
+
+interface Moved {
+  readonly offset: number
+  readonly visibleMs: number
+  readonly isUncounted: boolean
+  readonly isRenewal?: boolean | undefined
+}
+
+/** The arguments that identify a pop. */
+type Pop = [topic: string, group: string, queueId: number, popTimeMs: number]
+const pop = [isString, isString, isAnyNumber, isAnyNumber] as const
+
+/** All but `pop` return whether they found their row. */
+export const orderChanges = defineChanges({
+  /** Blocks the queue if the group's offset is `from` (-1 for none). Returns the earlier deliveries of each message. */
+  pop: command<
+    [
+      ...Pop,
+      invisibleMs: number,
+      from: number,
+      offsets: readonly number[],
+      attemptId: string,
+      recipient?: EncodedRecipient,
+    ],
+    readonly number[] | false
+  >(...pop, isAnyNumber, isAnyNumber, isNumbers, isString, maybe(isRecipient))
+    .from(
+      ({ topic, group, queueId }: PopQueue, { popTimeMs, invisibleMs, from, offsets, attemptId, holder }: Taken) => {
+        const args = [topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, offsets, attemptId ?? ''] as const
+        return holder === undefined ? [...args] : [...args, [holder.response, holder.consumer]]
+      },
+    )
+    .storedAs('orderPop'),
+  /** Acknowledges a message, and commits the first unacknowledged offset. */
+  ack: command<[...Pop, offset: number], boolean>(...pop, isAnyNumber)
+    .from(({ topic, group, queueId }: PopQueue, popTimeMs: number, offset: number) => [
+      topic,
+      group,
+      queueId,
+      popTimeMs,
+      offset,
+    ])
+    .storedAs('orderAck'),
+  /** Changes when the message becomes visible. */
+  move: command<[...Pop, offset: number, visibleMs: number, uncounted: number, renewal?: number], boolean>(
+    ...pop,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    maybe(isAnyNumber),
+  )
+    .from(
+      (
+        { topic, group, queueId }: PopQueue,
+        popTimeMs: number,
+        { offset, visibleMs, isUncounted, isRenewal }: Moved,
+      ) => {
+        const args = [topic, group, queueId, popTimeMs, offset, visibleMs, Number(isUncounted)] as const
+        return isRenewal === true ? [...args, 1] : [...args]
+      },
+    )
+    .storedAs('orderMove'),
+  /** Records that the recipient has received the messages. */
+  confirm: command<[...Pop, recipientId: string], boolean>(...pop, isString)
+    .from(({ topic, group, queueId, popTimeMs, holder }: HeldPop) => [topic, group, queueId, popTimeMs, idOf(holder)])
+    .storedAs('orderConfirm'),
+  /** Unblocks the queue, if that id still stands for the messages. */
+  release: command<[...Pop, recipientId: string, nowMs: number], boolean>(...pop, isString, isAnyNumber)
+    .from(({ topic, group, queueId, popTimeMs, holder }: HeldPop, nowMs: number) => [
+      topic,
+      group,
+      queueId,
+      popTimeMs,
+      idOf(holder),
+      nowMs,
+    ])
+    .storedAs('orderRelease'),
+  /** Unblocks the queue. Its unacknowledged messages are delivered again. */
+  drop: command<[key: string], boolean>(isString).storedAs('orderDrop'),
+})
 
 export class OrderedPops {
   readonly #deps: PopCheckpointsDeps
@@ -146,25 +240,33 @@ export class OrderedPops {
     }
   }
 
-  change(kind: string, [topic, group, queueId, ...rest]: readonly unknown[]): unknown {
-    if (kind === 'orderDrop') return this.#rows.delete(String(topic))
-    const queue = { topic: String(topic), group: String(group), queueId: Number(queueId) }
-    if (kind === 'orderPop') return this.#pop(queue, rest)
-    if (kind === 'orderConfirm' || kind === 'orderRelease') return this.#changeRecipient(kind, queue, rest)
-    const [popTimeMs, offset = -1, visibleMs = 0, uncounted, renewal] = numbersOf(rest)
-    const row = this.#rows.get(keyOf(queue))
-    const at = row?.offsets.indexOf(offset) ?? -1
-    if (row === undefined || row.popTimeMs !== popTimeMs || at < 0) return false
-    this.#rows.touch(keyOf(queue))
-    if (kind === 'orderMove') {
-      row.visibleMs[at] = visibleMs
-      row.uncounted[at] = uncounted === 1
-      // The consumer has chosen when the message reappears, which must hold even if it disconnects.
-      if (renewal !== 1 && row.holder !== undefined) this.#set({ ...row, holder: undefined, releasedMs: undefined })
-    } else if (kind === 'orderAck') this.#ack(row, at)
-    else return unknownOperation('popCheckpoints', kind)
-    return true
-  }
+  readonly change = commandHandlers(orderChanges, {
+    pop: (args) => this.#pop(args),
+    ack: ([topic, group, queueId, popTimeMs, offset]) =>
+      this.#changeMessage({ topic, group, queueId }, popTimeMs, offset, (row, at) => this.#ack(row, at)),
+    move: ([topic, group, queueId, popTimeMs, offset, visibleMs, uncounted, renewal]) =>
+      this.#changeMessage({ topic, group, queueId }, popTimeMs, offset, (row, at) => {
+        row.visibleMs[at] = visibleMs
+        row.uncounted[at] = uncounted === 1
+        // The consumer has chosen when the message reappears, which must hold even if it disconnects.
+        if (renewal !== 1 && row.holder !== undefined) this.#set({ ...row, holder: undefined, releasedMs: undefined })
+      }),
+    confirm: ([topic, group, queueId, popTimeMs, id]) => {
+      const row = this.#rowHeldBy({ topic, group, queueId }, popTimeMs, id)
+      if (row !== undefined) this.#confirm(row)
+      return row !== undefined
+    },
+    release: ([topic, group, queueId, popTimeMs, id, releasedMs]) => {
+      const row = this.#rowHeldBy({ topic, group, queueId }, popTimeMs, id)
+      if (row === undefined) return false
+      // Only the oldest message of a response that has arrived is sure to have reached the application.
+      row.uncounted.fill(true)
+      if (row.holder?.response === '') row.uncounted[row.acked.indexOf(false)] = false
+      this.#set({ ...row, releasedMs })
+      return true
+    },
+    drop: ([key]) => this.#rows.delete(key),
+  })
 
   /** Drops the row after an offset reset, because a late acknowledgement would undo the reset. */
   onOffsetReset(queue: PopQueue): void {
@@ -215,17 +317,18 @@ export class OrderedPops {
     if (isHeld(row)) this.onHeld()
   }
 
-  #changeRecipient(kind: string, queue: PopQueue, [popTimeMs, id, nowMs]: readonly unknown[]): boolean {
+  #changeMessage(queue: PopQueue, popTimeMs: number, offset: number, change: (row: Row, at: number) => void): boolean {
     const row = this.#rows.get(keyOf(queue))
-    if (row?.holder === undefined || row.popTimeMs !== popTimeMs || idOf(row.holder) !== id) return false
-    if (kind === 'orderConfirm') this.#confirm(row)
-    else {
-      // Only the oldest message of a response that has arrived is sure to have reached the application.
-      row.uncounted.fill(true)
-      if (row.holder.response === '') row.uncounted[row.acked.indexOf(false)] = false
-      this.#set({ ...row, releasedMs: Number(nowMs) })
-    }
+    const at = row?.offsets.indexOf(offset) ?? -1
+    if (row === undefined || row.popTimeMs !== popTimeMs || at < 0) return false
+    this.#rows.touch(keyOf(queue))
+    change(row, at)
     return true
+  }
+
+  #rowHeldBy(queue: PopQueue, popTimeMs: number, id: string): Row | undefined {
+    const row = this.#rows.get(keyOf(queue))
+    return row?.holder !== undefined && row.popTimeMs === popTimeMs && idOf(row.holder) === id ? row : undefined
   }
 
   #confirm(row: Row): void {
@@ -234,16 +337,13 @@ export class OrderedPops {
     this.#set({ ...row, holder: { response: '', consumer: row.holder.consumer }, releasedMs: undefined })
   }
 
-  #pop(
-    queue: PopQueue,
-    [popTime, invisible, from, list, attempt, holder]: readonly unknown[],
-  ): readonly number[] | false {
+  #pop(args: ArgsOf<typeof orderChanges.pop>): readonly number[] | false {
+    const [topic, group, queueId, popTimeMs, invisibleMs, from, offsets, attempt, holder] = args
+    const queue = { topic, group, queueId }
     if (this.#deps.isQueueClosed(queue.topic, queue.queueId)) return false
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
-    const offsets = numbersOf(list)
-    const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
     // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
-    if (this.isBlocked(queue, popTimeMs, String(attempt))) return false
+    if (this.isBlocked(queue, popTimeMs, attempt)) return false
     const before = this.#rows.get(keyOf(queue))
     // A retry of the same attempt lost its response, so it does not count as another delivery.
     const increment = attempt !== '' && before?.attemptId === attempt ? 0 : 1
@@ -262,7 +362,7 @@ export class OrderedPops {
       queueId: queue.queueId,
       popTimeMs,
       invisibleMs,
-      attemptId: String(attempt),
+      attemptId: attempt,
       offsets,
       counts,
       holder: decodeRecipient(holder),
@@ -281,64 +381,6 @@ export class OrderedPops {
     if (first < 0) this.#rows.delete(keyOf(row))
     else this.#confirm(row)
   }
-}
-
-export const orderChanges = {
-  drop: (key: string): PopChange => ['orderDrop', key],
-  pop: (
-    { topic, group, queueId }: PopQueue,
-    taken: {
-      readonly popTimeMs: number
-      readonly invisibleMs: number
-      readonly from: number | undefined
-      readonly offsets: readonly number[]
-      readonly attemptId: string | undefined
-      readonly holder?: PopRecipient | undefined
-    },
-  ): PopChange => {
-    const { popTimeMs, invisibleMs, from, offsets, attemptId, holder } = taken
-    const change = ['orderPop', topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, offsets, attemptId ?? '']
-    return holder === undefined ? change : [...change, [holder.response, holder.consumer]]
-  },
-  confirm: ({ topic, group, queueId, popTimeMs, holder }: HeldPop): PopChange => [
-    'orderConfirm',
-    topic,
-    group,
-    queueId,
-    popTimeMs,
-    idOf(holder),
-  ],
-  release: ({ topic, group, queueId, popTimeMs, holder }: HeldPop, nowMs: number): PopChange => [
-    'orderRelease',
-    topic,
-    group,
-    queueId,
-    popTimeMs,
-    idOf(holder),
-    nowMs,
-  ],
-  ack: ({ topic, group, queueId }: PopQueue, popTimeMs: number, offset: number): PopChange => [
-    'orderAck',
-    topic,
-    group,
-    queueId,
-    popTimeMs,
-    offset,
-  ],
-  move: (
-    { topic, group, queueId }: PopQueue,
-    popTimeMs: number,
-    moved: {
-      readonly offset: number
-      readonly visibleMs: number
-      readonly isUncounted: boolean
-      readonly isRenewal?: boolean | undefined
-    },
-  ): PopChange => {
-    const { offset, visibleMs, isUncounted, isRenewal } = moved
-    const change = ['orderMove', topic, group, queueId, popTimeMs, offset, visibleMs, Number(isUncounted)]
-    return isRenewal === true ? [...change, 1] : change
-  },
 }
 
 function visibleAt(row: Row, at: number): number {

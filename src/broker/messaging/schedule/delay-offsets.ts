@@ -1,15 +1,18 @@
-/**
- * The replicated table of delivery progress per delay level (RocketMQ delayOffset.json). Its only operation, `advance`
- * with `[level, next queueOffset]`, is in the same entry as the messages that it delivers.
- */
+/** The replicated table of delivery progress per delay level (RocketMQ delayOffset.json). */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 
 const EXEMPTION = { exempt: 'it has one row for each configured delay level' }
 
+export const delayCommands = defineCommands('delayOffsets', {
+  /** It is in the same entry as the messages that it delivers. */
+  advance: command<[level: number, nextQueueOffset: number]>(isAnyNumber, isAnyNumber),
+})
+
 export class DelayOffsets extends RowTable<number> implements ReplicatedTable {
-  readonly name = 'delayOffsets'
+  readonly name = delayCommands.advance.table
   readonly budget = EXEMPTION
 
   constructor() {
@@ -31,16 +34,10 @@ export class DelayOffsets extends RowTable<number> implements ReplicatedTable {
     return new Map([...this.stored.entries()].map(([level, next]) => [Number(level), next]))
   }
 
-  advance(level: number, next: number): Command {
-    return { table: this.name, op: 'advance', args: [level, next] }
-  }
-
-  apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'advance', 'unknown operation %', op)
-    const [level, next] = args
-    assert(typeof level === 'number' && typeof next === 'number', 'advance must have a level and a queueOffset')
-    assert(next > this.get(level), 'a delay offset must increase')
-    this.stored.set(String(level), next)
-    return undefined
-  }
+  readonly apply = commandHandlers(delayCommands, {
+    advance: ([level, next]) => {
+      assert(next > this.get(level), 'a delay offset must increase')
+      this.stored.set(String(level), next)
+    },
+  })
 }

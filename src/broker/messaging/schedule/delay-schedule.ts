@@ -16,7 +16,7 @@ import type { MessageHomes } from '../outbox/homes.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
-import type { DelayOffsets } from './delay-offsets.ts'
+import { delayCommands, type DelayOffsets } from './delay-offsets.ts'
 import { timerDraft } from './timer-messages.ts'
 
 export interface DelayScheduleDeps {
@@ -229,8 +229,8 @@ export class DelaySchedule {
 
   /** Atomically stores `drafts` and advances the level to `next`. Returns false if the outcome is unknown. */
   async #advance(level: Level, drafts: readonly RecordDraft[], next: number): Promise<boolean> {
-    const { offsets, proposals, leadership, stats } = this.#deps
-    const command = offsets.advance(level.level, next)
+    const { proposals, leadership, stats } = this.#deps
+    const command = delayCommands.advance(level.level, next)
     const { term } = leadership
     try {
       if (drafts.length > 0) await proposals.commandWithRecords(command, drafts)

@@ -1,16 +1,20 @@
 /**
  * The replicated part of timer messages. The set of pending timers is derived from the log (`TimerIndex`). The only
  * operation is part of the entry that delivers, recalls or rewrites them.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `remove` | list of `[dueMs, offset, keyHash]` | the records at these offsets are no longer pending |
  */
-import { assert } from '../../../lib/assert.ts'
 import type { PendingTimer, TimerIndex } from '../../../store/index.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import { arrayOf, tupleOf } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 
 const TABLE = 'timers'
+
+export const timerCommands = defineCommands(TABLE, {
+  /** The timers are no longer pending. It must be applied even if a snapshot covers its entry, as snapshots omit timers. */
+  remove: command<[timers: readonly (readonly [dueMs: number, offset: number, keyHash: number])[]]>(
+    arrayOf(tupleOf(isAnyNumber, isAnyNumber, isAnyNumber)),
+  ).from((timers: readonly PendingTimer[]) => [timers.map(({ dueMs, offset, keyHash }) => [dueMs, offset, keyHash])]),
+})
 
 export class TimerRemovals implements ReplicatedTable {
   readonly name = TABLE
@@ -22,23 +26,12 @@ export class TimerRemovals implements ReplicatedTable {
     this.#index = index
   }
 
-  apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'remove', 'unknown operation %', op)
-    const [list] = args
-    assert(Array.isArray(list), 'timers must be an array')
-    const timers: readonly unknown[] = list
-    const index = this.#index()
-    for (const timer of timers) {
-      assert(Array.isArray(timer), 'timer must be an array')
-      const [dueMs, offset, keyHash]: readonly unknown[] = timer
-      assert(
-        typeof dueMs === 'number' && typeof offset === 'number' && typeof keyHash === 'number',
-        'timer must have a due time, an offset and a key hash',
-      )
-      index?.remove({ dueMs, offset, keyHash })
-    }
-    return undefined
-  }
+  readonly apply = commandHandlers(timerCommands, {
+    remove: ([timers]) => {
+      const index = this.#index()
+      for (const [dueMs, offset, keyHash] of timers) index?.remove({ dueMs, offset, keyHash })
+    },
+  })
 
   takeChanges(): ReadonlyMap<string, unknown> {
     return new Map()
@@ -51,15 +44,4 @@ export class TimerRemovals implements ReplicatedTable {
   load(): void {
     // Pending timers are derived from the log, not loaded from a snapshot.
   }
-}
-
-export function removeTimers(timers: readonly PendingTimer[]): Command {
-  return { table: TABLE, op: 'remove', args: [timers.map(({ dueMs, offset, keyHash }) => [dueMs, offset, keyHash])] }
-}
-
-/**
- * Whether `command` removes timers. It must be applied even if a snapshot covers its entry, as snapshots omit timers.
- */
-export function isTimerRemoval(command: Command): boolean {
-  return command.table === TABLE
 }

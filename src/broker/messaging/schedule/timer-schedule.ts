@@ -28,7 +28,7 @@ import { Claims } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredTimer, rolledTimer } from './timer-messages.ts'
-import { removeTimers } from './timer-removals.ts'
+import { timerCommands } from './timer-removals.ts'
 
 export interface TimerScheduleDeps {
   readonly timers: Pick<TimerIndex, 'due' | 'withHash' | 'before' | 'from' | 'watch' | 'earliestMs' | 'findEarliest'>
@@ -334,7 +334,7 @@ export class TimerSchedule {
   ): Promise<void> {
     const release = this.#claims.take(timers.map(({ offset }) => offset))
     try {
-      await this.#deps.proposals.commandWithRecords({ owner, ...removeTimers(timers) }, drafts, receipt)
+      await this.#deps.proposals.commandWithRecords({ owner, ...timerCommands.remove(timers) }, drafts, receipt)
     } catch (error) {
       // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()

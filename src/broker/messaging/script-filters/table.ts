@@ -1,15 +1,10 @@
-/**
- * The replicated table of script filters, by consumer group.
- *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `set` | group, source | replaces the group's filter; returns `noGroup` or `full` if it cannot |
- * | `delete` | group | removes it; returns whether there was one |
- */
+/** The replicated table of script filters, by consumer group. */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
-import { NO_GROWTH, type TableBudget } from '../../foundation/common/budgets.ts'
+import { command, commandGrowth, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import { isString } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
+import type { TableBudget } from '../../foundation/common/budgets.ts'
 
 export interface ScriptFilter {
   readonly source: string
@@ -21,12 +16,20 @@ const TABLE = 'scriptFilters'
 export const SCRIPT_FILTERS_MAX = 400
 export const SOURCE_BYTES_MAX = 16_384
 
+export const scriptFilterCommands = defineCommands(TABLE, {
+  /** Replaces the group's filter, or returns why it cannot. */
+  set: command<[group: string, source: string], 'noGroup' | 'full' | undefined>(isString, isString),
+  /** Returns whether there was a filter. */
+  delete: command<[group: string], boolean>(isString),
+})
+
 export class ScriptFilters extends RowTable<ScriptFilter> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget: TableBudget = {
     parts: [this.stored],
-    growth: (op, [group, source]) =>
-      op === 'set' ? { scriptFilters: this.stored.growth(String(group), decode([source, 0])) } : NO_GROWTH,
+    growth: commandGrowth(scriptFilterCommands, {
+      set: ([group, source]) => ({ scriptFilters: this.stored.growth(group, { source, updatedAtMs: 0 }) }),
+    }),
   }
   readonly #hasGroup: (group: string) => boolean
 
@@ -45,25 +48,20 @@ export class ScriptFilters extends RowTable<ScriptFilter> implements ReplicatedT
     return this.stored.entries()
   }
 
-  apply(op: string, args: readonly unknown[], { timestampMs }: { readonly timestampMs: number }): unknown {
-    const [group, source] = args
-    assert(typeof group === 'string', 'command must have a group')
-    if (op === 'delete') return this.forgetGroup(group)
-    if (op !== 'set') return unknownOperation(TABLE, op)
-    if (!this.#hasGroup(group)) return 'noGroup'
-    if (!this.stored.has(group) && this.stored.size >= SCRIPT_FILTERS_MAX) return 'full'
-    return this.stored.set(group, decode([source, timestampMs]))
-  }
+  readonly apply = commandHandlers(scriptFilterCommands, {
+    set: ([group, source], { timestampMs }) => {
+      if (!this.#hasGroup(group)) return 'noGroup'
+      if (!this.stored.has(group) && this.stored.size >= SCRIPT_FILTERS_MAX) return 'full'
+      this.stored.set(group, { source, updatedAtMs: timestampMs })
+      return undefined
+    },
+    delete: ([group]) => this.forgetGroup(group),
+  })
 
   /** Also called while applying the entry that deletes the group. */
   forgetGroup(group: string): boolean {
     return this.stored.delete(group)
   }
-}
-
-export const scriptFilterCommands = {
-  set: (group: string, source: string): Command => ({ table: TABLE, op: 'set', args: [group, source] }),
-  delete: (group: string): Command => ({ table: TABLE, op: 'delete', args: [group] }),
 }
 
 function encode({ source, updatedAtMs }: ScriptFilter): unknown {

@@ -3,15 +3,13 @@
  * those that have ended (committed, rolled back, discarded or re-appended). The mark is in the same entry as its
  * effect, so a transaction ends exactly once across failovers.
  *
- * | op | arguments | effect |
- * | --- | --- | --- |
- * | `end` | list of queueOffsets in the half queue | marks them as ended |
- *
  * A row is a bitmap of 1,024 half messages. Rows below the first pending message are deleted, and long-pending messages
  * are re-appended periodically, so the table covers only recent messages.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import { arrayOf } from '../../../lib/guards.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 
 /** The serialized name of the half message table. */
@@ -20,6 +18,11 @@ const FROM = 'from'
 const MESSAGES_PER_ROW = 1024
 
 const EXEMPTION = { exempt: 'a recent half message costs one bit; the message itself is on disk' }
+
+export const halfMessageCommands = defineCommands(TABLE, {
+  /** Marks messages of the half queue as ended. */
+  end: command<[queueOffsets: readonly number[]]>(arrayOf(isAnyNumber)),
+})
 
 export class PendingHalfMessages extends RowTable<Buffer | number> implements ReplicatedTable {
   readonly name = TABLE
@@ -53,22 +56,15 @@ export class PendingHalfMessages extends RowTable<Buffer | number> implements Re
     return queueOffset < end ? queueOffset : undefined
   }
 
-  end(queueOffsets: readonly number[]): Command {
-    return { table: TABLE, op: 'end', args: [queueOffsets] }
-  }
-
-  apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'end', 'unknown operation %', op)
-    const [list] = args
-    assert(Array.isArray(list), 'the argument of end must be a list')
-    const queueOffsets: readonly unknown[] = list
-    for (const queueOffset of queueOffsets) {
-      assert(typeof queueOffset === 'number' && this.isPending(queueOffset), 'a half message must end only once')
-      this.#mark(queueOffset)
-    }
-    this.#advance()
-    return undefined
-  }
+  readonly apply = commandHandlers(halfMessageCommands, {
+    end: ([queueOffsets]) => {
+      for (const queueOffset of queueOffsets) {
+        assert(this.isPending(queueOffset), 'a half message must end only once')
+        this.#mark(queueOffset)
+      }
+      this.#advance()
+    },
+  })
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)

@@ -42,7 +42,7 @@ import {
   checkRecord,
 } from './half-messages.ts'
 import { transactionOperations } from './operations.ts'
-import type { PendingHalfMessages } from './pending-half-messages.ts'
+import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 
 export interface TransactionChecksDeps {
@@ -271,10 +271,10 @@ export class TransactionChecks {
   }
 
   async #end(queueOffsets: readonly number[], drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
-    const { halfMessages, claims, proposals } = this.#deps
+    const { claims, proposals } = this.#deps
     const release = claims.take(queueOffsets)
     try {
-      const stored = await proposals.commandWithRecords(halfMessages.end(queueOffsets), drafts)
+      const stored = await proposals.commandWithRecords(halfMessageCommands.end(queueOffsets), drafts)
       release()
       return stored
     } catch (error) {

@@ -19,7 +19,7 @@ import type { Claims } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { committedDraft, immunityMs, opDraft, originalQueueOffset } from './half-messages.ts'
-import type { PendingHalfMessages } from './pending-half-messages.ts'
+import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionsDeps {
   readonly halfMessages: PendingHalfMessages
@@ -173,12 +173,12 @@ export class Transactions {
   }
 
   async #store(ends: readonly PendingEnd[]): Promise<void> {
-    const { halfMessages, messageHomes, proposals, stats, storeHost, clock } = this.#deps
+    const { messageHomes, proposals, stats, storeHost, clock } = this.#deps
     const ended = ends.map(({ queueOffset }) => queueOffset)
     const messages = ends.flatMap(({ message }) => (message && messageHomes.place(message)) ?? [])
     let failure: Error | undefined
     try {
-      await proposals.commandWithRecords(halfMessages.end(ended), [
+      await proposals.commandWithRecords(halfMessageCommands.end(ended), [
         ...messages,
         opDraft(ended, storeHost, clock.nowMs()),
       ])

@@ -1,7 +1,7 @@
 /** Which consumer gets which message. The consumers behave like links of the AMQP gateway. */
 import { expect, test } from 'vitest'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
-import { destinationCommand } from '../../../../src/broker/extensions/jms/destinations-table.ts'
+import { destinationCommands } from '../../../../src/broker/extensions/jms/destinations-table.ts'
 import type { Outcome } from '../../../../src/broker/extensions/jms/shapes.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { decodeRecord } from '../../../../src/message/record.ts'
@@ -224,9 +224,7 @@ test('a selector gets its message after passing over 150,000 others, which remai
   const stored = harness.log.queues.get(`${topic}@0`) ?? []
   while (stored.length < 150_000) stored.push(...stored.slice(0, Math.min(10_000, 150_000 - stored.length)))
   const queues = [{ topic, queueId: 0, from: -1, next: 150_000, taken: [], passed: numbers(150_000), dropped: [] }]
-  await harness.proposals.command(
-    destinationCommand('take', { consumer: red.consumer, attempt: 0, received: 0, queues }),
-  )
+  await harness.proposals.command(destinationCommands.take({ consumer: red.consumer, attempt: 0, received: 0, queues }))
   const { backlogs } = harness.jmsTable
   backlogs.get({ topic, group, queueId: 0 })?.scanned.set(red.consumer, 150_000)
   await send(1, () => coloured(true))

@@ -6,7 +6,7 @@ import {
   type DestinationServicesDeps,
 } from '../../../../src/broker/extensions/jms/destination-services.ts'
 import {
-  destinationCommand as command,
+  destinationCommands as commands,
   DestinationsTable,
 } from '../../../../src/broker/extensions/jms/destinations-table.ts'
 import { ConsumerOffsets } from '../../../../src/broker/foundation/metadata/consumer-offsets.ts'
@@ -44,11 +44,11 @@ function restartingTable() {
     expect([...table.rows()]).toEqual(rows)
     return result
   }
-  apply(command('openLease', { id: 'lease', username: '', clientId: 'id', durationMs: 1, commits: {} }))
-  apply(command('openConsumer', { id: 'consumer', lease: 'lease', definition, starts: [] }))
+  apply(commands.openLease({ id: 'lease', username: '', clientId: 'id', durationMs: 1, commits: {} }))
+  apply(commands.openConsumer({ id: 'consumer', lease: 'lease', definition, starts: [] }))
   const take = (attempt: number, received: number, from: number, taken: number[]): unknown => {
     const queues = [{ topic, queueId: 0, from, next: 2, taken, passed: [], dropped: [] }]
-    return apply(command('take', { consumer: 'consumer', attempt, received, queues }))
+    return apply(commands.take({ consumer: 'consumer', attempt, received, queues }))
   }
   const pending = (queueOffset: number) => table.backlogs.pending(group, { topic, queueId: 0, queueOffset })
   return { apply, take, pending, committed: () => offsets.get(topic, group, 0), keys: () => [...stored.keys()] }
@@ -61,11 +61,11 @@ test('releases the messages of a take whose response was lost, and ignores late 
   const { apply, take, pending } = restartingTable()
   expect(take(1, 0, -1, [0, 1])).toMatchObject([{ failures: 0 }, { failures: 0 }])
   expect(take(2, 0, 2, [])).toBe(false)
-  apply(command('undoTake', { consumer: 'consumer', attempt: 2, received: 0 }))
+  apply(commands.undoTake({ consumer: 'consumer', attempt: 2, received: 0 }))
   expect(take(1, 0, 2, [0])).toBe(false)
   expect(take(2, 0, 2, [0])).toMatchObject([{ failures: 0 }])
-  apply(command('undoTake', { consumer: 'consumer', attempt: 1, received: 0 }))
-  apply(command('settle', { settlements: [accept(0, 1)] }))
+  apply(commands.undoTake({ consumer: 'consumer', attempt: 1, received: 0 }))
+  apply(commands.settle({ settlements: [accept(0, 1)] }))
   expect([pending(0)?.holder, pending(1)?.holder]).toEqual(['consumer', ''])
 })
 
@@ -73,12 +73,12 @@ test('commits the first unacknowledged offset, and returns messages when the lea
   const { apply, take, pending, committed, keys } = restartingTable()
   take(1, 0, -1, [0, 1])
   expect(committed()).toBe(0)
-  apply(command('commit', { lease: 'lease', slot: 0, sequence: 1, settlements: [accept(0, 1)] }))
+  apply(commands.commit({ lease: 'lease', slot: 0, sequence: 1, settlements: [accept(0, 1)] }))
   expect(committed()).toBe(1)
-  expect(apply(command('openLease', { id: 'other', username: '', clientId: 'id', durationMs: 1, commits: {} }))).toBe(
+  expect(apply(commands.openLease({ id: 'other', username: '', clientId: 'id', durationMs: 1, commits: {} }))).toBe(
     false,
   )
-  apply(command('closeLease', { id: 'lease' }))
+  apply(commands.closeLease({ id: 'lease' }))
   expect(pending(1)).toMatchObject({ holder: '', failures: 0, interruptions: 1 })
   expect(keys().sort()).toEqual([`b${topic}@${group}@0`, `s${group}`])
 })
@@ -87,9 +87,9 @@ test('leases that keep ending make suspects, but never dead letters', () => {
   const { apply, take, pending } = restartingTable()
   const histories = Array.from({ length: 20 }, (_, at) => {
     const taken = take(1, 0, at === 0 ? -1 : 2, [0])
-    apply(command('closeLease', { id: 'lease' }))
-    apply(command('openLease', { id: 'lease', username: '', clientId: 'id', durationMs: 1, commits: {} }))
-    apply(command('openConsumer', { id: 'consumer', lease: 'lease', definition, starts: [] }))
+    apply(commands.closeLease({ id: 'lease' }))
+    apply(commands.openLease({ id: 'lease', username: '', clientId: 'id', durationMs: 1, commits: {} }))
+    apply(commands.openConsumer({ id: 'consumer', lease: 'lease', definition, starts: [] }))
     return taken
   })
   expect([0, 1, 2, 19].flatMap((at) => histories[at])).toEqual([
@@ -104,9 +104,9 @@ test('leases that keep ending make suspects, but never dead letters', () => {
 test('remembers a refusal until its consumer closes', () => {
   const { apply, take, pending } = restartingTable()
   take(1, 0, -1, [0, 1])
-  apply(command('settle', { settlements: [{ ...accept(0, 1), outcome: 'refuse' }, accept(1, 1)] }))
+  apply(commands.settle({ settlements: [{ ...accept(0, 1), outcome: 'refuse' }, accept(1, 1)] }))
   expect(pending(0)).toMatchObject({ holder: '', failures: 0, refusers: new Set(['consumer']) })
-  apply(command('closeConsumer', { id: 'consumer', outcome: 'release' }))
+  apply(commands.closeConsumer({ id: 'consumer', outcome: 'release' }))
   expect(pending(0)?.refusers).toBeUndefined()
 })
 
@@ -119,10 +119,10 @@ test.each([
   const taken = Array.from({ length: count }, (_, at) => at)
   const queues = [{ topic, queueId: 0, from: -1, next: count, taken, passed: [], dropped: [] }]
   for (const { op, args } of [
-    command('openLease', { id: 'lease', username: '', clientId: '', durationMs: 600_000, commits: {} }),
-    command('openConsumer', { id: 'consumer', lease: 'lease', definition, starts: [] }),
-    command('take', { consumer: 'consumer', attempt: 1, received: 0, queues }),
-    command('undoTake', { consumer: 'consumer', attempt: 2, received: 0 }),
+    commands.openLease({ id: 'lease', username: '', clientId: '', durationMs: 600_000, commits: {} }),
+    commands.openConsumer({ id: 'consumer', lease: 'lease', definition, starts: [] }),
+    commands.take({ consumer: 'consumer', attempt: 1, received: 0, queues }),
+    commands.undoTake({ consumer: 'consumer', attempt: 2, received: 0 }),
   ])
     table.apply(op, args)
   table.backlogs.get({ topic, group, queueId: 0 })?.scanned.set('consumer', count)

@@ -9,7 +9,12 @@ const queue = { topic: 'T', queueId: 0 }
 function setup(): { locks: QueueLocks; clock: ManualClock } {
   const clock = new ManualClock()
   const locks: QueueLocks = new QueueLocks({
-    proposals: { commandWithRecords: async ({ op, args }) => locks.apply(op, args) ?? [] },
+    proposals: {
+      commandWithRecords: async ({ op, args }) => {
+        locks.apply(op, args)
+        return []
+      },
+    },
     clock,
     leaseMs: 60_000,
   })

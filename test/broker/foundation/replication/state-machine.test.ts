@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { StateMachine, type AppliedEntry } from '../../../../src/broker/foundation/replication/state-machine.ts'
 import { encodeCommand } from '../../../../src/broker/foundation/metadata/command-codec.ts'
+import { commandHandlers, defineCommands, listCommand } from '../../../../src/broker/foundation/common/commands.ts'
+import { isCount } from '../../../../src/lib/guards.ts'
 import type { ReplicatedTable } from '../../../../src/broker/foundation/common/ports.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -15,13 +17,17 @@ function entry(index: number, more: Partial<AppliedEntry> = {}): AppliedEntry {
   }
 }
 
+const commands = defineCommands('t', { put: listCommand<number, string>(isCount) })
+
 function table(events: string[]): ReplicatedTable {
   return {
     name: 't',
-    apply: (op, args) => {
-      events.push(`${op} ${args.join()}`)
-      return `did ${op}`
-    },
+    apply: commandHandlers(commands, {
+      put: ([value]) => {
+        events.push(`put ${value}`)
+        return 'did put'
+      },
+    }),
     budget: { exempt: 'a test' },
     takeChanges: () => new Map(),
     rows: () => [],
@@ -53,7 +59,7 @@ function machine(entries: readonly AppliedEntry[], tablesIndex = 0, read?: Read)
   return { subject, events, clock }
 }
 
-const command = encodeCommand({ table: 't', op: 'put', args: [1] })
+const command = encodeCommand(commands.put(1))
 
 describe('StateMachine', () => {
   test('stops immediately during a pending read, and ignores that read’s result', async () => {

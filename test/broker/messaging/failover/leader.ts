@@ -5,7 +5,7 @@
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import type { Command, Proposals, Stored } from '../../../../src/broker/foundation/common/ports.ts'
 import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
-import { isTimerRemoval } from '../../../../src/broker/messaging/schedule/timer-removals.ts'
+import { timerCommands } from '../../../../src/broker/messaging/schedule/timer-removals.ts'
 import {
   TransactionChecks,
   type TransactionChecksDeps,
@@ -194,7 +194,7 @@ export class Leader implements Proposals {
     for (const entry of shared.slice(0, this.#applied)) {
       first.log.apply(entry)
       for (const [name, table] of first.log.tables) mergeChanges(snapshots.get(name), table.takeChanges())
-      const isDerived = entry.command !== undefined && isTimerRemoval(entry.command)
+      const isDerived = entry.command !== undefined && timerCommands.remove.is(entry.command)
       this.harness.log.apply({ ...entry, command: isDerived ? entry.command : undefined })
     }
     for (const [name, rows] of snapshots) this.harness.log.tables.get(name)?.load(structuredClone([...rows]))

@@ -1,11 +1,14 @@
 import { fc, test } from '@fast-check/vitest'
 import { pack, unpack } from 'msgpackr'
 import { describe, expect, vi } from 'vitest'
-import { PendingHalfMessages } from '../../../../src/broker/messaging/transaction/pending-half-messages.ts'
+import {
+  halfMessageCommands,
+  PendingHalfMessages,
+} from '../../../../src/broker/messaging/transaction/pending-half-messages.ts'
 import { digestRows, TableRows } from '../../../../src/broker/foundation/metadata/table-rows.ts'
 
 function end(halfMessages: PendingHalfMessages, queueOffsets: readonly number[]): void {
-  halfMessages.apply('end', halfMessages.end(queueOffsets).args)
+  halfMessages.apply('end', halfMessageCommands.end(queueOffsets).args)
 }
 
 /** The key of the row with this index. */
