@@ -148,7 +148,7 @@ export const mirrorFeature = defineFeature({
   ],
 })
 
-/** The offset of the oldest staged message that is still needed. */
+/** The CommitLog offset of the oldest message that a promotion has staged and still needs (`staging.ts`), or Infinity. */
 async function stagedOffset({ mirrors, store }: MirrorDeps): Promise<number> {
   let offset = Infinity
   for (const mirror of mirrors.all()) {

@@ -1,4 +1,7 @@
-/** This group as the source of a standby that is being promoted: the fence, and handing over what is pending behind it. */
+/**
+ * What this group does as the source of a mirror that is being promoted. It fences the mirrored topics, which closes them to clients, and
+ * hands their pending messages and POP state to the standby.
+ */
 import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced, pace, workMeter } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
@@ -52,7 +55,7 @@ const PAGE_BYTES = 1024 * 1024
 const ROWS_PER_ITEM = 500
 const READS_AT_A_TIME = 64
 const READ = { maxCount: 256, maxBytes: 512 * 1024 }
-/** A pass skips the messages that are being delivered or rewritten. */
+/** Dropping the pending messages takes several passes, because each skips those that are being delivered or rewritten at that moment. */
 const RETIREMENT_PASSES = 10
 
 export class FencedSource {
@@ -118,7 +121,10 @@ export class FencedSource {
     return { items, cursor: next.cursor }
   }
 
-  /** Otherwise a later promotion back to this group would deliver the messages a second time. */
+  /**
+   * Drops the pending messages of the fenced topics, which the standby has taken over. They would be delivered a second time if a later
+   * promotion made this group active again.
+   */
   retire(id: string): Promise<void> {
     if (!this.#retirements.isIdle) throw busy('pending messages are being dropped')
     return this.#retirements.run(async () => {
@@ -206,7 +212,7 @@ export class FencedSource {
     if (!fenced.every(isFenced)) throw brokerError('BROKER_ILLEGAL_OPERATION', 'the fence was lifted during the read')
   }
 
-  /** Half messages become delayed or timer messages, and delayed ones timer messages, always later in the log. */
+  /** Reads half messages first, then delayed ones, then timers. A message changes its form only in that direction, so none is missed. */
   async *#messages(isFenced: (topic: string) => boolean): AsyncGenerator<Pending> {
     const { store, timerIndex, delayLevels, delayOffsets } = this.#deps
     for await (const message of this.#halves(isFenced)) yield { message }

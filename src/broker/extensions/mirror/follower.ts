@@ -46,7 +46,10 @@ export interface Fetched extends QueueSpan {
 const STOPPED_CONTACTS = 10
 /** An idle queue is compared again after this many waits. */
 const IDLE_WAITS = 4
-/** Without it, a compacted topic whose deletion markers expire at once could never be copied. */
+/**
+ * The minimum lag that a copy of a compacted topic is allowed. Without it, a topic whose deletion markers expire at once could never be
+ * copied.
+ */
 const GRACE_MIN_MS = 5_000
 
 const fingerprintOf = ({ storeTimestampMs, bornTimestampMs, bodyCrc }: StoredMessage): string =>

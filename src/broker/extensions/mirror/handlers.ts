@@ -253,11 +253,11 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
 
 export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: MirrorHandlerDeps): Interceptor[] {
   function checkReadable({ topic, group }: { readonly topic: string; readonly group: string }): void {
-    // What a consumer of the source took now would be delivered again by the standby.
+    // A fenced topic cannot be consumed here, because the standby would deliver the same messages again.
     if (closedTopics.get(topic)?.kind === 'fence' && group !== MIRROR_GROUP)
       throw present(closedTopics.refusal(topic), 'a fence')
   }
-  /** The standby would deliver the message again although its consumer was told that it is settled. */
+  /** A message of a fenced topic cannot be acknowledged here, because the standby would still deliver it again. */
   function checkSettleable({ topic }: { readonly topic: string }): void {
     const fenced = closedTopics.fencedOrigin(topic)
     if (fenced !== undefined) throw present(closedTopics.refusal(fenced), 'a fence')
@@ -283,7 +283,7 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
       checkReadable(request)
       return next(request, context, done)
     }),
-    // The message may be waiting in the other cluster.
+    // A closed topic refuses recalls, because the message may be waiting in the other cluster.
     intercept(produceOperations.recall, (next) => (request, context, done) => {
       const refusal = closedTopics.refusal(request.topic)
       if (refusal !== undefined) throw refusal

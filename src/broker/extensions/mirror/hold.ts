@@ -7,7 +7,10 @@ import { encodeProperties, findProperty, PropertyName, setPropertyIfFits } from 
 import type { RecordDraft } from '../../../message/record.ts'
 import { timerDraft } from '../../messaging/schedule/timer-messages.ts'
 
-/** Its value is the due time of the hold, so it means nothing on a message that a consumer sends again. */
+/**
+ * Marks a timer that only holds a message back. Its value is the timer's due time, so a stale copy of the property, on a message that a
+ * consumer sends again, has no effect.
+ */
 const HELD = 'RAFTMQ_HELD_UNTIL_MS'
 /** A fence usually lasts seconds, and a mirror for months. Each period rewrites the held messages once. */
 const PERIODS_MS = { fence: 60_000, mirror: 600_000 }
@@ -20,7 +23,8 @@ export function heldTimer(message: RecordDraft, kind: keyof typeof PERIODS_MS, n
     timer = timerDraft(message, dueMs)
   } catch (error) {
     if (errorCode(error) !== 'MESSAGE_BAD_PROPERTIES') throw error
-    // Only a dead letter can lack the room. It keeps its id and body, because failing would block all other messages.
+    // Only a dead letter can lack the room for the timer's properties. It is reduced to its id and body, because an error would block all
+    // other messages.
     const uniqueKey = findProperty(message.properties, PropertyName.UNIQ_KEY)?.slice(0, 1_024) ?? ''
     timer = timerDraft({ ...message, properties: encodeProperties([[PropertyName.UNIQ_KEY, uniqueKey]]) }, dueMs)
   }

@@ -75,7 +75,8 @@ export class MergedCopy {
     for (const { topic } of [...pages.values()].flatMap(({ messages }) => messages))
       if (topic !== followers[0]?.queue.topic)
         throw brokerError('BROKER_REJECTED', `the source has returned a message of topic ${topic}`)
-    // The pages were read at different times, so only an end that is read afterwards shows that a queue has nothing earlier.
+    // The pages were read at different times, so a queue may have received an earlier message meanwhile. Reading each end again rules that
+    // out.
     await Promise.all(
       followers.map(async (follower) => {
         if (follower.stop !== undefined || bounded.has(follower)) return

@@ -37,7 +37,10 @@ export class OffsetSync {
   readonly #session: MirrorSession
   readonly #topics: TopicSync
   readonly #local: ReturnType<typeof localChanges>
-  /** What the last pass wanted for each queue, by `topic@group`. A different offset was therefore committed here. */
+  /**
+   * The offsets that the last pass copied, by `topic@group`. If a group has a different offset now, one of its consumers has committed
+   * here.
+   */
   #wanted = new Map<string, ReadonlyMap<number, number>>()
 
   constructor(deps: OffsetSyncDeps, session: MirrorSession, topics: TopicSync) {

@@ -8,7 +8,7 @@ import { noFields, none } from '../../foundation/api/shapes.ts'
 import { MirrorDefinition, QueueRows } from './tables.ts'
 
 const toRead = { runsOn: 'leader', isPublic: true, permissions: onCluster('Get') } as const
-/** A mirror writes any topic, and a fence closes and reads any. */
+/** Needs permission on the whole cluster, because a mirror can write any topic, and a fence can close and read any. */
 const toChange = { ...toRead, permissions: onCluster('Update'), needsAdminAccount: true } as const
 const named = { name: isMirrorName }
 const ofFence = { id: field.keyword }

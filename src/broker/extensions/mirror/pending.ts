@@ -29,7 +29,10 @@ export interface Handover {
   /** Once it has resolved, the source acknowledges no message for these topics. */
   fence(configs: readonly TopicConfig[]): Promise<void>
   unfence(configs: readonly TopicConfig[]): Promise<void>
-  /** Read it after `offsets` and before the queues, in the direction in which messages move, so that none is missed. */
+  /**
+   * The pending messages and POP state. Read them after `offsets` and before the last copy of the queues. Messages move in that direction,
+   * so none is missed.
+   */
   pending(offsets: SourceOffsets): AsyncIterable<Pending>
 }
 
@@ -69,7 +72,7 @@ export function raftmqHandover(session: MirrorSession): Handover {
     checkFence: (configs) => fence(configs, { isDryRun: true }),
     fence,
     async unfence() {
-      // The promotion may have failed for lack of the very permission that this needs.
+      // Check for a fence first. The promotion may have failed for lack of permission to set one, and lifting it needs the same permission.
       if ((await source.call(mirrorOperations.describeMirrorSource, {})).fenceIds.includes(id))
         await source.call(mirrorOperations.unfenceTopics, { id, name })
     },

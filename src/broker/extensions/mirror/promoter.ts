@@ -43,7 +43,7 @@ export interface Copy {
   progress(): MirrorProgress
 }
 
-/** A forced promotion takes a source that has been silent for this long as lost. */
+/** A forced promotion considers the source lost once it has been silent for this long. */
 const LOST_MS = 5_000
 /** After failing for this long, a forced promotion continues without the source, and any other is cancelled. */
 const FORCED_PATIENCE_MS = 10_000
@@ -195,7 +195,10 @@ export class Promoter {
     await stager.flush()
   }
 
-  /** A retry topic may serve other topics too, and consumers of the copy write it, so only its unconsumed messages are taken. */
+  /**
+   * Stages the unconsumed retries of the mirrored topics. A retry topic cannot be copied as a whole, because it may serve other topics too,
+   * and because consumers of the copy write to it here.
+   */
   async #stageRetries(
     offsets: SourceOffsets,
     popped: ReadonlyMap<string, ReadonlyMap<number, number>>,
@@ -266,9 +269,9 @@ export class Promoter {
   }
 
   /**
-   * A consumer that comes over without a restart brings its own offsets, and would skip messages: it may have read more than was
-   * copied, or sent a message back too late for it to be carried over, and its retry topic has other queue offsets here. It is
-   * therefore reset to its group's offsets here, as by an administrator.
+   * Resets the consumer groups to their offsets here, as an administrator would. A consumer that switches clusters without a restart keeps
+   * its own offsets, and would skip messages: it may have read more than was copied, or returned a message too late for it to be carried
+   * over, and its retry topic has different queue offsets here.
    */
   async #resetConsumers(isLossless: boolean): Promise<void> {
     const { closedTopics, offsets, store, commits, resets, polls } = this.#deps

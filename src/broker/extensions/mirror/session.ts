@@ -17,7 +17,7 @@ export interface SessionDeps {
   readonly clock: Clock
 }
 
-/** How often the source is asked whether it is there. */
+/** How often the source is probed. */
 const CONTACT_MS = 500
 /** Queues that are being written wait for the same moment, so that their messages share log entries. */
 const BATCH_MS = 20
@@ -88,7 +88,10 @@ export class MirrorSession {
     return sleep(this.#deps.clock, delayMs, this.#abort.signal).catch(() => undefined)
   }
 
-  /** Between two terms of this node, another leader may have done anything, so every change begins with this. */
+  /**
+   * Throws once the session has ended. Every change begins with this check, because another leader may have changed the mirror between two
+   * terms of this node.
+   */
   checkOpen(): void {
     if (!this.isOpen) throw notLeader('this node no longer runs the mirror')
   }

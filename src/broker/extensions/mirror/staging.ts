@@ -1,6 +1,7 @@
 /**
- * What a promotion carries over waits in a queue of its own until the promotion is certain. An attempt that fails therefore leaves
- * nothing behind. Each message then leaves the queue in the entry that stores it, so a failover neither repeats nor skips one.
+ * Staging: the pending messages that a promotion takes from the source wait in a separate queue until the promotion is certain, so a failed
+ * attempt leaves nothing behind. The entry that stores a message in its final place also removes it from that queue, so a failover neither
+ * repeats nor skips one.
  */
 import { createHash } from 'node:crypto'
 import { assert } from '../../../lib/assert.ts'
@@ -36,7 +37,10 @@ export interface StagingDeps {
 /** The `flag` of a staged record. */
 const Staged = { message: 0, unlessCopied: 1, queueRows: 2 } as const
 const PAGE = { maxCount: 1_024, maxBytes: 512 * 1024 }
-/** Beyond this, a message that is read twice while it moves within the source is carried twice. */
+/**
+ * The number of messages that are remembered to detect duplicates. Beyond it, a message that changes its form in the source during the read
+ * is carried over twice.
+ */
 const IDENTITIES_MAX = 2_000_000
 /** Allows for the clocks of the two clusters. */
 const SKEW_MS = 300_000
@@ -48,8 +52,8 @@ export const stagingQueue = ({ name }: Pick<Mirror, 'name'>): Queue => ({
 })
 
 /**
- * The same in all the forms that a message takes on its way. The id alone would not do: some clients set none, and a Java producer
- * keeps that of a message object which it sends several times.
+ * Identifies a message, whether it is a half message, a timer or already delivered. The message id alone is not enough: some clients set
+ * none, and a Java producer reuses it when it sends one message object several times.
  */
 function identityOf({ topic, queueId, properties, bornTimestampMs, reconsumeTimes, body }: RecordDraft): string {
   const labels = [PropertyName.UNIQ_KEY, PropertyName.TAGS, PropertyName.KEYS].map((name) =>
@@ -119,8 +123,8 @@ export class Stager {
   }
 
   /**
-   * Whether this is a later form of a message that has been added. A half message may get any due time. A scheduled one keeps its
-   * own until it is due, and then has 0. Any other due time therefore belongs to another message.
+   * Whether this is a later form of a message that has already been staged. A half message can become a timer with any due time. A
+   * scheduled message keeps its due time until it is overdue, and then has 0. With any other due time, it is a different message.
    */
   #isRepeated(identity: string, dueMs: number | undefined): boolean {
     const identities = this.#identities
@@ -179,7 +183,8 @@ async function isCopied({ store, clock }: StagingDeps, draft: RecordDraft): Prom
     endMs: Number.MAX_SAFE_INTEGER,
     accept(record) {
       const copy = decodeRecord(record, 0)
-      // Due times and store times are both from the source's clock, so an earlier look-alike is not taken for this timer.
+      // An identical message that was stored before the due time is not this timer. Both times are from the source's clock, so they can be
+      // compared.
       const isEarly = draft.topic === SystemTopic.timer && copy.storeTimestampMs < earliestMs - 2 * STOCK_TIMER_SLOT_MS
       return !isEarly && identityOf(copy) === identity
     },

@@ -38,7 +38,9 @@ const UNREADABLE: Readonly<Record<string, string>> = {
 const SETTLE_MS = 300
 /** With DLedger or a controller, it may wait for its replicas until `maxWaitAckTimeMs` or `slaveTimeout`. */
 const REPLICATED_SETTLE_MS = 3_100
-/** The broker's read time has passed a slot shortly before its timers are in their queues. */
+/**
+ * A stock broker advances its timer read time slightly before the timers of that slot reach their queues. This margin covers that delay.
+ */
 const TIMER_MARGIN_MS = 3_000
 const DISPATCH_POLL_MS = 20
 const DISPATCH_POLLS_MAX = 150

@@ -48,7 +48,10 @@ const Mirror = shape({
   revision: isCount,
   phase: MirrorPhase,
   isForced: isBoolean,
-  /** Every queue has been read once. Until then, a queue starts at the source's oldest message without that being a loss. */
+  /**
+   * Whether every queue has been read once. Until then, a queue may start at the source's oldest message, and that is not reported as a
+   * loss.
+   */
   isPositioned: isBoolean,
   /** The next message of the staging queue. */
   staged: isCount,

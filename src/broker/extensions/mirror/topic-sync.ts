@@ -73,7 +73,7 @@ export class TopicSync {
     for (const followers of this.followers.values()) yield* followers
   }
 
-  /** Concurrent calls take turns. */
+  /** Concurrent calls run one after another. */
   sync(): Promise<void> {
     if (this.#turns.waiting > 1) throw busy('the topics are being compared')
     return this.#turns.run(() => this.#sync())
