@@ -35,7 +35,10 @@ export type Claim = Guarded<typeof Claim>
 const CACHED_CATALOGS = 256
 const PARALLEL_DELETIONS = 8
 
-/** The oldest hold covers every state of the manifest since its backup, and so all later backups and restores to a time. */
+/**
+ * The claim starts from the oldest backup hold, if there is one. That covers every state of the manifest since that backup, and so all
+ * later backups and point-in-time restores.
+ */
 export function claimOf(manifest: Manifest, brokerName: string, nowMs: number): Claim {
   const { epoch, roots } = manifest.holds[0] ?? manifest
   return { writer: manifest.writer, brokerName, publishedMs: nowMs, epoch, roots }

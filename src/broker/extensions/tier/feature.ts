@@ -31,7 +31,7 @@ export type TierDeps = Omit<TierServiceDeps & RemoteDeps, 'remote'> &
 const METHOD = 'tier'
 const TIMEOUT_MS = 1_500
 const HOUR_MS = 3_600_000
-/** These suggest that a member has another store, or none, and so could not serve what is uploaded. */
+/** These states suggest that a member has a different store, or none, and so could not serve the uploaded messages. */
 const MISCONFIGURED = new Set(['unconfigured', 'mismatch', 'unchecked'])
 
 const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0)
@@ -67,7 +67,8 @@ function createTier(deps: TierDeps) {
   deps.backups.beforeOpen = async () => {
     const { proposals, replica } = deps
     if (options.tierUrl === undefined && manifest.current === undefined) return
-    // Only this group's own manifest keeps a hold. It has none before its first tiered topic, or just after a restore.
+    // A hold can be added only to a manifest that this group has begun. It has none before its first tiered topic, or right after a
+    // restore.
     if (manifest.current?.logId !== (replica.clusterId ?? '')) await proposals.command(beginCommand(deps))
     await proposals.command(manifestCommands.hold(options.tierBackupHoldHours * HOUR_MS))
   }

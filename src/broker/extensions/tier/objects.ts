@@ -34,7 +34,7 @@ export const ObjectRef = shape({
 })
 export type ObjectRef = Guarded<typeof ObjectRef>
 
-/** One life of a queue. A recreated topic has a new id, and a restarted queue a new generation. */
+/** One incarnation of a queue. A recreated topic has a new id, and a restarted queue a new generation. */
 export interface Series {
   readonly topicId: number
   readonly queueId: number

@@ -107,7 +107,7 @@ export class PageCache {
 
   async #request(ref: ObjectRef, first: number, end: number, owner: string): Promise<Buffer> {
     const own = this.#owners.get(owner) ?? new Semaphore(REQUESTS_PER_OWNER)
-    // An owner that has nothing waiting is always admitted, so others cannot use up its place.
+    // An owner without pending requests is always admitted, so that the others cannot lock it out by filling the queue.
     if (own.waiting >= WAITING_PER_OWNER || (this.#fetches >= WAITING_MAX && !own.isIdle))
       throw brokerError('BROKER_BUSY', 'too many reads are waiting for tiered storage; retry later')
     this.#owners.set(owner, own)

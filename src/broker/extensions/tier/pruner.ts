@@ -65,7 +65,7 @@ export class Pruner {
     const { tieredTopics, visibleMin, remote } = this.#deps
     const { roots } = session.manifest
     this.#damaged.clear()
-    // The roots have no topic that is tracked later than this.
+    // Every topic in these roots is already tracked, so an id that is missing here belongs to a topic that was removed.
     const names = new Map(Array.from(tieredTopics.all(), ([topic, { id }]) => [id, topic]))
     const floorOf = ({ topicId, queueId, generation }: Entry): number => {
       const topic = names.get(topicId) ?? ''
@@ -117,7 +117,7 @@ export class Pruner {
       await session.commit({ replace: { at, count: 1, by: pruned === undefined ? [] : [pruned] } })
       hasChanged = true
     }
-    // The average size of a topic's messages must follow what remains of it.
+    // Update the sizes, so that a topic's average message size reflects the messages that remain.
     if (hasChanged && rewrites < REWRITES_MAX) await session.commit({ sizes: [...sizes.values()] })
     return { hasChanged, hasMore: rewrites >= REWRITES_MAX }
   }
@@ -126,8 +126,8 @@ export class Pruner {
   readonly #read: Read = (...range) => this.#deps.remote.read(...range).catch(() => this.#deps.remote.read(...range))
 
   /**
-   * A pack that is mostly live is rewritten only when its age has doubled since it was written. So removed messages stay for at
-   * most as long again as they had lived, and a pack is rewritten a logarithmic number of times.
+   * A pack that is mostly live is rewritten only once its age has doubled since it was written. A removed message thus stays in the store
+   * for at most as long again as it had existed, and a pack is rewritten a logarithmic number of times.
    */
   #isWorthRewriting(
     { maxMs, writtenMs }: ObjectRef,

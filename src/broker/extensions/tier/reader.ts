@@ -105,7 +105,7 @@ interface KeySearch {
 
 /** Below the 3 s after which stock clients give up on an administrative request. */
 const WAIT_MS = 2_500
-/** While the store does not answer, only what is cached is waited for, so that loops over many queues are not held up. */
+/** While the store is stalled, reads wait only long enough to be served from the cache, so that a loop over many queues is not held up. */
 const STALLED_WAIT_MS = 20
 /** A report may ask for a time in every queue, so reports wait for the store only at the beginning of each period. */
 const REPORT_WAIT_MS = 1_000
@@ -126,7 +126,7 @@ const PARALLEL_PROBES = 8
 /** A candidate has the hash of the key. A pack may have tens of thousands, such as those with one tag, outside the time range. */
 const CANDIDATES_MAX = 262_144
 const CANDIDATE_BYTES_MAX = 256 * 1024 * 1024
-/** A lookup outlives its request, so an owner may have only a few that exceed either of these amounts. */
+/** A lookup continues after its request has timed out, so an owner may have only a few that exceed either of these amounts. */
 const LONG_CANDIDATES = 2_048
 const LONG_BYTES = 32 * 1024 * 1024
 const LONG_LOOKUPS_PER_OWNER = 4
@@ -146,7 +146,7 @@ export class TierReader implements OlderMessages {
   readonly #batches = new BatchCache()
   readonly #longLookups = new FairShares()
   #reportsSinceMs = -Infinity
-  /** At least as many as the extents of `#streams` have. */
+  /** An upper bound on the number of blocks in the extents of `#streams`. */
   #locatedBlocks = 0
 
   constructor(deps: TierReaderDeps) {
@@ -331,7 +331,7 @@ export class TierReader implements OlderMessages {
   #streamOf({ series, roots }: View): Stream {
     const [key, nowMs] = [seriesKey(series), this.#deps.clock.monotonicMs()]
     const known = this.#streams.get(key)
-    // With other roots, a pack may have been replaced, and will be deleted.
+    // If the roots have changed, the cached extents are dropped, because their packs may have been replaced and will be deleted.
     const stream = known?.roots === roots ? known : { roots, extents: [], readMs: nowMs }
     stream.readMs = nowMs
     this.#streams.delete(key)

@@ -39,7 +39,10 @@ const TICK_MS = 1_000
 const RETRY_MAX_MS = 8_000
 /** A change lists the minimums of the queues of the topics that it starts. */
 const QUEUES_PER_CHANGE = 50_000
-/** A topic that is added again holds back the log from its oldest message on, so it must not be able to do that all the time. */
+/**
+ * A topic stays tracked for at least this long. Tracking it again holds back the log from its oldest message on, so toggling its age limit
+ * must not do that continuously.
+ */
 const TRACKED_MIN_MS = 30_000
 /** Followers may still be reading what the manifest referred to a moment ago. */
 const GRACE_MS = 3_000
@@ -276,7 +279,7 @@ export class TierService implements Lifecycle {
       if (row === undefined || start.length + untrack.length >= TOPICS_PER_CHANGE) continue
       const queues = store.queueIds(topic).map((queueId) => ({ queueId, min: store.localMin(topic, queueId) }))
       if (this.#isUnwanted(topic) && !this.#newTopics.has(topic)) {
-        // The topic's retention removes its tiered messages first, and counts those that were not consumed.
+        // The topic is untracked only once its age limit has removed the tiered messages, which also counts those that were not consumed.
         const isEmpty = queues.every(({ queueId, min }) => (store.queueBounds(topic, queueId)?.min ?? min) >= min)
         if (isEmpty) untrack.push([topic, row.id])
       } else if (row.uploadedOffset === undefined && startedQueues < QUEUES_PER_CHANGE) {

@@ -28,7 +28,7 @@ export interface SessionDeps {
 
 /** The memory of the packs that are being built. An encoded pack needs as much again. */
 export const PACK_BYTES = 8 * 1024 * 1024
-/** Background work counts this many times, so that it takes about a millisecond of a turn and sends hardly wait for it. */
+/** Background work is metered at this multiple of its cost. It then yields after about a millisecond, and hardly delays sends. */
 const WORK_WEIGHT = 4
 /** Keeps a change far below the size limit of a command, however many topics there are. */
 export const TOPICS_PER_CHANGE = 1_000
@@ -111,7 +111,10 @@ export class Session {
     }
   }
 
-  /** Stores the claim. It must precede the session's objects, and must not turn a wrong store into one that looks right. */
+  /**
+   * Stores the claim, which must exist before the session's objects. The store is checked first, because writing a claim to the wrong store
+   * would make it pass that check from then on.
+   */
   async publish(): Promise<void> {
     const { remote } = this.#deps
     if (this.#isPublished && remote.access.state !== 'mismatch') return

@@ -32,8 +32,9 @@ const STEP_BYTES = CHILDREN_MAX * PACK_BYTES
 /** Periods within a factor of 2^(1/4), or 19%, share packs. */
 const CLASSES_PER_DOUBLING = 4
 /**
- * The classes of a step. An open pack takes memory however little it holds, so with many more, each message would force out an
- * object. Further periods join the nearest class, and are separated when their pack is rewritten.
+ * The maximum number of period classes, and so of open packs, in one step. An open pack takes memory however little it holds, so with many
+ * more, each message would force a pack to be written. Further periods join the nearest class, and are separated when their pack is
+ * rewritten.
  */
 const CLASSES_MAX = 16
 
