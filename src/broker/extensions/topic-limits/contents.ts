@@ -28,7 +28,7 @@ export interface ContentsDeps {
   readonly clock: Clock
 }
 
-/** A span that ended at the end of its queue when it was made. */
+/** A span that reached to the end of its queue when it was created. */
 export interface Tail extends Span {
   /** `MessageStore.appendedBytes` at that time. */
   readonly endBytes: number
@@ -102,7 +102,8 @@ export class Contents implements Lifecycle {
     if (bytes <= maxBytes) return []
     if (measured !== undefined) {
       const excess = await compactedContents.oldest(topic, spans, bytes - maxBytes)
-      // Compaction may have made the room that live keys would otherwise pay for.
+      // A compaction during the measurement may already have freed the space, and removing this excess would then delete live keys
+      // needlessly.
       if (versions() !== measured) throw busy(`topic ${topic} was compacted while it was measured`)
       return excess
     }
@@ -129,7 +130,7 @@ export class Contents implements Lifecycle {
     this.#times.clear()
   }
 
-  /** Tiered messages have no common order that is cheap to search, so each queue gives up the same fraction of its bytes. */
+  /** Tiered messages cannot be ordered across queues cheaply, so the same fraction of the bytes is removed from each queue. */
   async #olderShare(topic: string, spans: readonly Span[], fraction: number): Promise<Span[]> {
     const { store, clock } = this.#deps
     const spend = workMeter(clock)
@@ -149,8 +150,8 @@ export class Contents implements Lifecycle {
   }
 
   /**
-   * For each span, the end of its part of the shortest prefix of the log that has `bytes` of them. The CommitLog offset is found by
-   * an exponential and then a binary search. A queue leaves the search once it has no record between the two bounds.
+   * Finds the shortest prefix of the log that contains `bytes` of the spans, and returns the queue offset at which each span leaves it. The
+   * CommitLog offset is found by an exponential and then a binary search. A queue drops out once it has no record between the two bounds.
    */
   async #firstInLog(topic: string, spans: readonly Span[], bytes: number): Promise<number[]> {
     const { store, clock } = this.#deps

@@ -35,7 +35,7 @@ const ROWS_MAX = 10_000
 const EVICTED_ROWS = 500
 const exemption = { exempt: `it keeps at most ${ROWS_MAX} rows, and drops those of the owner with the most` }
 
-/** Keeps an entry small. No more than this are stored anyway. */
+/** Limits the counts in one log entry to the largest ones. The table would not keep more anyway. */
 export const largestCounts = (counts: Unconsumed): Unconsumed =>
   counts.length <= ROWS_MAX ? counts : counts.toSorted((a, b) => b[2] - a[2]).slice(0, ROWS_MAX)
 
@@ -91,7 +91,10 @@ export class Deletions extends RowTable<Row> implements ReplicatedTable {
     })
   }
 
-  /** The owners of the topics take turns, each keeping its latest rows. Keys break ties, because replicas order them differently. */
+  /**
+   * Evicts rows fairly among the users who own the topics: every user keeps its newest row, then its second newest, and so on until the
+   * table is nearly full. Ties are broken by key, because replicas iterate the rows in different orders.
+   */
   #evict(): void {
     const kept = new Map<string, number>()
     const ranked = [...this.stored.entries()]

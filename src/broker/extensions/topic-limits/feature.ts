@@ -51,7 +51,7 @@ export const topicLimitFeature = defineFeature({
     retention.guard = logGuard
     retention.addPin({
       reason: 'a topic that rejects sends at a limit has unconsumed messages in the oldest one; raftmq doctor names it',
-      // An abandoned consumer group must not stop the whole broker group for longer than the log is kept.
+      // An abandoned consumer group must not hold back the log, and so stop the whole broker group, for longer than the log's retention.
       offset: async (_wanted, expendable) =>
         Math.max(expendable, (await logGuard.firstProtected())?.offset ?? Infinity),
     })

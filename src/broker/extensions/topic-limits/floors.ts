@@ -110,7 +110,7 @@ export class Floors extends RowTable<Row> implements ReplicatedTable {
 
   #raise({ topic, version, floors, counts }: Raise, at: AppliedAt): boolean {
     const { isQueueClosed, deletions } = this.#deps
-    // The next home of a closed queue would not learn of its floor.
+    // A queue that is sealed for a move is not changed, because its next home would not learn of the new floor.
     if (this.versionOf(topic) !== version || floors.some(([queueId]) => isQueueClosed(topic, queueId))) return false
     const current = this.#change(topic)
     for (const [queueId, floor] of floors) current?.set(queueId, Math.max(floor, this.get(topic, queueId)))

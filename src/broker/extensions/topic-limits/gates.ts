@@ -1,7 +1,7 @@
 /**
- * Enforces the limits that reject sends, on the leader. A topic is measured when sends need it, less often the more queues and
- * consumer groups it has. In between, the gate adds what arrives and what is on its way to the log, so concurrent sends cannot
- * exceed a limit together.
+ * Enforces the topic limits that reject sends, on the leader. Each such topic has a *gate*, which admits or refuses its sends. The topic is
+ * measured when sends need it, less often the more queues and consumer groups it has. Between measurements, the gate adds the messages that
+ * are stored or in flight, so concurrent sends cannot exceed a limit together.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage, toError, withoutStack } from '../../../lib/errors.ts'
@@ -46,12 +46,18 @@ interface Measurement {
   readonly topic: TopicConfig
   readonly floorsVersion: number | undefined
   readonly atMs: number
-  /** For how long a refusal may rest on it. */
+  /** For how long the measurement is recent enough to refuse a send. */
   readonly freshMs: number
-  /** The backlog and the size, less what had arrived when they were measured. Undefined if that has never succeeded. */
+  /**
+   * The backlog and the size at the measurement, minus `Gate.arrived` at that time. Adding the current `arrived` gives the current values.
+   * Undefined if no measurement has succeeded.
+   */
   readonly base: Amount | undefined
   readonly unconsumedSinceMs: number | undefined
-  /** If a group has a filter: `Gate.arrived.messages` at the start. Later messages may be no part of its backlog. */
+  /**
+   * Set if a consumer group has a filter: `Gate.arrived.messages` at the measurement. Later messages may not match it, so they may
+   * overstate the backlog.
+   */
   readonly examined?: number | undefined
 }
 
@@ -70,7 +76,7 @@ interface Gate {
 
 const FRESH_MS = 100
 const FRESH_MS_PER_POSITION = 0.1
-/** A measurement admits sends for this many times as long as it refuses them. */
+/** A measurement may be used to admit sends for this many times `freshMs`. */
 const ADMITTING_FACTOR = 10
 
 export class Gates implements Lifecycle, TopicGates {
@@ -89,7 +95,7 @@ export class Gates implements Lifecycle, TopicGates {
     return this.#topicOf(topic) !== undefined
   }
 
-  /** A write that cannot wait should follow `whenMeasured`. */
+  /** A caller that cannot wait (`mayWait` is false) should await `whenMeasured` first. */
   admit(amounts: readonly TopicUsage[], mayWait: boolean): Release | Claim | Error | undefined {
     const admitted: (readonly [Gate, TopicUsage])[] = []
     for (const amount of amounts) {
@@ -200,7 +206,8 @@ export class Gates implements Lifecycle, TopicGates {
     const { measured, measuring } = gate
     // A write must not overtake those that wait.
     if (measuring?.waiters !== undefined) return measuring
-    // A floor that has risen since, or a filter that rejects the messages that have arrived since, can only have made room.
+    // Measure again before refusing if the topic may have more room than the measurement shows: a floor has risen since, or a filter may
+    // reject the messages that have arrived since.
     const mayHaveRoom =
       isRefused &&
       (measured?.floorsVersion !== floors.versionOf(topic.topicName) ||
@@ -223,7 +230,7 @@ export class Gates implements Lifecycle, TopicGates {
       if (errorCode(error) === 'RMQ_ASSERTION') return fatal(toError(error))
       warnings.warn({ topic: topic.topicName, reason: errorMessage(error) }, 'cannot measure a topic that has limits')
     }
-    // In one step, so that no later write can overtake those that have waited.
+    // The result is published and the waiters are woken in one step, so that no later write can overtake them.
     clock.endOfTurn(() => {
       gate.measured = { ...(result ?? UNKNOWN), topic, floorsVersion, atMs: clock.monotonicMs() }
       gate.measuring = undefined

@@ -139,7 +139,10 @@ export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Intercepto
       return measured.then(() => promised<Result>((settle) => invoke(next, request, context, settle)))
     })
 
-  /** The id of a delayed or transactional message leads to the record in which it waited, which no floor covers. */
+  /**
+   * The id of a delayed or transactional message refers to the record in which it waited, in a system topic without floors. This checks
+   * whether its delivered copy has been removed.
+   */
   async function isDeliveredAndRemoved(record: Buffer): Promise<boolean> {
     const message = decodeRecord(record, 0)
     const topic = isSendForbidden(message.topic) ? realDestination(message)?.topic : undefined
@@ -150,7 +153,9 @@ export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Intercepto
     return records.some((copy) => !store.isVisible(copy))
   }
 
-  /** A log keeps the records of a queue that has left, and only its new home knows its floor. */
+  /**
+   * The log still has the records of a queue that has moved away, but only the queue's new home knows whether they have been removed since.
+   */
   async function isMovedAndRemoved(record: Buffer, context: RequestContext): Promise<boolean> {
     const queue = { topic: recordTopic(record, 0), queueId: recordQueueId(record, 0) }
     if (!deps.isQueueClosed(queue.topic, queue.queueId)) return false

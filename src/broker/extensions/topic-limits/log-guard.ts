@@ -1,4 +1,7 @@
-/** What the limits of topics mean for the retention of the log: what it must keep, and whose messages it deletes. */
+/**
+ * Connects topic limits to the retention of the log: which part of the log they require it to keep, and which unconsumed messages it
+ * deletes.
+ */
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'

@@ -29,7 +29,7 @@ export const TopicStorage = shape({
   topic: isString,
   messages: isCount,
   bytes: isNumber,
-  /** The part of `bytes` that is not read from the topic's own records in the log, and what has it. */
+  /** The part of `bytes` that is in tiered storage or in compacted pages. `keeper` names which of the two. */
   olderBytes: isNumber,
   keeper: maybe(isString),
   /** Absent if the topic is empty, or its oldest message cannot be read now. */

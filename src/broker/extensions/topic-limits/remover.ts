@@ -122,7 +122,7 @@ export class Remover implements Lifecycle {
     for (const { queueId, min, max } of spans) {
       await spend(READ_UNITS)
       const firstMs = (await contents.timeAt(topic, queueId, min)) ?? -Infinity
-      // The search knows when a message that is stamped in the future was really stored.
+      // A timestamp in the future is not trusted. The search below finds out when such a message was really stored.
       if (firstMs >= timestampMs && firstMs <= clock.nowMs() + CLOCK_SKEW_MS) continue
       const end = Math.min(max, await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower'))
       if (end > min) found.push({ queueId, min, max: end })
@@ -212,7 +212,10 @@ export class Remover implements Lifecycle {
     this.#schedules = new Map(schedules)
   }
 
-  /** The log expires the messages of a topic that has no age of its own, unless a keeper has them. */
+  /**
+   * The age at which this class removes the topic's messages. Without a limit of its own, the log's retention does that, unless tiered
+   * storage or compaction keeps the topic beyond the log.
+   */
   #maxAgeMs(topic: TopicConfig): number {
     const { retentionPolicy } = this.#deps
     return limitsOf(topic).maxAgeMs ?? (retentionPolicy.keeperOf(topic) ? retentionPolicy.maxAgeMs(topic) : Infinity)
@@ -247,7 +250,8 @@ export class Remover implements Lifecycle {
       ? await progress.slowest(name, { basis: 'reported', spans, groups: protectedGroups(progress, topic) })
       : undefined
     const ends = new Map(unconsumed?.spans.map(({ queueId, min }) => [queueId, min]))
-    // The messages after a clock was set back look older than they are. They are at most as old as the entry before them.
+    // Messages that were stored after the clock was set back look older than they are. They cannot be older than the entry before them, so
+    // they expire only once that entry has.
     const horizonMs = retention.nowMs() + CLOCK_SKEW_MS
     const step = store.clockSteps.find(
       ({ fromMs, toMs }) => toMs < cutoffMs && fromMs >= cutoffMs && fromMs <= horizonMs,
@@ -274,7 +278,7 @@ export class Remover implements Lifecycle {
       for (const { queueId, max } of spans) floors.set(queueId, max)
       if (spans.length > 0) counts.push([cause, await countUnconsumed(this.#deps.progress, topic, spans)])
     }
-    // No row has the version 0, so the plan for a topic that was not open is refused, and made again.
+    // No row has version 0, so the command is refused for a topic without a row, and is planned again.
     return floors.size === 0 ? undefined : { topic, version: version ?? 0, floors: [...floors], counts }
   }
 
