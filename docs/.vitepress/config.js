@@ -25,6 +25,7 @@ const guides = [
     Failover: '/docs/concepts/failover',
     'Idempotent sends': '/docs/concepts/deduplication',
     'Batch queues': '/docs/concepts/batch-queues',
+    Glossary: '/docs/concepts/glossary',
   }),
   section('Clients', {
     'Node.js client guide': '/docs/client/guide',

@@ -1,7 +1,7 @@
 /**
  * Messages that belong to one consumer. The workload acts as a gateway, and consumes one queue twice:
  * - with two JMS consumers on one connection, between which a message group must never move;
- * - with ordered pops that have a holder and would be invisible for an hour. It abandons some, which must be released, but not
+ * - with ordered pops that have a recipient and would be invisible for an hour. It abandons some, which must be released, but not
  *   early, and without skipping a message.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
@@ -23,7 +23,7 @@ const TOPIC = 'held'
 const QUEUE = { topic: TOPIC, group: 'holders', queueId: 0 }
 const MESSAGE_GROUPS = 5
 const BODY_BYTES = 100
-/** The shorter of the two timeouts of a holder. */
+/** The shorter of the two timeouts of a recipient. */
 const HELD_MS = 1_000
 const RETRY_MS = 100
 

@@ -212,7 +212,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     await source.offsets()
   }
 
-  /** Why this group would refuse the attributes of a source's topic, such as a retention that it cannot provide. */
+  /** Why this group would refuse the attributes of a source's topic, such as a maximum age that it cannot provide. */
   function refusalOf({ configs }: SourceTopics, topicName: string): string | undefined {
     const own = deps.topics.get(topicName)
     const attributes = { ...own?.attributes, ...configs.get(topicName)?.attributes }

@@ -133,7 +133,7 @@ export class TopicSync {
     await this.#session.propose(mirrorCommands.barrier())
   }
 
-  /** Attributes that the source does not have are kept, so that a copy can have its own retention. */
+  /** Attributes that the source does not have are kept, so that a copy can have its own limits. */
   async #define({ topicName: topic, attributes, ...theirs }: TopicConfig): Promise<MirrorProblem | undefined> {
     const own = this.#deps.topics.get(topic)
     const isFenced = theirs.readQueueNums === 0 && theirs.writeQueueNums === 0

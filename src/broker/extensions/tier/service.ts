@@ -261,7 +261,7 @@ export class TierService implements Lifecycle {
     }
   }
 
-  /** Whether the log alone can provide the topic's retention. It does not depend on `tierUrl`, which a leader may lack. */
+  /** Whether the log alone can provide the topic's maximum age. It does not depend on `tierUrl`, which a leader may lack. */
   #isUnwanted(name: string): boolean {
     const { topics, retentionPolicy } = this.#deps
     const topic = topics.get(name)

@@ -34,7 +34,7 @@ export const TopicStorage = shape({
   keeper: maybe(isString),
   /** Absent if the topic is empty, or its oldest message cannot be read now. */
   oldestMs: maybe(isNumber),
-  /** The effective retention. Absent if messages do not expire. */
+  /** The effective maximum age. Absent if messages do not expire. */
   maxAgeMs: maybe(isNumber),
   /** Whether that age is the topic's own, rather than that of the broker group. */
   hasOwnAge: isBoolean,

@@ -76,7 +76,7 @@ export function limitsOfFlags(flags: LimitFlags): TopicLimits | undefined {
   return Object.values(limits).some((value) => value !== undefined) ? limits : undefined
 }
 
-function retentionText(row: TopicStorage): string {
+function limitsText(row: TopicStorage): string {
   const { maxAgeMs, hasOwnAge, agePolicy, maxBytes, bytesPolicy, backlogMessages, backlogGroups } = row
   const whose = backlogGroups === undefined ? '' : ` of ${backlogGroups.join(', ')}`
   return [
@@ -94,7 +94,7 @@ const byWhom = ({ group }: UnconsumedMessages): string => (group === '' ? 'any c
 export const storageTable = (rows: readonly TopicStorage[]): string =>
   formatTable(
     ['topic', 'broker', 'messages', 'size', 'oldest message', 'retention'],
-    rows.map((row) => [row.topic, row.broker, row.messages, sizeText(row), timeText(row.oldestMs), retentionText(row)]),
+    rows.map((row) => [row.topic, row.broker, row.messages, sizeText(row), timeText(row.oldestMs), limitsText(row)]),
   )
 
 /** The lines of `topic show` for one broker group. */
@@ -102,7 +102,7 @@ export function storageLines(row: TopicStorage): string {
   const { broker, oldestMs, backlog, reachedLimit, deleted } = row
   const oldest = oldestMs === undefined ? '' : `, oldest message from ${timeText(oldestMs)}`
   const lines = [
-    `${broker}: ${sizeText(row)}${oldest}; retention: ${retentionText(row)}`,
+    `${broker}: ${sizeText(row)}${oldest}; retention: ${limitsText(row)}`,
     backlog && `  largest backlog: ${pluralize(backlog.messages, 'message')} not consumed by ${byWhom(backlog)}`,
     reachedLimit && `  rejects sends: it is at its ${reachedLimit} limit`,
     ...deleted.map(

@@ -388,7 +388,7 @@ test("a tenant cannot change an administrator's limit that rejects sends, or rev
   await tenant.createTopic({ ...own, limits: { maxBytes: 10 ** 14, bytesPolicy: 'discard' } })
 })
 
-test('a retention that a group cannot provide is refused, or else honoured', { timeout }, async () => {
+test('a maximum age that a group cannot provide is refused, or else honoured', { timeout }, async () => {
   const groups = await SeparateGroups.start(A)
   await groups.start(B, { fileReservedTime: '24' })
   expect((await groups.run('topic create Long --max-age 7d')).error).toMatch(/for 168 hours.*set fileReservedTime=168/)
