@@ -43,7 +43,7 @@ function testsOf(subject) {
   const features = [...layers.values()].flat()
   const modules = [...directoriesIn('src'), ...directoriesIn('src/gateway')].filter((name) => !features.includes(name))
   if (![...layers.keys(), ...features, ...modules].includes(subject)) {
-    const lines = [...layers, ['other modules', [...new Set(modules)]]].map(
+    const lines = [...new Map(layers).set('other modules', [...new Set(modules)])].map(
       ([name, parts]) => `  ${name}: ${parts.join(', ')}`,
     )
     throw new Error(
