@@ -12,8 +12,9 @@ import { Version } from '../../lib/client-versions.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { type AuthThrottle, type AuthRejection, WRONG_SIGNATURE, THROTTLED } from '../../net/auth-throttle.ts'
 import { SigningKey } from '../../net/signing-key.ts'
+import { UserInfo } from '../../remoting/bodies/auth.ts'
 import { VerifyAdminBody } from '../../remoting/bodies/namesrv.ts'
-import { requestCodeName, VERIFY_ADMIN, ResponseCode } from '../../remoting/codes.ts'
+import { RequestCode, requestCodeName, VERIFY_ADMIN, ResponseCode } from '../../remoting/codes.ts'
 import { Fields } from '../../remoting/fields.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { type Reply, type Route, route } from '../../remoting/route.ts'
@@ -43,6 +44,9 @@ export type CheckedCall = RequestFrame & {
 
 /** Added after signing by old clients (RocketMQ MixAll.UNIQUE_MSG_QUERY_FLAG). */
 const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
+
+/** The body is parsed before its sender is authenticated. */
+const PASSWORD_UPDATE_BYTES_MAX = 4_096
 
 type Failure = readonly [kind: AuthRejection, remark: string]
 
@@ -116,7 +120,7 @@ export class AccessCheck {
       const covers = (fields: Readonly<Record<string, string>>): boolean =>
         this.#signatures.isSignedBy(key, { code: signedCode, fields, body }, signature)
       const fields = call.fields.toRecord()
-      if (covers(fields)) return true
+      if (covers(fields) || (!isAcl1 && repeatsOwnPassword(call, key))) return true
       if ((!isAcl1 && call.version > Version.V4_9_3) || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
       return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
     }
@@ -179,6 +183,22 @@ export class AccessCheck {
     let key = this.#keys.get(user)
     if (key === undefined) this.#keys.set(user, (key = new SigningKey(user.password)))
     return key
+  }
+}
+
+/**
+ * Whether a user sets its own password to the current one. `mqadmin updateUser -c` repeats that request on every member of a
+ * group, and signs it with the previous password. Presenting the password proves as much as a signature does.
+ */
+function repeatsOwnPassword(call: CheckedCall, key: SigningKey): boolean {
+  const { code, fields, body } = call
+  if (code !== RequestCode.AUTH_UPDATE_USER || body.length > PASSWORD_UPDATE_BYTES_MAX) return false
+  if (fields.get('username') !== usernameOf(call)) return false
+  try {
+    const { password = '' } = UserInfo.decode(body)
+    return password !== '' && isSameSignature(new SigningKey(password).sign('', []), key.sign('', []))
+  } catch {
+    return false
   }
 }
 

@@ -90,6 +90,17 @@ const bodyOf = (...topics: readonly string[]): Buffer => {
 const SEND = RequestCode.SEND_MESSAGE_V2
 
 describe('authentication', () => {
+  test('accepts the repetition of a change of the own password, although it is signed with the previous one', () => {
+    const fixture = createFixture()
+    const update = (username: string, password: string, code: number = RequestCode.AUTH_UPDATE_USER) =>
+      fixture.request(code, { username }, { by: 'root', secretKey: 'old', body: Buffer.from(JSON.stringify({ password })) })
+    expect(update('root', 'secret')).toBeUndefined()
+    const rejected = { code: 16, remark: 'check signature failed.' }
+    expect(update('root', 'guess')).toEqual(rejected)
+    expect(update('app', 'secret')).toEqual(rejected)
+    expect(update('root', 'secret', RequestCode.AUTH_DELETE_USER)).toEqual(rejected)
+  })
+
   test('requires a valid signature from an enabled user', () => {
     const fixture = createFixture({ authorizationEnabled: false })
     expect(fixture.request(SEND, { b: 'T' })).toBeUndefined()

@@ -5,6 +5,7 @@ import {
   DEDUPLICATION_WINDOW,
   DEDUPLICATION_WINDOW_MAX_MS,
   DELETE_RETENTION,
+  FIXED_ATTRIBUTES,
   LIMIT_POLICIES,
   LimitAttribute,
   LiteAttribute,
@@ -106,7 +107,10 @@ export function parseAttributeChanges(text: string | undefined): AttributeChange
   return changes
 }
 
-/** Throws `BROKER_REJECTED` unless `changes` are valid for `current`, which is undefined for a new topic or group. */
+/**
+ * Throws `BROKER_REJECTED` unless `changes` are valid for `current`, which is undefined for a new topic or group. Unlike in
+ * RocketMQ, a change that is already in effect is valid, because tools repeat it on every member of a group.
+ */
 export function checkAttributeChanges(
   specs: Readonly<Record<string, AttributeSpec>>,
   current: Attributes | undefined,
@@ -123,10 +127,10 @@ export function checkAttributeChanges(
     if (isRemoval && current === undefined) {
       throw invalid(`only add attribute is supported while creating topic. key: ${name}`)
     }
-    if (isRemoval && current?.[name] === undefined) throw invalid(`attempt to delete a nonexistent key: ${name}`)
     const spec = Object.hasOwn(specs, name) ? specs[name] : undefined
     if (spec === undefined) throw invalid(`unsupported key: ${name}`)
-    if (current !== undefined && !spec.changeable) {
+    const fallback = FIXED_ATTRIBUTES.get(name)
+    if (current !== undefined && !spec.changeable && (current[name] ?? fallback) !== (isRemoval ? fallback : value)) {
       throw invalid(`attempt to update an unchangeable attribute. key: ${name}`)
     }
     if (!isRemoval && !spec.accepts(value))

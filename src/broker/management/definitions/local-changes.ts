@@ -119,7 +119,7 @@ function topicAndGroup(name: string): [topic: string, group: string] {
   return [topic, group]
 }
 
-/** Leaves out the changes that are in effect, because repeating some of them is an error. */
+/** Leaves out the changes that are in effect. A new topic or group would refuse a removal. */
 function changesTo(current: Attributes | undefined, { earlier, changes = {} }: Variant): AttributeChanges {
   const isNeeded = ([key, value]: readonly [string, string]): boolean => {
     const name = key.slice(1)

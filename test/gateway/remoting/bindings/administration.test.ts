@@ -100,7 +100,7 @@ describe('a topic', () => {
   test('rejects a change of an immutable attribute', async () => {
     const harness = createHarness()
     await harness.sendRequest(17, create('T', { attributes: '+queue.type=SimpleCQ' }))
-    expect((await harness.sendRequest(17, create('T', { attributes: '+queue.type=SimpleCQ' }))).code).toBe(1)
+    expect((await harness.sendRequest(17, create('T', { attributes: '+queue.type=BatchCQ' }))).code).toBe(1)
   })
 
   test('in a list request is created atomically with the others', async () => {
