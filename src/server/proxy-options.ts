@@ -234,7 +234,7 @@ export const proxyFilePolicy: FilePolicy = {
     tlsConfigFileRule,
     {
       keys: ['enableACL'],
-      applies: isRequested,
+      applies: (value, setting) => isRequested(value) && !isRequested(setting('authenticationEnabled')),
       reason: 'clients would not be checked. Set aclEnable on the brokers and authenticationEnabled on the proxy.',
     },
   ],

@@ -30,6 +30,7 @@ test('reports unsupported and unknown keys', () => {
 
 test.each([
   [{ enableACL: true }, 'cannot be ignored'],
+  [{ enableACL: true, authenticationEnabled: false }, 'cannot be ignored'],
   [{ authenticationEnable: true }, 'resembles the safety setting'],
   [{ tlsTestModeEnable: false }, 'tls.server.certPath'],
   [{ 'tls.enable': true }, 'tls.server.trustCertPath'],
@@ -37,6 +38,12 @@ test.each([
   [{ namesrvAddr: null }, 'pass -n'],
 ])('rejects %j', (config, message) => {
   expect(() => read(config)).toThrow(message)
+})
+
+test('ignores enableACL beside authenticationEnabled, with a warning', () => {
+  const { options, warnings } = read({ enableACL: true, authenticationEnabled: true })
+  expect(options.authenticationEnabled).toBe(true)
+  expect(warnings).toEqual([expect.stringContaining('enableACL')])
 })
 
 test('does not quote a malformed file', () => {
