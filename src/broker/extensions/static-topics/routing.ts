@@ -456,7 +456,9 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
       const updates = request.topics.filter(isOfStatic)
       for (const { topicName: topic, readQueueNums, writeQueueNums } of updates) {
         const queues = staticTopics.live(topic)?.config.readQueueNums
-        if (readQueueNums !== queues || writeQueueNums !== queues)
+        // Tools send back what they have read, and a group that hosts no queue reports none.
+        const hostsNone = !staticTopics.queuesOf(topic).some((queue) => queue?.home === deps.identity.brokerName)
+        if (readQueueNums !== writeQueueNums || !(readQueueNums === queues || (readQueueNums === 0 && hostsNone)))
           throw brokerError(
             'BROKER_INVALID_PARAMETER',
             `${topic} is a static topic with ${queues} queues; keep that number, or add queues with raftmq topic create --static`,

@@ -186,6 +186,8 @@ const topicBindings: readonly Binding[] = [
       withBody(
         TopicConfigAndQueueMapping.encode({
           ...topicBody(config),
+          // As in RocketMQ. Any other group reports all queues, because mqadmin requires each hosted id to be below the count.
+          ...(mapping?.queueIds.length === 0 && { readQueueNums: 0, writeQueueNums: 0 }),
           mappingDetail: mapping && mappingDetailOf(config, mapping),
         }),
       ),

@@ -2,6 +2,8 @@
 
 import { expect, test } from 'vitest'
 import { Producer, PushConsumer } from '../../../../src/client/index.ts'
+import { TopicConfigAndQueueMapping } from '../../../../src/remoting/bodies/topic.ts'
+import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { commandsOf } from '../../../docs/pages.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
@@ -67,6 +69,23 @@ test('changing the number of queues warns that keys move', { timeout }, async ()
   expect(await succeeds(groups, `topic create Orders --ordered --broker ${A}`)).not.toContain('warning')
   await until('the route', () => groups.admin().route('Orders'))
   expect(await succeeds(groups, 'topic create Orders --queues 4')).toMatch(/8 write queues instead of 4.*--static/)
+})
+
+test('a group without a queue of the topic reports none, and accepts that number back', { timeout }, async () => {
+  const groups = await SeparateGroups.start(A, B)
+  await succeeds(groups, `topic create Orders --static --queues 2 --broker ${B}`)
+  const connection = groups.connect()
+  const ask = async (broker: string, code: number, fields = {}) =>
+    connection.leader(await connection.brokerOf(broker), { code, header: { topic: 'Orders', ...fields } })
+  const configIn = async (broker: string) =>
+    TopicConfigAndQueueMapping.decode((await ask(broker, RequestCode.GET_TOPIC_CONFIG)).body)
+  const none = { readQueueNums: 0, writeQueueNums: 0 }
+  expect(await configIn(A)).toMatchObject({ ...none, mappingDetail: { totalQueues: 2 } })
+
+  const update = { ...none, defaultTopic: 'TBW102', perm: 4, topicFilterType: 'SINGLE_TAG' }
+  await expect(ask(B, RequestCode.UPDATE_AND_CREATE_TOPIC, update)).rejects.toThrow('keep that number')
+  await ask(A, RequestCode.UPDATE_AND_CREATE_TOPIC, update)
+  await expect.poll(() => configIn(B), { timeout }).toMatchObject({ readQueueNums: 2, writeQueueNums: 2, perm: 4 })
 })
 
 test('a tenant has the same permissions through every group, and cannot move queues', { timeout }, async () => {
