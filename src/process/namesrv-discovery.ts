@@ -21,17 +21,19 @@ const RESPONSE_BYTES_MAX = 4_096
 
 /**
  * Resolves after the first query with a function that returns the current name servers, or with undefined if they are
- * fixed. Queries repeat until the process exits. A failed query is logged and keeps the previous result.
+ * fixed. Queries repeat until the process exits. A failed query is logged and keeps the previous result. Passing a changed
+ * `namesrvAddr` to the function starts a query at once.
  */
 export async function discoverNamesrvs(
   options: DiscoveryOptions,
   { resolve, clock, log }: DiscoveryDeps,
-): Promise<(() => readonly string[]) | undefined> {
-  const isListed = options.namesrvAddr.length > 0
-  if (!(isListed ? options.fetchNameSrvAddrByDnsLookup : options.fetchNamesrvAddrByAddressServer)) return undefined
-  const resolved = new Map<Address, readonly Address[]>()
+): Promise<((listed?: readonly Address[]) => readonly string[]) | undefined> {
+  let { namesrvAddr } = options
+  if (!(namesrvAddr.length > 0 ? options.fetchNameSrvAddrByDnsLookup : options.fetchNamesrvAddrByAddressServer))
+    return undefined
+  const resolved = new WeakMap<Address, readonly Address[]>()
   const lookUp = async (listed: Address): Promise<readonly Address[]> => {
-    const ips = await resolve(listed.host)
+    const ips = options.fetchNameSrvAddrByDnsLookup ? await resolve(listed.host) : []
     // A server that has addresses of both families is still one name server.
     const hosts = ips.filter((ip) => ip.includes(':') === ips[0]?.includes(':'))
     if (hosts.length > 0)
@@ -43,11 +45,11 @@ export async function discoverNamesrvs(
   }
   let namesrvs: readonly string[] = []
   let lastFailure = ''
-  const refresh = async (): Promise<void> => {
+  const query = async (): Promise<void> => {
+    const listed = namesrvAddr
     try {
-      const found = isListed
-        ? (await Promise.all(options.namesrvAddr.map(lookUp))).flat()
-        : await fetchNamesrvs(options)
+      const found = listed.length > 0 ? (await Promise.all(listed.map(lookUp))).flat() : await fetchNamesrvs(options)
+      if (listed !== namesrvAddr) return
       const current = [...new Set(found.map(formatAddress))].sort()
       if (current.join() !== namesrvs.join()) log.info({ namesrvs: current }, 'found name servers')
       namesrvs = current
@@ -57,10 +59,19 @@ export async function discoverNamesrvs(
       if (reason !== lastFailure) log.warn({ url: urlOf(options), reason }, 'the address server lists no name servers')
       lastFailure = reason
     }
+  }
+  const refresh = async (): Promise<void> => {
+    await query()
     clock.after(options.fetchNamesrvAddrInterval, () => void refresh())
   }
   await refresh()
-  return () => namesrvs
+  return (listed = namesrvAddr) => {
+    if (listed !== namesrvAddr) {
+      namesrvAddr = listed
+      void query()
+    }
+    return namesrvs
+  }
 }
 
 function urlOf({ rmqAddressServerDomain: server, rmqAddressServerSubGroup: subgroup }: DiscoveryOptions): string {

@@ -37,25 +37,34 @@ export function configuredMembership(options: BrokerOptions): Membership {
   return { voters, outgoing: [], learners, addresses: Object.fromEntries(configuredPeerAddresses(options)) }
 }
 
+/** The getters follow live options. */
 export function proposalOptionsOf(options: BrokerOptions): ProposalOptions {
   return {
     maxInFlightBytes: options.maxInFlightBytes,
     maxEntryBytes: Math.min(options.raftMaxAppendBytes, ENTRY_BYTES_MAX),
-    queueWaitMs: options.brokerFastFailureEnable ? options.waitTimeMillsInSendQueue : Infinity,
+    get queueWaitMs() {
+      return options.brokerFastFailureEnable ? options.waitTimeMillsInSendQueue : Infinity
+    },
     proposalTimeoutMs: options.proposalTimeoutMs,
     maxUnreplicatedBytes: options.maxUnreplicatedBytes,
     maxUnreplicatedMs: options.maxUnreplicatedMs,
   }
 }
 
-/** Undefined unless this node is a SYNC_MASTER, the only role whose sends wait for slaves. */
+/** Undefined unless this node is a SYNC_MASTER, the only role whose sends wait for slaves. The getters follow live options. */
 export function slaveAckOptionsOf(options: BrokerOptions): SlaveAcksDeps['options'] | undefined {
   if (options.role !== 'master' || options.brokerRole !== 'SYNC_MASTER') return undefined
   return {
     // RocketMQ counts the master among inSyncReplicas.
     needed: Math.max(options.inSyncReplicas, 2) - 1,
-    timeoutMs: Math.min(options.slaveTimeout, options.proposalTimeoutMs),
-    maxGapBytes: options.haMaxGapNotInSync,
-    contactTimeoutMs: options.haHousekeepingInterval,
+    get timeoutMs() {
+      return Math.min(options.slaveTimeout, options.proposalTimeoutMs)
+    },
+    get maxGapBytes() {
+      return options.haMaxGapNotInSync
+    },
+    get contactTimeoutMs() {
+      return options.haHousekeepingInterval
+    },
   }
 }

@@ -216,7 +216,12 @@ export class NamesrvRegistration {
     if (this.#closed || !this.#deps.isComplete()) return
     const nowMs = this.#deps.clock.monotonicMs()
     const namesrvs = this.#deps.namesrvs()
-    for (const address of this.#targets.keys()) if (!namesrvs.includes(address)) this.#targets.delete(address)
+    for (const address of this.#targets.keys()) {
+      if (namesrvs.includes(address)) continue
+      this.#targets.delete(address)
+      // The name server then drops a route that would no longer follow the leader.
+      this.#deps.client.disconnect(address, 'the name server is no longer configured')
+    }
     for (const address of namesrvs) {
       let target = this.#targets.get(address)
       if (target === undefined) {

@@ -35,8 +35,8 @@ export interface BrokerParts {
   readonly version?: string | undefined
   /** The file descriptor limit of the process. Undefined means unlimited. */
   readonly openFilesMax?: number | undefined
-  /** The current name servers as `host:port`, if they are discovered at run time. Defaults to `namesrvAddr`. */
-  readonly namesrvs?: (() => readonly string[]) | undefined
+  /** The current name servers as `host:port`, if they are discovered at run time. `listed` is the live `namesrvAddr`, and the default. */
+  readonly namesrvs?: ((listed: readonly Address[]) => readonly string[]) | undefined
   /** The IP addresses of a host name, IPv4 first; empty if it does not resolve. Without it, names are not resolved. */
   readonly resolveHost?: (name: string) => Promise<readonly string[]>
   /** Defaults to the real file system. */
@@ -75,10 +75,13 @@ export const featuresOf = ({ moreFeatures = [] }: Pick<BrokerParts, 'moreFeature
   ...moreFeatures,
 ]
 
-export const namesrvsOf = (
-  options: { readonly namesrvAddr: readonly Address[] },
-  { namesrvs }: Pick<BrokerParts, 'namesrvs'>,
-): (() => readonly string[]) => namesrvs ?? (() => options.namesrvAddr.map(formatAddress))
+export const namesrvsOf =
+  (
+    options: { readonly namesrvAddr: readonly Address[] },
+    { namesrvs }: Pick<BrokerParts, 'namesrvs'>,
+  ): (() => readonly string[]) =>
+  () =>
+    namesrvs?.(options.namesrvAddr) ?? options.namesrvAddr.map(formatAddress)
 
 export interface BrokerStatus {
   readonly role: 'leader' | 'follower' | 'candidate'

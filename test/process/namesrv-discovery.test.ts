@@ -64,3 +64,13 @@ test('follows every address of a name, and keeps them while DNS fails', async ()
 test("prefers a broker's namesrvAddr to the address server", async () => {
   expect((await discover({ namesrvAddr: 'a:1', fetchNamesrvAddrByAddressServer: true })).current).toBeUndefined()
 })
+
+test('resolves a namesrvAddr that was changed at run time', async () => {
+  const dns = new Map([
+    ['ns', ['10.0.0.1']],
+    ['other', ['10.0.0.2']],
+  ])
+  const { current } = await discover({ namesrvAddr: 'ns:9876', fetchNameSrvAddrByDnsLookup: true }, dns)
+  const changed = [{ host: 'other', port: 9876 }]
+  await expect.poll(() => current?.(changed)).toEqual(['10.0.0.2:9876'])
+})

@@ -93,7 +93,11 @@ describe('authentication', () => {
   test('accepts the repetition of a change of the own password, although it is signed with the previous one', () => {
     const fixture = createFixture()
     const update = (username: string, password: string, code: number = RequestCode.AUTH_UPDATE_USER) =>
-      fixture.request(code, { username }, { by: 'root', secretKey: 'old', body: Buffer.from(JSON.stringify({ password })) })
+      fixture.request(
+        code,
+        { username },
+        { by: 'root', secretKey: 'old', body: Buffer.from(JSON.stringify({ password })) },
+      )
     expect(update('root', 'secret')).toBeUndefined()
     const rejected = { code: 16, remark: 'check signature failed.' }
     expect(update('root', 'guess')).toEqual(rejected)

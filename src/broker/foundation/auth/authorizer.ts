@@ -55,6 +55,12 @@ export class Authorizer {
     return this.#deps.options.authorizationEnabled || this.#deps.plainAcl !== undefined
   }
 
+  /** Whether the policies of ACL 2.0 do not apply: to a super user, to a whitelisted request, or without authorization. */
+  isUnrestricted({ username, isWhitelisted }: Requester['principal']): boolean {
+    const { users, options } = this.#deps
+    return !options.authorizationEnabled || isWhitelisted === true || users.get(username)?.userType === 'Super'
+  }
+
   /** Makes an operation need further permissions, for those that depend on the tables and not only on the request. */
   addRequirement<Request, Result>(operation: Operation<Request, Result>, requirement: Requirement<Request>): void {
     this.#requirements.set(operation.name, [...(this.#requirements.get(operation.name) ?? []), requirement])
@@ -187,11 +193,10 @@ export class Authorizer {
   }
 
   #policyDenial({ principal, session }: Requester, required: () => readonly Permission[]): string | undefined {
-    const { users, acls, options } = this.#deps
-    if (!options.authorizationEnabled || principal.isWhitelisted === true) return undefined
+    const { users, acls } = this.#deps
+    if (this.isUnrestricted(principal)) return undefined
     const { username } = principal
     const user = users.get(username)
-    if (user?.userType === 'Super') return undefined
     const permissions = required()
     if (permissions.length === 0) return undefined
     if (user === undefined) return username === '' ? ANONYMOUS : `User:${username} not found.`

@@ -36,10 +36,12 @@ export const messageOptions = {
   }),
   brokerFastFailureEnable: option(boolean, {
     default: true,
+    isLive: true,
     doc: 'Rejects a send immediately with SYSTEM_BUSY if it is expected to wait longer than waitTimeMillsInSendQueue.',
   }),
   waitTimeMillsInSendQueue: option(integer(10, 60_000), {
     default: 200,
+    isLive: true,
     doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY.',
   }),
   proposalTimeoutMs: option(integer(100, 60_000), {
@@ -120,11 +122,13 @@ export const messageOptions = {
   enableRetryTopicV2: option(boolean, {
     default: false,
     scope: 'group',
+    isLive: true,
     doc: 'Always write POP retries to %RETRY%group+topic. When false they go to %RETRY%group_topic, unless another group shares that name. Both are read.',
   }),
   popInflightMessageThreshold: option(integer(1), {
     default: 10_000,
     scope: 'group',
+    isLive: true,
     doc: 'Maximum number of unacknowledged popped messages per consumer group and queue. At the limit, POP returns no new messages.',
   }),
   orderedPopHolderTimeoutMs: option(integer(2_000), {
@@ -135,36 +139,43 @@ export const messageOptions = {
   popFromRetryProbability: option(integer(0, 100), {
     default: 20,
     scope: 'group',
+    isLive: true,
     doc: 'Percentage of POP requests that check messages due for redelivery first. The others check them last.',
   }),
   popFromRetryProbabilityForPriority: option(integer(0, 100), {
     default: 0,
     scope: 'group',
+    isLive: true,
     doc: 'Replaces popFromRetryProbability for POP requests that follow the priorities of a PRIORITY topic.',
   }),
   priorityOrderAsc: option(boolean, {
     default: true,
     scope: 'group',
+    isLive: true,
     doc: 'Makes 0 the lowest priority of a PRIORITY topic. When disabled, 0 is the highest.',
   }),
   useSeparateRetryQueue: option(boolean, {
     default: false,
     scope: 'group',
+    isLive: true,
     doc: 'Gives each queue its own POP retry queue, so that redeliveries keep their priority among themselves.',
   }),
   serverLoadBalancerEnable: option(boolean, {
     default: true,
     scope: 'group',
+    isLive: true,
     doc: 'Divides queues among consumers that send QUERY_ASSIGNMENT. When disabled, each gets all queues.',
   }),
   defaultMessageRequestMode: option(oneOf(['PULL', 'POP']), {
     default: 'PULL',
     scope: 'group',
+    isLive: true,
     doc: 'Request mode of consumers that use QUERY_ASSIGNMENT, unless SET_MESSAGE_REQUEST_MODE set one for the group and topic.',
   }),
   defaultPopShareQueueNum: option(integer(-1), {
     default: -1,
     scope: 'group',
+    isLive: true,
     doc: 'In POP mode, the number of other consumers whose queues each consumer also reads. With 0 or less, every consumer reads all queues.',
   }),
   useServerSideResetOffset: option(boolean, {

@@ -84,7 +84,8 @@ const network = {
   }),
   namesrvAddr: optional(addresses, {
     defaultDoc: 'the `NAMESRV_ADDR` environment variable',
-    doc: 'Name servers to register with, such as `a:9876;b:9876`.',
+    isLive: true,
+    doc: 'Name servers to register with, such as `a:9876;b:9876`. Only a super user can change them at run time.',
   }),
   ...discoveryOptions,
   serverChannelMaxIdleTimeSeconds: option(integer(1, 86_400), {

@@ -45,7 +45,7 @@ export const SWEEP_PERIOD_MS = 20
 export const largeBytesOf = (bytes: number): number => (bytes > LARGE_BYTES ? bytes : 0)
 
 export class LogBacklog {
-  readonly #waitMs: number
+  readonly #options: { readonly queueWaitMs: number }
   readonly #rate = new DrainRate()
   #queuedBytes = 0
   #loggedBytes = 0
@@ -67,9 +67,13 @@ export class LogBacklog {
   /** When measurement was last restarted. */
   #restartMs = 0
 
-  /** `waitMs` is the maximum time in the queue, or Infinity for no limit. */
-  constructor(waitMs: number) {
-    this.#waitMs = waitMs
+  /** `queueWaitMs` is the maximum time in the queue, or Infinity for no limit. It may change at run time. */
+  constructor(options: { readonly queueWaitMs: number }) {
+    this.#options = options
+  }
+
+  get #waitMs(): number {
+    return this.#options.queueWaitMs
   }
 
   /** Unresolved bytes in the queue and in the log. */

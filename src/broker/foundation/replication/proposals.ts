@@ -122,7 +122,7 @@ export class LocalProposals implements Proposals {
   constructor(deps: ProposalsDeps) {
     this.#deps = deps
     this.#queue = new ProposalQueue(deps.options)
-    this.#backlog = new LogBacklog(deps.options.queueWaitMs)
+    this.#backlog = new LogBacklog(deps.options)
     this.#early = new EarlyAcks({ ...deps, flights: this.#flights, bounds: deps.options })
     this.#atCommit = new CommitAcks({ ...deps, flights: this.#flights })
     this.#proposeAtEndOfTurn = oncePerTurn(deps.clock, () => this.#propose())

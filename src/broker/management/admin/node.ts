@@ -1,7 +1,8 @@
 /** Configuration and status of this node. */
 import type { ResultOf } from '../../foundation/api/operation.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { LiveConfiguration } from '../../foundation/config/live-configuration.ts'
+import { type LiveConfiguration, shownSettings } from '../../foundation/config/live-configuration.ts'
 import { flushOf } from '../../foundation/config/mode.ts'
 import type { GroupServices } from '../../foundation/group/group-services.ts'
 import { type RuntimeTableDeps, type NodeRuntime, runtimeTable } from '../metrics/runtime-table.ts'
@@ -9,6 +10,7 @@ import type { AdminHandlers, adminOperations } from './operations.ts'
 
 export interface NodeAdminDeps extends RuntimeTableDeps {
   readonly configuration: Pick<LiveConfiguration, 'text' | 'version' | 'update'>
+  readonly authorizer: Pick<Authorizer, 'isUnrestricted'>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly group: Pick<GroupServices, 'changeMode'>
   readonly metadataDigest: () => Promise<ResultOf<typeof adminOperations.getMetadataDigest>>
@@ -22,7 +24,10 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
   return {
     getConfig: () => ({ text: configuration.text, version: configuration.version }),
 
-    async updateConfig({ text }) {
+    async updateConfig({ text }, { principal }) {
+      // A node proves its identity to the brokers that its name servers list, so a forged name server could borrow that identity.
+      if (Object.hasOwn(shownSettings(text), 'namesrvAddr') && !deps.authorizer.isUnrestricted(principal))
+        throw brokerError('BROKER_NO_PERMISSION', 'namesrvAddr can be changed only by a super user')
       const { flushDiskType, raftReplication: replication, unsaved } = configuration.update(text)
       const flush = flushDiskType === undefined ? undefined : flushOf(flushDiskType)
       if (flush !== undefined || replication !== undefined)

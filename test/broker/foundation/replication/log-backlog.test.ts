@@ -22,7 +22,7 @@ interface Stats {
 
 /** Simulates arrivals, the queue, the log and the disk in steps of one millisecond. */
 class Model {
-  readonly backlog = new LogBacklog(WAIT_MS)
+  readonly backlog = new LogBacklog({ queueWaitMs: WAIT_MS })
   /** The disk's throughput, and the fixed cost of each flush. */
   bytesPerSecond: number
   flushMs: number
@@ -217,7 +217,7 @@ describe('a stalled log', () => {
   })
 
   test('rejects nothing without a queue timeout, even before its drain rate is known', () => {
-    const backlog = new LogBacklog(Infinity)
+    const backlog = new LogBacklog({ queueWaitMs: Infinity })
     backlog.queued(RECORD_BYTES, 0)
     backlog.logged(RECORD_BYTES, 0)
     backlog.waited(0, 1_000)

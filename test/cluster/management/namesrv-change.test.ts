@@ -1,0 +1,15 @@
+import { expect, test } from 'vitest'
+import { SeparateGroups } from '../support/separate-groups.ts'
+
+const A = 'broker-a'
+
+test('only a super user changes the name servers of a node', { timeout: 120_000 }, async () => {
+  const groups = await SeparateGroups.start(A)
+  await groups.call(A, 'createUser', { username: 'operator', password: 'secret' })
+  const entries = [{ resource: 'Cluster:*', actions: ['All'], sourceIps: [], decision: 'Allow' }]
+  await groups.call(A, 'updateAcl', { subject: 'User:operator', policies: [{ policyType: 'Custom', entries }] })
+  await groups.call(A, 'updateConfig', { text: 'slaveReadEnable=true' }, 'operator')
+  const change = { text: `namesrvAddr=${groups.namesrv}` }
+  await expect(groups.call(A, 'updateConfig', change, 'operator')).rejects.toThrow('only by a super user')
+  await groups.call(A, 'updateConfig', change)
+})
