@@ -27,7 +27,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   broker: engine,
   gateway: [...engine, 'remoting', 'broker'],
   server: [...engine, 'remoting', 'broker', 'gateway'],
-  namesrv: ['lib', 'net', 'remoting'],
+  namesrv: [...base, 'remoting'],
   client: [...base, 'remoting'],
   nestjs: ['lib', 'message', 'client'],
   'http-api': [...base, 'filter', 'remoting', 'client', 'broker'],

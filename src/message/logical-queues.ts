@@ -8,7 +8,7 @@ import { batchDraft, type MessagesDraft } from './batch-draft.ts'
 import { eachProperty, PropertyName, sameBytes, setPropertyIfFits } from './properties.ts'
 import { PROPERTIES_BYTES_MAX, type RecordDraft, recordProperties, recordSysFlag, recordTopic } from './record.ts'
 import { SysFlag, takesQueueOffset } from './sys-flag.ts'
-import { isDlqTopic, isRetryTopic, isSystemTopic, topicNameError } from './topic-name.ts'
+import { isDlqTopic, isRetryTopic, isLevel1SystemTopic, topicNameError } from './topic-name.ts'
 
 export const LMQ_PREFIX = '%LMQ%'
 const LITE_PREFIX = `${LMQ_PREFIX}$`
@@ -59,7 +59,7 @@ export const reservedNameError = (topic: string): string | undefined =>
 
 /** A message is listed in its own topic only, and not where it waits, is retried or is a dead letter. */
 export const isListable = (topic: string): boolean =>
-  !isSystemTopic(topic) && !isRetryTopic(topic) && !isDlqTopic(topic)
+  !isLevel1SystemTopic(topic) && !isRetryTopic(topic) && !isDlqTopic(topic)
 
 /** Whether a message of `topic` can be listed under `name`. */
 export function isNameOf(topic: string, name: string): boolean {

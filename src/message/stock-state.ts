@@ -11,12 +11,8 @@ import { decodeRecord, recordBodyStart, recordProperties, recordSysFlag, type St
 import { emptyRecordLength, writeRecordOf } from './record-writer.ts'
 import { SysFlag } from './sys-flag.ts'
 
-/** Followed by the cluster name (RocketMQ PopAckConstants). */
-export const REVIVE_TOPIC_PREFIX = 'rmq_sys_REVIVE_LOG_'
 /** Its offset in a revive queue is that of the last finished record, not of the next one. */
 export const REVIVE_GROUP = 'CID_RMQ_SYS_REVIVE_GROUP'
-/** Its offset in the half queue is the first half message that may be open. */
-export const TRANSACTION_GROUP = 'CID_RMQ_SYS_TRANS'
 
 /** The messages of a valid record: itself, or those of an inner batch as ordinary records. Throws `MESSAGE_BAD_BATCH`. */
 export function stockMessagesOf(record: Buffer): Buffer[] {

@@ -15,7 +15,15 @@ export const SYSTEM_TOPIC_PREFIX = 'rmq_sys_'
 export const OUTBOX_TOPIC_PREFIX = 'rmq_sys_outbox_'
 /** Followed by the name of a mirror: what its promotion has carried over. */
 export const STAGING_TOPIC_PREFIX = 'rmq_sys_mirror_'
-const SYSTEM_GROUP_PREFIX = 'CID_RMQ_SYS_'
+/** Followed by the name of a cluster: RocketMQ's POP checkpoints and acknowledgements. */
+export const REVIVE_TOPIC_PREFIX = 'rmq_sys_REVIVE_LOG_'
+/** Followed by the name of a broker group, whose members RocketMQ finds in the topic's route. */
+export const MEMBER_TOPIC_PREFIX = 'rmq_sys_SYNC_BROKER_MEMBER_'
+export const SYSTEM_GROUP_PREFIX = 'CID_RMQ_SYS_'
+/** Tools read messages as this group, which commits no offsets. */
+export const TOOLS_GROUP = 'TOOLS_CONSUMER'
+/** RocketMQ keeps its progress in the half message topics as the offsets of this group. */
+export const TRANSACTION_GROUP = 'CID_RMQ_SYS_TRANS'
 
 export const SystemTopic = {
   autoCreate: 'TBW102',
@@ -31,19 +39,26 @@ export const SystemTopic = {
   checkpoint: 'CHECKPOINT_TOPIC',
 } as const
 
+/** System topics that RocketMQ creates since 5.4, and RaftMQ never does. */
+export const RocksDbTopic = {
+  transactionHalf: 'RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC',
+  transactionOp: 'RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC',
+} as const
+const rocksDbTopics: ReadonlySet<string> = new Set(Object.values(RocksDbTopic))
+
 /** Built-in consumer groups (RocketMQ SubscriptionGroupManager.init). */
 export const SYSTEM_GROUPS: readonly string[] = [
-  'TOOLS_CONSUMER',
+  TOOLS_GROUP,
   'FILTERSRV_CONSUMER',
   'SELF_TEST_C_GROUP',
   'CID_ONS-HTTP-PROXY',
   'CID_ONSAPI_PULL',
   'CID_ONSAPI_PERMISSION',
   'CID_ONSAPI_OWNER',
-  'CID_RMQ_SYS_TRANS',
+  TRANSACTION_GROUP,
 ]
 
-export const SYSTEM_TOPICS: ReadonlySet<string> = new Set(Object.values(SystemTopic))
+const SYSTEM_TOPICS: ReadonlySet<string> = new Set(Object.values(SystemTopic))
 const sendForbiddenTopics: ReadonlySet<string> = new Set([
   SystemTopic.schedule,
   SystemTopic.transactionHalf,
@@ -52,7 +67,18 @@ const sendForbiddenTopics: ReadonlySet<string> = new Set([
   SystemTopic.timer,
   SystemTopic.selfTest,
   SystemTopic.offsetMoved,
+  ...rocksDbTopics,
 ])
+const bookkeepingTopics: ReadonlySet<string> = new Set([
+  SystemTopic.autoCreate,
+  SystemTopic.schedule,
+  SystemTopic.transactionHalf,
+  SystemTopic.transactionOp,
+  SystemTopic.timer,
+  SystemTopic.checkpoint,
+  ...rocksDbTopics,
+])
+const BOOKKEEPING_PREFIXES = [REVIVE_TOPIC_PREFIX, MEMBER_TOPIC_PREFIX, OUTBOX_TOPIC_PREFIX, STAGING_TOPIC_PREFIX]
 const LEGAL = /^[%|a-zA-Z0-9_-]*$/
 
 /** Returns RocketMQ's error message for an invalid topic name, or undefined if it is valid. */
@@ -79,9 +105,43 @@ export function groupNameError(group: string): string | undefined {
   return `The specified group: ${group}, is longer than group max length: ${GROUP_LENGTH_MAX}`
 }
 
-/** Administrators cannot create, update or delete system topics. */
+/** The names that RaftMQ or RocketMQ reserve in every cluster. Administrators cannot create, update or delete these topics. */
 export function isSystemTopic(topic: string): boolean {
+  return isLevel1SystemTopic(topic) || rocksDbTopics.has(topic)
+}
+
+/** `isSystemTopic` for code that applies log entries, whose effect must not depend on the version of a node. Never extend it. */
+export function isLevel1SystemTopic(topic: string): boolean {
   return SYSTEM_TOPICS.has(topic) || topic.startsWith(SYSTEM_TOPIC_PREFIX)
+}
+
+/** Whether a system topic holds only the state of a broker. The others have messages that applications may read, such as traces. */
+export function isBookkeepingTopic(topic: string): boolean {
+  return bookkeepingTopics.has(topic) || BOOKKEEPING_PREFIXES.some((prefix) => topic.startsWith(prefix))
+}
+
+export interface BrokerNames {
+  readonly clusterName: string
+  readonly brokerName: string
+}
+
+/** The topics that a broker names after itself and its cluster. They are not reserved elsewhere. */
+export function topicsNamedAfter({ clusterName, brokerName }: BrokerNames): string[] {
+  return [clusterName, brokerName, replyTopic(clusterName)]
+}
+
+/** Whether a broker has the topic by itself, without anybody having created it. */
+export function isBuiltInTopic(topic: string, broker: BrokerNames): boolean {
+  return isSystemTopic(topic) || topicsNamedAfter(broker).includes(topic)
+}
+
+export type TopicKind = 'user' | 'system' | 'retry' | 'deadLetter'
+
+/** What a topic is for in a cluster that has these brokers. */
+export function topicKind(topic: string, brokers: readonly BrokerNames[]): TopicKind {
+  if (isRetryTopic(topic)) return 'retry'
+  if (isDlqTopic(topic)) return 'deadLetter'
+  return isSystemTopic(topic) || brokers.some((broker) => isBuiltInTopic(topic, broker)) ? 'system' : 'user'
 }
 
 /** Whether only the broker itself may write to the topic. */

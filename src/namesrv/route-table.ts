@@ -15,6 +15,7 @@ import { withQueuesInOneGroup } from '../remoting/static-routes.ts'
 import { namesrvErrors } from './errors.ts'
 import { TopicTable } from './topic-table.ts'
 import { Perm } from '../lib/topic-flags.ts'
+import { MEMBER_TOPIC_PREFIX } from '../message/topic-name.ts'
 
 const LEADER_ID = 0
 /** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. Brokers may only request a shorter timeout. */
@@ -29,7 +30,6 @@ const BROKERS_PER_CHANNEL_MAX = 64
 const FILTER_SERVERS_MAX = 16
 /** Applies to all names and addresses. The longest valid name is a POP retry topic. */
 const NAME_LENGTH_MAX = 512
-const SYNC_MEMBER_TOPIC = 'rmq_sys_SYNC_BROKER_MEMBER_'
 
 export interface BrokerIdentity {
   readonly clusterName: string
@@ -489,7 +489,7 @@ export class RouteTable {
       this.#options().supportActingMaster &&
       group.enableActingMaster &&
       !addresses.has(LEADER_ID) &&
-      !topic.startsWith(SYNC_MEMBER_TOPIC) &&
+      !topic.startsWith(MEMBER_TOPIC_PREFIX) &&
       queues !== undefined &&
       (queues.perm & Perm.write) === 0
     return brokerDataOf(group, actsForLeader ? withActingLeader(addresses) : addresses, view)

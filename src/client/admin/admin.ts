@@ -76,6 +76,7 @@ import {
   type TopicStorage,
 } from './topics/topic-limits.ts'
 import { limitsSchema } from './topics/limits-schema.ts'
+import { SystemTopic } from '../../message/topic-name.ts'
 
 const permissions = { r: Perm.read, w: Perm.write, rw: Perm.read | Perm.write } as const
 const queueCount = integer(0, INT32_MAX)
@@ -269,7 +270,7 @@ export class Admin {
         }
         const needed = attributes.filter(([key, value]) => fixed[key] !== value)
         const text = needed.map((pair) => pair.join('=')).join(',') || undefined
-        const header = { topic, defaultTopic: 'TBW102', ...config, attributes: text }
+        const header = { topic, defaultTopic: SystemTopic.autoCreate, ...config, attributes: text }
         return this.#connection.leader(group, { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header })
       },
     })

@@ -11,6 +11,7 @@ import {
   GROUP_LENGTH_MAX,
   groupNameError,
   isSystemTopic,
+  SYSTEM_GROUP_PREFIX,
   TOPIC_LENGTH_MAX,
   topicNameError,
 } from '../../message/topic-name.ts'
@@ -110,7 +111,7 @@ export function topicOf(resource: Resource | null | undefined): string {
 /** RocketMQ GrpcValidator.validateConsumerGroup. */
 export function groupOf(resource: Resource | null | undefined): string {
   const name = resource?.name ?? ''
-  const problem = name.startsWith('CID_RMQ_SYS_') ? 'cannot use system consumer group' : groupProblem(name)
+  const problem = name.startsWith(SYSTEM_GROUP_PREFIX) ? 'cannot use system consumer group' : groupProblem(name)
   if (problem !== undefined) throw new StatusError('ILLEGAL_CONSUMER_GROUP', problem)
   return name
 }

@@ -23,7 +23,7 @@ import { parseRemoteProperties } from '../../lib/properties.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import { stockMessagesOf } from '../../message/stock-state.ts'
 import { SysFlag, takesQueueOffset } from '../../message/sys-flag.ts'
-import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
+import { SystemTopic, topicsNamedAfter } from '../../message/topic-name.ts'
 import { remotingErrors } from '../../net/errors.ts'
 import type { Sockets } from '../../net/sockets.ts'
 import { createTlsDialer, fixedContext } from '../../net/tls/dialer.ts'
@@ -158,7 +158,7 @@ export class RemotingSource implements MirrorSource, StockBroker {
       for (const topic of topicQueueMappingDetailMap.keys()) staticTopics.add(topic)
       return { rows: topicConfigTable.size, dataVersion }
     })
-    for (const own of [brokerName, cluster, replyTopic(cluster)]) configs.delete(own)
+    for (const own of topicsNamedAfter({ brokerName, clusterName: cluster })) configs.delete(own)
     const described = await this.call(mirrorOperations.describeMirrorSource, {}, address).catch(unlessUnsupported)
     return { configs, staticTopics: new Set([...staticTopics, ...(described?.staticTopics ?? [])]) }
   }

@@ -5,7 +5,6 @@ import { Semaphore } from '../../lib/semaphore.ts'
 import { settingsByGroup, type TopicSettings, topicSettings } from '../../client/admin/topics/topic-configs.ts'
 import { topicConsumers } from '../../client/admin/topics/topic-consumers.ts'
 import { sleep } from '../../lib/clock.ts'
-import { isDlqTopic, isRetryTopic, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
 import type { Topic } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
 import { lagAgeOf, readTopic } from '../core/traffic.ts'
@@ -13,6 +12,7 @@ import { type Context, detail, type Handlers, pageOfNames, sum } from './context
 import { moveProgress } from '../../client/admin/topics/static-topics.ts'
 import { missingGroups, missingTarget } from '../../client/admin/base/change-groups.ts'
 import type { TopicStorage } from '../../client/admin/topics/topic-limits.ts'
+import { kindOfTopic } from '../../client/admin/topics/topic-kinds.ts'
 
 const GROUPS_WITH_LAG_MAX = 100
 const ROUTE_WAITS = 40
@@ -161,15 +161,9 @@ const storageOf = (row: TopicStorage): Topic['storage'][number] => ({
   deleted: row.deleted.map(({ group, messages, causes, lastMs }) => ({ group, messages, causes: [...causes], lastMs })),
 })
 
-/** Brokers also create topics that are named after their cluster and after themselves. */
 async function topicKinds(connection: AdminConnection): Promise<(topic: string) => Topic['kind']> {
-  const groups = await connection.brokers()
-  const builtIn = new Set(groups.flatMap(({ brokerName, cluster }) => [brokerName, cluster, replyTopic(cluster)]))
-  return (topic) => {
-    if (isRetryTopic(topic)) return 'retry'
-    if (isDlqTopic(topic)) return 'deadLetter'
-    return isSystemTopic(topic) || builtIn.has(topic) ? 'system' : 'user'
-  }
+  const brokers = await connection.brokers()
+  return (topic) => kindOfTopic(topic, brokers)
 }
 
 async function homesOf(context: Context, topic: string): Promise<Pick<Topic, 'isStatic' | 'homes'>> {

@@ -6,7 +6,7 @@ import { brokerOptionTable } from '../../broker/foundation/config/options-table.
 import type { OptionTable } from '../../lib/options.ts'
 import { isCompacted } from '../../broker/foundation/metadata/topics.ts'
 import { Perm } from '../../lib/topic-flags.ts'
-import { SystemTopic } from '../../message/topic-name.ts'
+import { isSystemTopic, replyTopic } from '../../message/topic-name.ts'
 import type { Definitions } from './definitions.ts'
 import type { Findings } from './findings.ts'
 import type { StockStore } from './stock-store.ts'
@@ -28,11 +28,10 @@ function isAllowed(key: string, value: string): boolean | undefined {
 export function equivalentSettings(store: StockStore): Map<string, string> {
   // The only topics that others inherit from are named after the broker (one queue) and the cluster.
   const templates = [...store.topics.values()].filter(
-    ({ topicName, perm }) =>
-      (perm & Perm.inherit) !== 0 && topicName !== SystemTopic.autoCreate && !topicName.startsWith('rmq_sys_'),
+    ({ topicName, perm }) => (perm & Perm.inherit) !== 0 && !isSystemTopic(topicName),
   )
   const settings = new Map<string, string>()
-  const clusters = templates.filter(({ topicName }) => store.topics.has(`${topicName}_REPLY_TOPIC`))
+  const clusters = templates.filter(({ topicName }) => store.topics.has(replyTopic(topicName)))
   const brokers = templates.filter((topic) => topic.readQueueNums === 1 && !clusters.includes(topic))
   for (const [key, [only, other]] of Object.entries({ brokerClusterName: clusters, brokerName: brokers }))
     if (only !== undefined && other === undefined) settings.set(key, only.topicName)

@@ -10,29 +10,16 @@ import { TOPIC_QUEUES_MAX, type TopicConfig } from '../../broker/foundation/meta
 import { popChanges, popCommands, checkpointKey } from '../../broker/messaging/pop/checkpoints.ts'
 import { groupFromBody, topicFromBody } from '../../gateway/remoting/bindings/admin.ts'
 import { Perm } from '../../lib/topic-flags.ts'
-import { isLightQueue, LMQ_PREFIX } from '../../message/logical-queues.ts'
-import { REVIVE_TOPIC_PREFIX, type StockCheckpoint } from '../../message/stock-state.ts'
-import { groupNameError, isSystemGroup, SystemTopic } from '../../message/topic-name.ts'
+import { isLightQueue, isLmq } from '../../message/logical-queues.ts'
+import type { StockCheckpoint } from '../../message/stock-state.ts'
+import { groupNameError, isBookkeepingTopic, isSystemGroup } from '../../message/topic-name.ts'
 import type { Findings } from './findings.ts'
 import type { StockStore } from './stock-store.ts'
 
-export const ROCKSDB_HALF_TOPIC = 'RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC'
-const INTERNAL_TOPICS: ReadonlySet<string> = new Set([
-  SystemTopic.autoCreate,
-  SystemTopic.schedule,
-  SystemTopic.transactionHalf,
-  SystemTopic.transactionOp,
-  SystemTopic.timer,
-  SystemTopic.checkpoint,
-  ROCKSDB_HALF_TOPIC,
-  'RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC',
-])
-const INTERNAL_PREFIXES = [REVIVE_TOPIC_PREFIX, 'rmq_sys_SYNC_BROKER_MEMBER_', LMQ_PREFIX]
 const ROWS_PER_COMMAND = 200
 
 /** Whether the topic is RocketMQ's own bookkeeping, which is converted instead of copied. */
-export const isInternalTopic = (topic: string): boolean =>
-  INTERNAL_TOPICS.has(topic) || INTERNAL_PREFIXES.some((prefix) => topic.startsWith(prefix))
+export const isInternalTopic = (topic: string): boolean => isBookkeepingTopic(topic) || isLmq(topic)
 
 export interface GroupOffsets {
   readonly topic: string

@@ -19,15 +19,13 @@ import {
   endedHalves,
   recallKeysOf,
   REVIVE_GROUP,
-  REVIVE_TOPIC_PREFIX,
   sendIdentity,
   StockPops,
   stockTimerOf,
-  TRANSACTION_GROUP,
   withExactDueTime,
 } from '../../message/stock-state.ts'
 import { SysFlag, transactionType } from '../../message/sys-flag.ts'
-import { SystemTopic } from '../../message/topic-name.ts'
+import { REVIVE_TOPIC_PREFIX, SystemTopic, TRANSACTION_GROUP } from '../../message/topic-name.ts'
 import { messageErrors } from '../../message/errors.ts'
 import type { StockStore } from './stock-store.ts'
 

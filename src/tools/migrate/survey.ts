@@ -16,8 +16,8 @@ import {
 } from '../../message/record.ts'
 import { type StockCheckpoint, stockMessagesOf } from '../../message/stock-state.ts'
 import { takesQueueOffset } from '../../message/sys-flag.ts'
-import { SystemTopic } from '../../message/topic-name.ts'
-import { type Definitions, type GroupOffsets, isInternalTopic, ROCKSDB_HALF_TOPIC } from './definitions.ts'
+import { RocksDbTopic, SystemTopic } from '../../message/topic-name.ts'
+import { type Definitions, type GroupOffsets, isInternalTopic } from './definitions.ts'
 import type { Findings } from './findings.ts'
 import { PendingState } from './pending.ts'
 import { SourceQueue } from './source-queue.ts'
@@ -270,8 +270,11 @@ export class Survey {
   #findLostState(): void {
     const { store, options, findings } = this.#deps
     const count = (topic: string): number => this.#queues.get(queueKey(topic, 0))?.messages ?? 0
-    if (count(ROCKSDB_HALF_TOPIC) > 0)
-      findings.add('rocksdb-transactions', `the outcomes of ${count(ROCKSDB_HALF_TOPIC)} transactions are in RocksDB`)
+    if (count(RocksDbTopic.transactionHalf) > 0)
+      findings.add(
+        'rocksdb-transactions',
+        `the outcomes of ${count(RocksDbTopic.transactionHalf)} transactions are in RocksDB`,
+      )
     // The same database may hold only the key index, which the destination rebuilds.
     const mayHaveTimers = store.properties === undefined || store.isEnabled('timerRocksDBEnable')
     if (mayHaveTimers && count(SystemTopic.timer) > 0 && store.hasRocksDb('rocksdbstore'))

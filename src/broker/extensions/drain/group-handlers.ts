@@ -1,7 +1,7 @@
 /** What a group answers about itself, to an operator or to the metadata group. */
 import { sleep } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import { isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
+import { topicKind } from '../../../message/topic-name.ts'
 import type { Declared, Remainder } from '../../foundation/api/feature.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -108,10 +108,10 @@ export function groupHandlers(deps: GroupHandlersDeps) {
     await leadership.readBarrier()
     const own = await collectPaced(clock, [...topics.all()], (config) => {
       const { topicName: name } = config
-      const isBuiltIn =
-        isRetryTopic(name) || isDlqTopic(name) || [identity.brokerName, identity.clusterName].includes(name)
       const takesSends = isWritable(config) && config.writeQueueNums > 0
-      return takesSends && !isBuiltIn && holdsClientMessages(deps, name) ? config : undefined
+      return takesSends && topicKind(name, [identity]) === 'user' && holdsClientMessages(deps, name)
+        ? config
+        : undefined
     })
     const names = own.map(({ topicName }) => topicName).sort()
     const { found, unreachable } = await successors.ask(active, names)

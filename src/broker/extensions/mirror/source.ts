@@ -7,6 +7,7 @@ import type { RequestMode } from '../../foundation/metadata/request-modes.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { TOOLS_GROUP } from '../../../message/topic-name.ts'
 
 export interface SourceBounds {
   readonly min: number
@@ -76,7 +77,7 @@ export interface StockBroker {
 export type OpenSource = (access: SourceAccess, brokerName: string) => MirrorSource
 
 /** The consumer group with which a mirror pulls. Every broker has it. */
-export const MIRROR_GROUP = 'TOOLS_CONSUMER'
+export const MIRROR_GROUP = TOOLS_GROUP
 
 /** The messages from `from`, or from the oldest one, up to the end that the queue has at the first read. */
 export async function* scan(source: MirrorSource, queue: Queue, from: number): AsyncGenerator<StoredMessage> {

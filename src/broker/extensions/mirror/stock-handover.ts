@@ -9,13 +9,11 @@ import {
   endedHalves,
   recallKeysOf,
   REVIVE_GROUP,
-  REVIVE_TOPIC_PREFIX,
   STOCK_TIMER_SLOT_MS,
   StockPops,
   stockTimerOf,
-  TRANSACTION_GROUP,
 } from '../../../message/stock-state.ts'
-import { SystemTopic } from '../../../message/topic-name.ts'
+import { REVIVE_TOPIC_PREFIX, SystemTopic, TRANSACTION_GROUP } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { delays } from '../../foundation/config/options-values.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'

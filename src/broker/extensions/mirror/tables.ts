@@ -15,7 +15,7 @@ import {
   shape,
 } from '../../../lib/guards.ts'
 import { isTopicPattern, MirrorPhase, MirrorProgress, Promotion, SourceAccess } from '../../../lib/mirrors.ts'
-import { isRetryTopic, isSystemTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
+import { isLevel1SystemTopic, isRetryTopic, isSystemTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
@@ -86,8 +86,8 @@ const NO_PROGRESS: MirrorProgress = {
 }
 
 /** Whether `patterns` name the topic. Those that belong to a broker, a connection or the retries of a group are never mirrored. */
-export function selects(patterns: readonly string[], topic: string): boolean {
-  if (isSystemTopic(topic) || isRetryTopic(topic) || isTemporaryTopic(topic) || topic === MQTT_TOPIC) return false
+export function selects(patterns: readonly string[], topic: string, isSystem = isSystemTopic): boolean {
+  if (isSystem(topic) || isRetryTopic(topic) || isTemporaryTopic(topic) || topic === MQTT_TOPIC) return false
   return patterns.some((pattern) =>
     pattern.endsWith('*') ? topic.startsWith(pattern.slice(0, -1)) : topic === pattern,
   )
@@ -309,7 +309,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     }
     if (previous.id !== id || previous.phase !== 'copying') return undefined
     for (const topic of this.#closedTopics.topicsOf(id))
-      if (!selects(definition.topics, topic)) this.#closedTopics.forgetTopic(topic)
+      if (!selects(definition.topics, topic, isLevel1SystemTopic)) this.#closedTopics.forgetTopic(topic)
     const isPositioned = previous.isPositioned && definition.topics.every((one) => previous.topics.includes(one))
     return this.#set({ ...previous, ...definition, revision: previous.revision + 1, isPositioned })
   }

@@ -6,14 +6,7 @@ import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
-import {
-  isDlqTopic,
-  isRetryTopic,
-  isSystemTopic,
-  MQTT_TOPIC,
-  replyTopic,
-  topicNameError,
-} from '../../../message/topic-name.ts'
+import { MQTT_TOPIC, topicKind, topicNameError } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
@@ -153,9 +146,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     const { topic, brokerNames, attributes = {} } = request
     const problem = topicNameError(topic) ?? reservedNameError(topic)
     if (problem !== undefined) throw invalid(problem)
-    const { clusterName } = deps.identity
-    const isReserved = isSystemTopic(topic) || isRetryTopic(topic) || isDlqTopic(topic) || isPlaced(topic)
-    if (isReserved || [clusterName, replyTopic(clusterName)].includes(topic) || brokerGroups.get(topic) !== undefined)
+    if (topicKind(topic, [deps.identity]) !== 'user' || isPlaced(topic) || brokerGroups.get(topic) !== undefined)
       throw invalid(`${topic} is a system topic, and cannot be static`)
     brokerNames?.forEach(requireActive)
 

@@ -2,6 +2,7 @@
 import { option } from '../../../lib/options.ts'
 import { boolean, integer, oneOf, type TextType } from '../../../lib/value-types.ts'
 import { topicName } from './options-values.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
 
 const KiB = 1024
 const MiB = 1024 * KiB
@@ -77,7 +78,7 @@ export const messageOptions = {
   }),
   traceTopicEnable: option(boolean, { default: false, scope: 'group', doc: 'Creates the message trace topic.' }),
   msgTraceTopicName: option(topicName, {
-    default: 'RMQ_SYS_TRACE_TOPIC',
+    default: SystemTopic.trace,
     scope: 'group',
     doc: 'Name of the message trace topic.',
   }),

@@ -7,7 +7,7 @@ import * as field from '../api/fields.ts'
 import { isBoolean, isInteger, literal, struct } from '../../../lib/guards.ts'
 import { CLEANUP_POLICY, Perm, QUEUE_TYPE } from '../../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../../message/record.ts'
-import { replyTopic, SystemTopic } from '../../../message/topic-name.ts'
+import { MEMBER_TOPIC_PREFIX, replyTopic, REVIVE_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
 import { brokerError } from '../common/errors.ts'
 import { configCommands, ConfigTable, type ConfigTableDeps } from './config-table.ts'
@@ -162,8 +162,8 @@ export function systemTopics(options: SystemTopicOptions): TopicConfig[] {
     topicConfig(SystemTopic.offsetMoved, queues(1)),
     topicConfig(SystemTopic.schedule, queues(18)),
     topicConfig(replyTopic(clusterName), queues(1)),
-    topicConfig(`rmq_sys_REVIVE_LOG_${clusterName}`, queues(options.reviveQueueNum)),
-    topicConfig(`rmq_sys_SYNC_BROKER_MEMBER_${brokerName}`, { ...queues(1), perm: Perm.inherit }),
+    topicConfig(REVIVE_TOPIC_PREFIX + clusterName, queues(options.reviveQueueNum)),
+    topicConfig(MEMBER_TOPIC_PREFIX + brokerName, { ...queues(1), perm: Perm.inherit }),
     topicConfig(SystemTopic.transactionHalf, queues(1)),
     topicConfig(SystemTopic.transactionOp, queues(1)),
     topicConfig(SystemTopic.timer, queues(1)),

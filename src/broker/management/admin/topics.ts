@@ -3,13 +3,12 @@ import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import {
+  isBuiltInTopic,
   MQTT_TOPIC,
   SYSTEM_TOPIC_PREFIX,
-  SYSTEM_TOPICS,
   SystemTopic,
   topicNameError,
-  isSystemTopic,
-  replyTopic,
+  topicsNamedAfter,
 } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -125,10 +124,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     },
 
     listSystemTopics() {
-      const { clusterName, brokerName } = identity
-      const named = [...SYSTEM_TOPICS, clusterName, brokerName, replyTopic(clusterName)].filter((name) =>
-        topics.has(name),
-      )
+      const named = topicsNamedAfter(identity).filter((name) => topics.has(name))
       return [
         ...new Set([...Object.values(SystemTopic), ...named, ...topics.namesWithPrefix(SYSTEM_TOPIC_PREFIX)]),
       ].sort()
@@ -178,12 +174,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
   }
 
   function rejectSystemTopic(topic: string): void {
-    if (isSystem(topic))
+    if (isBuiltInTopic(topic, identity))
       throw brokerError('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
-  }
-
-  function isSystem(topic: string): boolean {
-    const { clusterName, brokerName } = identity
-    return isSystemTopic(topic) || [clusterName, brokerName, replyTopic(clusterName)].includes(topic)
   }
 }

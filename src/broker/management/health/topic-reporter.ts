@@ -4,7 +4,7 @@ import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import { isDlqTopic, isRetryTopic, isSystemTopic, replyTopic } from '../../../message/topic-name.ts'
+import { topicKind } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
@@ -96,9 +96,7 @@ export class TopicReporter implements Lifecycle {
 
   async #list(): Promise<TopicList> {
     const { topics, staticTopics, identity, clock } = this.#deps
-    const builtIn = [identity.brokerName, identity.clusterName, replyTopic(identity.clusterName)]
-    const isInternal = (name: string): boolean =>
-      isSystemTopic(name) || isRetryTopic(name) || isDlqTopic(name) || builtIn.includes(name)
+    const isInternal = (name: string): boolean => topicKind(name, [identity]) !== 'user'
     // Every group has a row for a static topic, even if it holds none of its queues.
     const isElsewhere = (name: string): boolean =>
       staticTopics.live(name) !== undefined &&

@@ -8,7 +8,7 @@
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, isCount, isString } from '../../../lib/guards.ts'
-import { isRetryTopic, isSystemTopic } from '../../../message/topic-name.ts'
+import { isLevel1SystemTopic, isRetryTopic } from '../../../message/topic-name.ts'
 import { TopicConsumer } from './topic-consumer.ts'
 import {
   applyTo,
@@ -109,7 +109,7 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
     if (previous !== undefined)
       for (const group of offsets.groupsOfTopic(topic)) offsets.startAtBeginning(topic, group, first, readQueueNums)
     // Retry and system topics inherit no offsets. Clients read retry topics from their start anyway.
-    if (isRetryTopic(topic) || isSystemTopic(topic)) return
+    if (isRetryTopic(topic) || isLevel1SystemTopic(topic)) return
     this.stored.set(topic, Math.min(first, this.stored.get(topic) ?? first))
   }
 

@@ -28,7 +28,7 @@ interface ConsumeFlags extends ClientFlags {
 }
 
 /** Brokers require a group name even if no offsets are committed. */
-const DEFAULT_GROUP = 'raftmq_consume'
+export const DEFAULT_GROUP = 'raftmq_consume'
 const LINE_END = Buffer.from('\n')
 
 export function register(program: Command, io: ClientIo = processIo()): void {

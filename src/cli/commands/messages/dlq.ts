@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { DeadLetters } from '../../../client/admin/dead-letters.ts'
+import { DeadLetters, RESEND_GROUP } from '../../../client/admin/dead-letters.ts'
 import type { DeadLetter } from '../../../client/admin/dead-letters.ts'
 import { Producer } from '../../../client/producer/producer.ts'
 import { integerArgument } from '../../support/arguments.ts'
@@ -117,7 +117,7 @@ function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: Clien
     const letters = new DeadLetters(connection, group)
     const producer = new Producer({
       namesrv: flags.namesrv,
-      group: 'raftmq_dlq',
+      group: RESEND_GROUP,
       clock: io.clock,
       ...io.connectionOptions,
     })

@@ -37,6 +37,9 @@ import { addProducersCommand } from './group-producers.ts'
 import { addFilterCommands } from './group-filter.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { warnOfMissingGroups } from '../../support/missing-groups.ts'
+import { RESEND_GROUP } from '../../../client/admin/dead-letters.ts'
+import { isSystemGroup } from '../../../message/topic-name.ts'
+import { DEFAULT_GROUP } from './consume.ts'
 
 interface GroupFlags extends ClientFlags {
   readonly all?: boolean
@@ -54,9 +57,8 @@ interface ResetFlags extends ClientFlags {
   readonly queue?: number
 }
 
-/** Built-in groups of the brokers and command-line tools. */
-const systemNames =
-  /^(?:TOOLS_CONSUMER|raftmq_dlq|raftmq_consume|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
+/** The groups of the brokers and of the command-line tools. */
+const isBuiltIn = (group: string): boolean => isSystemGroup(group) || [RESEND_GROUP, DEFAULT_GROUP].includes(group)
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const group = program
@@ -175,7 +177,7 @@ async function requireGroup(admin: Admin, group: string): Promise<void> {
 }
 
 async function list(admin: Admin, { json = false, all = false }: GroupFlags, io: ClientIo): Promise<void> {
-  const groups = (await admin.groups()).filter(({ group }) => all || !systemNames.test(group))
+  const groups = (await admin.groups()).filter(({ group }) => all || !isBuiltIn(group))
   await print(io, json ? `${JSON.stringify(groups)}\n` : groups.map(({ group }) => `${group}\n`).join(''))
 }
 

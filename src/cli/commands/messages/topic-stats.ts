@@ -3,7 +3,7 @@ import { Admin } from '../../../client/admin/admin.ts'
 import { BrokerStats } from '../../../client/admin/brokers/broker-stats.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { topicConsumers } from '../../../client/admin/topics/topic-consumers.ts'
-import { isUserTopic } from '../../support/user-topics.ts'
+import { kindOfTopic } from '../../../client/admin/topics/topic-kinds.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -54,7 +54,8 @@ async function stats(
   const topics = topic === undefined ? await new Admin(connection).topics() : [topic]
   const rows: Row[] = []
   for (const name of topics)
-    if (all || topic !== undefined || isUserTopic(name, brokers)) rows.push(...(await topicRows(connection, name)))
+    if (all || topic !== undefined || kindOfTopic(name, brokers) === 'user')
+      rows.push(...(await topicRows(connection, name)))
   if (json) return printJson(io, rows)
   const cells = rows.map((row) => [
     row.topic,

@@ -14,7 +14,7 @@ import {
 } from '../../../lib/topic-flags.ts'
 import { integerArgument, usageError } from '../../support/arguments.ts'
 import { warnOfMissingGroups } from '../../support/missing-groups.ts'
-import { isUserTopic } from '../../support/user-topics.ts'
+import { kindOfTopic } from '../../../client/admin/topics/topic-kinds.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../../client/consumer/allocate-queues.ts'
 import {
   clientCommand,
@@ -275,7 +275,7 @@ async function list(
   const admin = new Admin(connection)
   await warnOfMissingGroups(connection, io)
   const brokers = all ? [] : await admin.brokers()
-  const topics = (await admin.topics()).filter((topic) => all || isUserTopic(topic, brokers))
+  const topics = (await admin.topics()).filter((topic) => all || kindOfTopic(topic, brokers) === 'user')
   if (long) {
     const rows = await topicStorage(connection, withLeaders(await admin.brokers()), topics)
     rows.sort((a, b) => compareText(a.topic, b.topic))

@@ -19,6 +19,7 @@ import {
   type Fields,
 } from '../../core/validation.ts'
 import { readAddress, type AdminConnection } from '../base/connection.ts'
+import { TOOLS_GROUP } from '../../../message/topic-name.ts'
 
 /** Fields common to index queries. */
 interface Query {
@@ -71,8 +72,6 @@ const rangeSchema = z.strictObject({
   queue: z.optional(messageQueue),
 } satisfies Fields<RangeQuery>)
 
-/** The built-in consumer group that RocketMQ's tools read with. */
-const TOOLS_GROUP = 'TOOLS_CONSUMER'
 const READ_BATCH = 32
 const LATEST_MS = Number.MAX_SAFE_INTEGER
 const MAX_DEFAULT = 64

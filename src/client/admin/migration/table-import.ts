@@ -6,7 +6,7 @@ import { isObject } from '../../../lib/guards.ts'
 import { parseJson } from '../../../net/json-dialect.ts'
 import { allGroupConfigs, allTopicConfigs } from '../base/config-tables.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import { groupNameError, isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../../message/topic-name.ts'
+import { groupNameError, isSystemGroup, isSystemTopic, replyTopic } from '../../../message/topic-name.ts'
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../../remoting/bodies/group.ts'
 import { ConsumerOffsetSerializeWrapper } from '../../../remoting/bodies/queue.ts'
 import { CreateTopicListRequestBody, TopicConfigWrapper, type TopicConfig } from '../../../remoting/bodies/topic.ts'
@@ -17,6 +17,8 @@ import { compareText } from '../../core/message-queue.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { leaderAddress, type AdminConnection } from '../base/connection.ts'
 import { GroupOffsets } from '../consumer-groups/group-offsets.ts'
+import { kindOfTopic } from '../topics/topic-kinds.ts'
+import { Perm } from '../../../lib/topic-flags.ts'
 
 export type ImportKind = 'topic' | 'group' | 'offset'
 
@@ -77,9 +79,12 @@ export class TableImport {
   async *#topics(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
     const source = plainAttributes(TopicConfigWrapper.decode(text).topicConfigTable)
     const existing = (await allTopicConfigs(this.#connection, broker)).topicConfigTable
+    // The source's cluster may have another name, which is that of a topic from which others may inherit.
+    const templates = [...source].filter(([, { perm }]) => (perm & Perm.inherit) !== 0)
+    const replyTopics = new Set(templates.map(([name]) => replyTopic(name)))
     const kind = 'topic'
     for (const [name, config] of sorted(source)) {
-      const reason = topicSkipReason(name, broker)
+      const reason = topicSkipReason(name, broker, replyTopics)
       const current = existing.get(name)
       if (reason !== undefined) yield { kind, name, result: 'skipped', detail: reason }
       else if (current !== undefined && topicText(current) === topicText(config)) {
@@ -218,21 +223,10 @@ const tables = [
   ['offsetTable', 'offsets'],
 ] as const
 
-/** Prefix of system topics, some of which exist only in newer RocketMQ versions. */
-const STOCK_TOPIC_PREFIX = 'RMQ_SYS_'
-
-function topicSkipReason(name: string, { brokerName, cluster }: BrokerGroup): string | undefined {
-  if (
-    name.startsWith(STOCK_TOPIC_PREFIX) ||
-    isSystemTopic(name) ||
-    name === brokerName ||
-    name === cluster ||
-    name.endsWith('_REPLY_TOPIC')
-  ) {
-    return 'system topic'
-  }
-  if (isRetryTopic(name) || isDlqTopic(name)) return 'created on demand for its group'
-  return undefined
+function topicSkipReason(name: string, broker: BrokerGroup, replyTopics: ReadonlySet<string>): string | undefined {
+  const kind = kindOfTopic(name, [broker])
+  if (kind === 'retry' || kind === 'deadLetter') return 'created on demand for its group'
+  return kind === 'system' || replyTopics.has(name) ? 'system topic' : undefined
 }
 
 /** Strips the leading `+` that some RocketMQ versions persist in attribute names. */
