@@ -261,7 +261,7 @@ describe('import', () => {
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
     const args = ['--broker', 'broker-a']
     expect((await run('metadata', 'import', join(directory, 'a.json'), ...args)).error).toMatch(
-      /a\.json is not a RocketMQ metadata file: expected one of topicConfigTable, subscriptionGroupTable, offsetTable$/,
+      /a\.json is not a RocketMQ metadata file: expected one of users, topicConfigTable, subscriptionGroupTable, offsetTable$/,
     )
     expect((await run('metadata', 'import', join(directory, 'b.json'), ...args)).error).toMatch(
       /b\.json is not valid JSON$/,

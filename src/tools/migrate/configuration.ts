@@ -4,16 +4,15 @@ import { dirname, join, resolve } from 'node:path'
 import { type BrokerConfiguration, brokerKeys } from '../../broker/foundation/config/options.ts'
 import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import type { OptionTable } from '../../lib/options.ts'
-import { isCompacted } from '../../broker/foundation/metadata/topics.ts'
+import { preflight } from '../../broker/extensions/mirror/preflight.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { isSystemTopic, replyTopic } from '../../message/topic-name.ts'
 import type { Definitions } from './definitions.ts'
-import type { Findings } from './findings.ts'
+import type { Findings } from '../../lib/findings.ts'
 import type { StockStore } from './stock-store.ts'
 
 /** These describe RocketMQ's files. */
 const STORE_KEYS = ['storePathRootDir', 'storePathCommitLog', 'mappedFileSizeCommitLog']
-const ACCESS_KEYS = ['aclEnable', 'authenticationEnabled', 'authorizationEnabled']
 /** These differ between machines. */
 const HOST_KEYS = /^(?:broker(?:IP\d|Id|Role|Name)|.*(?:Port|Addr|Address)|.*DLeger.*|dLeger.*)$/
 
@@ -58,27 +57,7 @@ export function compareSettings(
   const name = source.get('brokerName')
   if (name !== undefined && name !== options.brokerName)
     findings.add('broker-name', `the source is ${name}, but the brokerName of the destination is ${options.brokerName}`)
-  const disabled = ACCESS_KEYS.filter((key) => store.isEnabled(key) && own.get(key) !== 'true')
-  findings.list('access-control', 'the destination does not enable', disabled)
-  const hours = Number(store.setting('fileReservedTime') ?? 0)
-  if (hours > options.fileReservedTime)
-    findings.add(
-      'retention',
-      `fileReservedTime is ${hours} hours at the source, but ${options.fileReservedTime} at the destination`,
-    )
-  const shorter = [...topics.values()].flatMap(({ topicName, attributes }) => {
-    const reserved = Number(attributes['reserve.time'] ?? -1)
-    return reserved >= 0 && reserved < options.fileReservedTime ? `${topicName} (${reserved} hours)` : []
-  })
-  findings.list(
-    'retention',
-    'RocketMQ applies reserve.time only to its tiered store, but RaftMQ enforces it for',
-    shorter,
-  )
-  if (store.setting('enableCompaction')?.toLowerCase() === 'false') {
-    const compacted = [...topics.values()].flatMap((config) => (isCompacted(config) ? config.topicName : []))
-    findings.list('retention', 'the source has enableCompaction=false, but RaftMQ compacts', compacted)
-  }
+  preflight({ isStock: true, setting: (key) => store.setting(key), topics: [...topics.values()] }, options, findings)
   const unset = [...source].filter(
     ([key, value]) => !explicit.has(key) && !HOST_KEYS.test(key) && own.get(key) !== value,
   )

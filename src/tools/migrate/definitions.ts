@@ -13,8 +13,9 @@ import { Perm } from '../../lib/topic-flags.ts'
 import { isLightQueue, isLmq } from '../../message/logical-queues.ts'
 import type { StockCheckpoint } from '../../message/stock-state.ts'
 import { groupNameError, isBookkeepingTopic, isSystemGroup } from '../../message/topic-name.ts'
-import type { Findings } from './findings.ts'
 import type { StockStore } from './stock-store.ts'
+import type { Findings } from '../../lib/findings.ts'
+import { accessOf } from './users.ts'
 
 const ROWS_PER_COMMAND = 200
 
@@ -31,10 +32,12 @@ export interface Definitions {
   readonly topics: ReadonlyMap<string, TopicConfig>
   readonly groups: readonly SubscriptionGroup[]
   readonly offsets: readonly GroupOffsets[]
+  /** They create the users, and precede `permissions`. */
+  readonly users: readonly Command[]
   readonly permissions: readonly Command[]
 }
 
-export function definitionsOf(store: StockStore, findings: Findings): Definitions {
+export function definitionsOf(store: StockStore, usersFile: string | undefined, findings: Findings): Definitions {
   const problems: string[] = []
   /** Some versions persist the names with the `+` of the request that set them. */
   const supported = (owner: string, all: ReadonlyMap<string, string>, specs: typeof topicAttributes) =>
@@ -80,7 +83,8 @@ export function definitionsOf(store: StockStore, findings: Findings): Definition
       requestModeCommands.set(topic, group, { mode: mode === 'POP' ? 'POP' : 'PULL', popShareQueueNum }),
     ),
   )
-  return { topics, groups, offsets, permissions: [...forbidden, ...modes] }
+  const { users, acls } = accessOf(store, usersFile, findings)
+  return { topics, groups, offsets, users, permissions: [...forbidden, ...modes, ...acls] }
 }
 
 export function* topicCommands({ topics }: Definitions, tables: Pick<Tables, 'topics'>): Generator<Command> {
@@ -88,7 +92,7 @@ export function* topicCommands({ topics }: Definitions, tables: Pick<Tables, 'to
 }
 
 export function* groupCommands(
-  { groups, offsets, permissions }: Definitions,
+  { groups, offsets, users, permissions }: Definitions,
   pops: readonly StockCheckpoint[],
   tables: Pick<Tables, 'groups'>,
 ): Generator<Command> {
@@ -101,6 +105,7 @@ export function* groupCommands(
   const committed = new Map(offsets.map(({ topic, group, offsets: queues }) => [`${topic}@${group}`, queues]))
   for (const rows of pages(pops)) yield popCommands.apply(rows.flatMap((row) => popChangesOf(row, committed)))
   for (const name of deleted) yield tables.groups.commands.delete(name, false)
+  yield* users
   yield* permissions
 }
 

@@ -24,7 +24,7 @@ import { Converter, type Tally } from './convert.ts'
 import { definitionsOf } from './definitions.ts'
 import { checkDestination, checkSpace, Destination, offlineTables } from './destination.ts'
 import { migrationErrors, refused } from './errors.ts'
-import { type Finding, type FindingKind, Findings } from './findings.ts'
+import { describeFindings, type Finding, type FindingKind, Findings } from '../../lib/findings.ts'
 import { StockStore } from './stock-store.ts'
 import { type DledgerTail, type Plan, Survey } from './survey.ts'
 
@@ -35,6 +35,8 @@ export interface MigrationDeps {
   readonly source: string
   /** The source's configuration file. */
   readonly sourceProperties?: Properties | undefined
+  /** The `users.json` that was exported from the source while it ran. */
+  readonly usersFile?: string | undefined
   /** That of the destination. A dry run defaults to the equivalent of the source's. */
   readonly configuration: BrokerConfiguration | undefined
   readonly parts: BrokerParts
@@ -54,7 +56,10 @@ export interface MigrationReport {
   /** What an interrupted attempt had already written. */
   readonly resumedBytes: number
   readonly counts: Readonly<
-    Record<'topics' | 'groups' | 'offsets' | 'messages' | 'delayed' | 'timers' | 'transactions' | 'popped', number>
+    Record<
+      'topics' | 'groups' | 'users' | 'offsets' | 'messages' | 'delayed' | 'timers' | 'transactions' | 'popped',
+      number
+    >
   >
   readonly dledger: DledgerTail | undefined
   readonly queues: readonly QueueReport[]
@@ -88,7 +93,7 @@ export async function migrate(deps: MigrationDeps): Promise<MigrationReport> {
   if (deps.configuration !== undefined || !isDryRun) await checkDestination(options, store.root)
   // A node does not start with an ACL that it cannot read.
   if (options.aclEnable) (await openPlainAcl(options, parts)).close()
-  const definitions = definitionsOf(store, findings)
+  const definitions = definitionsOf(store, deps.usersFile, findings)
   compareSettings(store, definitions, configuration, findings)
   const checkAccepted = (): void => {
     const open = findings.all.filter(({ kind }) => !accepted.includes(kind))
@@ -143,6 +148,7 @@ export async function migrate(deps: MigrationDeps): Promise<MigrationReport> {
     counts: {
       topics: definitions.topics.size,
       groups: definitions.groups.length,
+      users: definitions.users.length,
       offsets: total(plan.definitions.offsets, ({ offsets }) => offsets.size),
       messages: total(queues, ({ messages }) => messages),
       delayed: tally.countOf(SystemTopic.schedule),
@@ -160,15 +166,6 @@ export async function migrate(deps: MigrationDeps): Promise<MigrationReport> {
 
 const total = <Row>(rows: readonly Row[], of: (row: Row) => number): number =>
   rows.reduce((sum, row) => sum + of(row), 0)
-
-/** Explains findings that are not accepted, and how to accept them. */
-export function describeFindings(findings: readonly Finding[]): string {
-  const lines = findings.map(
-    ({ kind, message, consequence }) => `  ${kind}: ${message}\n    If accepted, ${consequence}.\n`,
-  )
-  const kinds = [...new Set(findings.map(({ kind }) => kind))].join()
-  return `the migration needs a decision:\n${lines.join('')}Resolve these, or add --accept ${kinds}`
-}
 
 /** The returned function also lets the event loop run, so that a signal is noticed. */
 function progressOf({ progress, signal, parts }: MigrationDeps, phase: Phase) {

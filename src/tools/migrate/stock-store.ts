@@ -17,7 +17,7 @@ import {
 } from '../../remoting/bodies/queue.ts'
 import { TopicConfigWrapper } from '../../remoting/bodies/topic.ts'
 import { badSource } from './errors.ts'
-import type { Findings } from './findings.ts'
+import type { Findings } from '../../lib/findings.ts'
 import { type Damage, type MappedFile, mappedFiles, namesIn, StockLog } from './stock-log.ts'
 import { type QueueEnd, queueIdsIn, readQueueEnds } from './stock-queues.ts'
 
@@ -246,7 +246,6 @@ export class StockStore {
       'the consume queues are in RocksDB',
       databases('consumequeue', 'consumequeue_rocksdb'),
     )
-    findings.list('rocksdb-users', 'users or ACLs are in RocksDB', databases('config/users', 'config/acls'))
     findings.list('rocksdb-pop', 'POP checkpoints are in RocksDB', databases('kvStore'))
     const { topicQueueMappingInfoMap } = this.#json('topicQueueMapping.json', StaticTopics)
     findings.list('static-topics', 'these are static topics', [...topicQueueMappingInfoMap.keys()])
@@ -254,9 +253,8 @@ export class StockStore {
       [...this.offsets.keys()].filter(isLiteQueue).map((key) => key.slice(key.indexOf('@') + 1)),
     )
     findings.list('lite-offsets', 'these groups have offsets in lite topics', [...liteGroups])
-    const plugIn = this.setting('messageStorePlugIn')
-    if (plugIn !== undefined || existsSync(join(this.root, 'config/tieredStoreMetadata.json')))
-      findings.add('tiered-store', `the broker has a store plug-in (${plugIn ?? 'config/tieredStoreMetadata.json'})`)
+    if (existsSync(join(this.root, 'config/tieredStoreMetadata.json')))
+      findings.add('tiered-store', 'the broker has a tiered store (config/tieredStoreMetadata.json)')
   }
 }
 

@@ -18,12 +18,12 @@ import { type StockCheckpoint, stockMessagesOf } from '../../message/stock-state
 import { takesQueueOffset } from '../../message/sys-flag.ts'
 import { RocksDbTopic, SystemTopic } from '../../message/topic-name.ts'
 import { type Definitions, type GroupOffsets, isInternalTopic } from './definitions.ts'
-import type { Findings } from './findings.ts'
 import { PendingState } from './pending.ts'
 import { SourceQueue } from './source-queue.ts'
 import { type Damage, StockLog, withRecord } from './stock-log.ts'
 import { queueKey } from './stock-queues.ts'
 import type { StockStore } from './stock-store.ts'
+import type { Findings } from '../../lib/findings.ts'
 
 export interface QueuePlan {
   readonly topic: string

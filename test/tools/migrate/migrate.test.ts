@@ -250,6 +250,23 @@ describe('a dry run', () => {
     expect(await node.bodies('%LMQ%device')).toEqual(['job', 'next'])
   })
 
+  test('takes the users and ACLs that were exported from the running source', async () => {
+    const [source, node] = [recorded('5.5-rocksdb'), await Node.master({ exposeUserPasswords: 'true' })]
+    const file = join(temporaryDirectory(), 'users.json')
+    const user = { username: 'shop', password: 'shop-secret', userType: 'Normal', userStatus: 'disable' }
+    const entries = [{ resource: 'Topic:jobs', actions: ['Pub'], sourceIps: ['10.0.0.0/8'], decision: 'Allow' }]
+    const acls = [{ subject: 'User:shop', policies: [{ policyType: 'Default', entries }] }]
+    const args = ['--users', file, '--accept', 'rocksdb-pop,rocksdb-timers,rocksdb-transactions,static-topics']
+    writeFileSync(file, JSON.stringify({ users: [{ ...user, password: undefined }], acls }))
+    expect((await node.run(source, [...args, '--dry-run'])).error).toContain('user shop: password can not be blank')
+    writeFileSync(file, JSON.stringify({ users: [user], acls }))
+    expect((await node.migrate(source, ...args)).counts.users).toBe(1)
+    await node.start(source.recordedMs)
+    const listed = async (code: number): Promise<unknown> => JSON.parse((await node.call(code, {})).body.toString())
+    expect(await listed(RequestCode.AUTH_LIST_USER)).toEqual([user])
+    expect(await listed(RequestCode.AUTH_LIST_ACL)).toEqual(acls)
+  })
+
   test('finds settings that would change what clients see', async () => {
     const source = recorded('4.9-master')
     const { store, recordedMs } = source

@@ -36,14 +36,8 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
   return {
     async createUser(request, context) {
       const { principal } = context
-      const username = checkedName(request.username)
-      const { password = '', userType = 'Normal', userStatus = 'enable' } = parseUser(request)
-      if (password === '') throw denied(BLANK_PASSWORD)
       const outcome = await proposals.command(
-        chargedTo(
-          ownerOf(context),
-          userCommands.create({ username, password, userType, userStatus }, isSuper(principal)),
-        ),
+        chargedTo(ownerOf(context), userCommands.create(parseNewUser(request), isSuper(principal))),
       )
       if (outcome === 'onlyBySuper')
         throw brokerError('BROKER_REJECTED', 'The super user can only be create by super user')
@@ -158,6 +152,13 @@ function checkOutcome(outcome: unknown): void {
   if (outcome === 'exists' || outcome === 'missing' || outcome === 'onlyBySuper') throw denied(USER_ERRORS[outcome])
 }
 
+export function parseNewUser(request: UserDetails): User {
+  const username = checkedName(request.username)
+  const { password = '', userType = 'Normal', userStatus = 'enable' } = parseUser(request)
+  if (password === '') throw denied(BLANK_PASSWORD)
+  return { username, password, userType, userStatus }
+}
+
 /** Omits a blank password and an unknown type or status. */
 function parseUser({ password = '', ...user }: UserDetails): UserChanges {
   if (/^\*{3,}$/.test(password))
@@ -175,7 +176,7 @@ function parseUser({ password = '', ...user }: UserDetails): UserChanges {
 }
 
 /** The name in `User:name`. */
-function parseSubject(subject = ''): string {
+export function parseSubject(subject = ''): string {
   const username = /^user:(.+)$/is.exec(subject)?.[1]
   if (username === undefined) throw denied(`The subject ${subject === '' ? 'is null' : `${subject} is not User:NAME`}.`)
   return username
@@ -184,7 +185,7 @@ function parseSubject(subject = ''): string {
 const parsePolicyType = (text: string | undefined): Policy['policyType'] =>
   findIgnoringCase(['Default'], text) ?? 'Custom'
 
-function parsePolicy({ policyType, entries }: AclDetails['policies'][number]): Policy {
+export function parsePolicy({ policyType, entries }: AclDetails['policies'][number]): Policy {
   if (entries.length === 0) throw denied('The policy entries is empty.')
   return { policyType: parsePolicyType(policyType), entries: entries.map(parseEntry) }
 }

@@ -3,15 +3,18 @@ import { join } from 'node:path'
 import { PRIVATE_FILE } from '../../../lib/private-files.ts'
 import type { Command } from 'commander'
 import { directoryArgument } from '../../support/arguments.ts'
+import { Access } from '../../../client/admin/access/access.ts'
+import { exportUsers } from '../../../client/admin/migration/user-transfer.ts'
 import { exportTables } from '../../../client/admin/migration/table-export.ts'
 import { makeDirectory, syncDirectory } from '../../../lib/directories.ts'
-import { namesrvOption, printStatus, withConnection } from '../../support/client-io.ts'
+import { namesrvOption, pluralize, printStatus, withConnection } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 
 interface ExportFlags {
   readonly namesrv: string
   readonly broker: string
   readonly dir: string
+  readonly users?: boolean
 }
 
 export function addExportCommand(parent: Command, io: ClientIo): void {
@@ -24,9 +27,11 @@ export function addExportCommand(parent: Command, io: ClientIo): void {
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--dir <dir>', 'output directory; created if it does not exist', directoryArgument)
-    .action(({ broker, dir, ...flags }: ExportFlags) =>
+    .option('--users', 'also write users.json, with the users, their passwords and their ACLs')
+    .action(({ broker, dir, users = false, ...flags }: ExportFlags) =>
       withConnection(flags, io, async (connection) => {
         const files = await exportTables(connection, broker)
+        if (users) files.push(await exportUsers(connection, broker))
         makeDirectory(dir)
         for (const { name, text } of files) {
           await writeFile(join(dir, name), text, { mode: PRIVATE_FILE, flush: true })
@@ -35,6 +40,10 @@ export function addExportCommand(parent: Command, io: ClientIo): void {
         }
         syncDirectory(dir)
         printStatus(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
+        // A broker that cannot list users has none to leave out.
+        const omitted = users ? [] : await new Access(connection).users({ broker }).catch(() => [])
+        if (omitted.length > 0)
+          printStatus(io, `warning: ${broker} has ${pluralize(omitted.length, 'user')}; add --users to export them`)
       }),
     )
 }

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import type { Command } from 'commander'
 import { TableImport } from '../../../client/admin/migration/table-import.ts'
-import type { ImportResult } from '../../../client/admin/migration/table-import.ts'
+import type { ImportResult } from '../../../client/admin/migration/import-result.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -21,7 +21,8 @@ export function addImportCommand(parent: Command, io: ClientIo): void {
   clientCommand(
     parent,
     'import',
-    'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x. ' +
+    'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x, ' +
+      'and the users.json of an export. ' +
       'The import is idempotent and reports the result of every entry.',
   )
     .summary('read the files into a broker group')
@@ -45,13 +46,17 @@ async function importFiles(
       if (rows.length > 0) await print(io, formatTable(['type', 'name', 'result', 'detail'], cells))
       printStatus(io, summary(rows))
     }
-    const failed = rows.filter(({ result }) => result === 'failed')
-    if (failed.length > 0)
-      throw new Error(`${failed.length} of ${rows.length} entries failed to import; first error: ${failed[0]?.detail}`)
+    checkImported(rows)
   })
 }
 
-function summary(rows: readonly ImportResult[]): string {
+export function checkImported(rows: readonly ImportResult[]): void {
+  const failed = rows.filter(({ result }) => result === 'failed')
+  if (failed.length > 0)
+    throw new Error(`${failed.length} of ${rows.length} entries failed to import; first error: ${failed[0]?.detail}`)
+}
+
+export function summary(rows: readonly ImportResult[]): string {
   const results = ['created', 'changed', 'unchanged', 'skipped'] as const
   return results.map((result) => `${rows.filter((row) => row.result === result).length} ${result}`).join(', ')
 }

@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import type { Command } from 'commander'
 import { brokerKeys } from '../../../broker/foundation/config/options.ts'
 import { withKeepAlive } from '../../../lib/clock.ts'
 import { systemRandom } from '../../../lib/prng.ts'
@@ -6,8 +6,9 @@ import { loadBrokerConfiguration } from '../../../process/broker-configuration.t
 import { machineOverrides } from '../../../process/machine-overrides.ts'
 import { readPropertiesFile } from '../../../process/properties-file.ts'
 import { refused } from '../../../tools/migrate/errors.ts'
-import { CONSEQUENCES, type FindingKind } from '../../../tools/migrate/findings.ts'
-import { describeFindings, migrate, type MigrationReport } from '../../../tools/migrate/migrate.ts'
+import { describeFindings, type FindingKind, OFFLINE_FINDINGS } from '../../../lib/findings.ts'
+import { acceptOption } from './accept-option.ts'
+import { migrate, type MigrationReport } from '../../../tools/migrate/migrate.ts'
 import { runningPeer } from '../../support/accepts-connections.ts'
 import {
   type ClientIo,
@@ -26,6 +27,7 @@ import { byteProgress } from '../../support/progress.ts'
 interface MigrateFlags {
   readonly from: string
   readonly fromConfig?: string
+  readonly users?: string
   readonly configFile?: string
   readonly dryRun?: boolean
   readonly accept?: readonly FindingKind[]
@@ -42,13 +44,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .requiredOption('--from <directory>', "the RocketMQ broker's storePathRootDir, or a copy of it")
     .option('--from-config <file>', "the RocketMQ broker's configuration file")
+    .option('--users <file>', 'the users.json that raftmq metadata export --users has read from the running broker')
     .option('-c, --config-file <file>', "the new node's broker.properties, as for raftmq broker")
     .option('--dry-run', 'write nothing; report sizes, unsupported features and the equivalent configuration')
-    .option(
-      '--accept <findings>',
-      `proceed despite these, separated by commas: ${Object.keys(CONSEQUENCES).join(', ')}`,
-      kindsOf,
-    )
+    .addOption(acceptOption(OFFLINE_FINDINGS))
     .addOption(jsonOption())
     .action((flags: MigrateFlags, command: Command) => {
       if (flags.configFile === undefined && flags.dryRun !== true)
@@ -57,14 +56,6 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         })
       return withKeepAlive(io.clock, () => run(flags, program.version(), io))
     })
-}
-
-const isKind = (name: string): name is FindingKind => Object.hasOwn(CONSEQUENCES, name)
-
-function kindsOf(text: string, earlier: readonly FindingKind[] = []): FindingKind[] {
-  const kinds = text.split(',')
-  if (!kinds.every(isKind)) throw new InvalidArgumentError(`Allowed: ${Object.keys(CONSEQUENCES).join(', ')}.`)
-  return [...earlier, ...kinds]
 }
 
 async function run(flags: MigrateFlags, version: string | undefined, io: ClientIo): Promise<void> {
@@ -80,6 +71,7 @@ async function run(flags: MigrateFlags, version: string | undefined, io: ClientI
   const signal = io.interrupted()
   const report = await migrate({
     source: flags.from,
+    usersFile: flags.users,
     sourceProperties:
       fromConfig === undefined
         ? undefined
@@ -126,6 +118,7 @@ function describe(report: MigrationReport, isDryRun: boolean): string {
     messages: `${counts.messages} (${formatBytes(report.bytes)})`,
     topics: counts.topics,
     'consumer groups': counts.groups,
+    users: counts.users,
     'consumer offsets': counts.offsets,
     'pending delayed messages': counts.delayed,
     'pending timer messages': counts.timers,

@@ -4,7 +4,7 @@ import { TopicConfigWrapper } from '../../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
 import { allGroupConfigs, allTopicConfigs } from '../base/config-tables.ts'
 import type { AdminConnection } from '../base/connection.ts'
-import type { ImportFile } from './table-import.ts'
+import type { ImportFile } from './import-result.ts'
 
 /** Exports a broker group's topics, consumer groups and offsets as the contents of RocketMQ's JSON files. */
 export async function exportTables(connection: AdminConnection, brokerName: string): Promise<ImportFile[]> {

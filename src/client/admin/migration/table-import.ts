@@ -1,11 +1,11 @@
 /**
  * Imports topics.json, subscriptionGroup.json and consumerOffset.json (or their `.bak` copies) from the `config/`
- * directory of a RocketMQ 4.x or 5.x broker. Importing is idempotent, and every skipped item is reported with a reason.
+ * directory of a RocketMQ 4.x or 5.x broker, and the users.json of `exportUsers`. Importing is idempotent, and every
+ * skipped item is reported with a reason.
  */
 import { isObject } from '../../../lib/guards.ts'
 import { parseJson } from '../../../net/json-dialect.ts'
 import { allGroupConfigs, allTopicConfigs } from '../base/config-tables.ts'
-import { errorMessage } from '../../../lib/errors.ts'
 import { groupNameError, isSystemGroup, isSystemTopic, replyTopic } from '../../../message/topic-name.ts'
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../../remoting/bodies/group.ts'
 import { ConsumerOffsetSerializeWrapper } from '../../../remoting/bodies/queue.ts'
@@ -19,32 +19,12 @@ import { leaderAddress, type AdminConnection } from '../base/connection.ts'
 import { GroupOffsets } from '../consumer-groups/group-offsets.ts'
 import { kindOfTopic } from '../topics/topic-kinds.ts'
 import { Perm } from '../../../lib/topic-flags.ts'
-
-export type ImportKind = 'topic' | 'group' | 'offset'
-
-/** The result of importing one topic, group or offset. */
-export interface ImportResult {
-  /** The kind of item. */
-  readonly kind: ImportKind
-  /** The topic or group name; for an offset, `group topic/queueId`. */
-  readonly name: string
-  /** `skipped`: intentionally not imported. `failed`: the broker rejected the request or did not respond. */
-  readonly result: 'created' | 'changed' | 'unchanged' | 'skipped' | 'failed'
-  /** The imported values, or the reason for skipping or failing. */
-  readonly detail: string
-}
-
-/** The name and contents of a RocketMQ metadata file. */
-export interface ImportFile {
-  /** The file name, used in error messages. */
-  readonly name: string
-  /** The JSON contents. */
-  readonly text: Buffer
-}
+import { attempt, type ImportFile, type ImportResult } from './import-result.ts'
+import { importUsers } from './user-transfer.ts'
 
 type Importer = (broker: BrokerGroup, text: Buffer) => AsyncGenerator<ImportResult, undefined>
 
-/** Imports a RocketMQ broker's topics, consumer groups and offsets. Importing is idempotent. */
+/** Imports a RocketMQ broker's topics, consumer groups, offsets and users. Importing is idempotent. */
 export class TableImport {
   readonly #connection: AdminConnection
   readonly #offsets: GroupOffsets
@@ -70,7 +50,8 @@ export class TableImport {
     return undefined
   }
 
-  readonly #importers: Readonly<Record<'topics' | 'groups' | 'offsets', Importer>> = {
+  readonly #importers: Readonly<Record<FileKind, Importer>> = {
+    users: (broker, text) => importUsers(this.#connection, broker, text),
     topics: (broker, text) => this.#topics(broker, text),
     groups: (broker, text) => this.#groups(broker, text),
     offsets: (broker, text) => this.#consumerOffsets(broker, text),
@@ -97,7 +78,7 @@ export class TableImport {
         const request = { code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, body }
         const result = current === undefined ? 'created' : 'changed'
         if (current === undefined) this.#newTopics.add(name)
-        yield await this.#attempt({ kind, name, result, detail: topicText(config) }, () =>
+        yield await attempt({ kind, name, result, detail: topicText(config) }, () =>
           this.#connection.leader(broker, request),
         )
       }
@@ -119,7 +100,7 @@ export class TableImport {
       } else {
         const request = { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body: groupBytes(config) }
         const result = current === undefined ? 'created' : 'changed'
-        yield await this.#attempt({ kind, name, result, detail }, () => this.#connection.leader(broker, request))
+        yield await attempt({ kind, name, result, detail }, () => this.#connection.leader(broker, request))
       }
     }
     return undefined
@@ -155,7 +136,7 @@ export class TableImport {
     const targetOffset = isCopied ? queueOffset : low
     const detail =
       targetOffset === queueOffset ? item.detail : `${low}: messages up to offset ${queueOffset} were not migrated`
-    return this.#attempt({ ...item, detail, result: 'created' }, () =>
+    return attempt({ ...item, detail, result: 'created' }, () =>
       this.#offsets.commit(group, { queue, queueOffset: targetOffset }),
     )
   }
@@ -168,16 +149,6 @@ export class TableImport {
     const { invoke } = this.#connection
     const [low, high] = await Promise.all([minOffset(invoke, address, queue), maxOffset(invoke, address, queue)])
     return { low, high }
-  }
-
-  /** Reports a failure in the item's result, so that the import continues. */
-  async #attempt(row: ImportResult, work: () => Promise<unknown>): Promise<ImportResult> {
-    try {
-      await work()
-      return row
-    } catch (error) {
-      return { ...row, result: 'failed', detail: errorMessage(error) }
-    }
   }
 }
 
@@ -200,10 +171,7 @@ function offsetSkipReason({ topic, group, queueId, queueOffset, current }: Offse
 }
 
 /** Identifies a file by the table that it contains. */
-function kindOf({ name, text }: ImportFile): {
-  readonly order: number
-  readonly name: 'topics' | 'groups' | 'offsets'
-} {
+function kindOf({ name, text }: ImportFile): { readonly order: number; readonly name: FileKind } {
   let content: unknown
   try {
     content = parseJson(text.toString())
@@ -218,10 +186,12 @@ function kindOf({ name, text }: ImportFile): {
 }
 
 const tables = [
+  ['users', 'users'],
   ['topicConfigTable', 'topics'],
   ['subscriptionGroupTable', 'groups'],
   ['offsetTable', 'offsets'],
 ] as const
+type FileKind = (typeof tables)[number][1]
 
 function topicSkipReason(name: string, broker: BrokerGroup, replyTopics: ReadonlySet<string>): string | undefined {
   const kind = kindOfTopic(name, [broker])

@@ -1,6 +1,7 @@
-/** What a migration cannot carry over. Each kind stops it until the operator accepts the consequence. */
+/** What a migration, offline or through a mirror, cannot carry over. Each kind stops it until the operator accepts the consequence. */
+import { type Guarded, isString, shape } from './guards.ts'
 
-export const CONSEQUENCES = {
+const CONSEQUENCES = {
   'unclean-shutdown':
     'messages that were consumed in the last seconds are delivered again. To avoid that, start RocketMQ and stop it cleanly',
   corruption: 'consumers skip the unreadable messages. If a replica has them, migrate its store instead',
@@ -11,8 +12,11 @@ export const CONSEQUENCES = {
     'the JSON files in config are used, however old they are. Refresh them first with mqadmin rocksDBConfigToJson',
   'rocksdb-pop': 'unacknowledged POP messages are not delivered again. Let consumers finish first',
   'rocksdb-timers': 'pending timer messages may be dropped or repeated. Let them become due first',
-  'rocksdb-transactions': 'open transactions are dropped. Let producers finish first',
-  'rocksdb-users': 'users and ACLs are dropped. Create them again, or use mqadmin copyUser and copyAcl',
+  'rocksdb-transactions': 'open transactions may be dropped. Let producers finish first',
+  'rocksdb-users':
+    'users and ACLs are dropped. To keep them, run raftmq metadata export --users while RocketMQ runs, and pass users.json with --users',
+  users:
+    'these users cannot connect, or have other permissions. To copy them, repeat raftmq mirror create with --copy-users',
   'static-topics': 'they become ordinary topics with the physical queues and offsets of this broker',
   'lite-offsets': 'the groups start like new ones, and may receive retained messages again. Let them finish first',
   'tiered-store': 'messages that are only in the tiered store are dropped',
@@ -25,12 +29,29 @@ export const CONSEQUENCES = {
 
 export type FindingKind = keyof typeof CONSEQUENCES
 
-export interface Finding {
-  readonly kind: FindingKind
-  readonly message: string
-  /** What happens if the operator accepts it. */
-  readonly consequence: string
-}
+const isFindingKind = (name: unknown): name is FindingKind =>
+  typeof name === 'string' && Object.hasOwn(CONSEQUENCES, name)
+
+/** What `raftmq migrate` can find. */
+export const OFFLINE_FINDINGS = Object.keys(CONSEQUENCES)
+  .filter(isFindingKind)
+  .filter((kind) => kind !== 'users')
+
+/** What the commands of a mirror let the operator accept. */
+export const MIRROR_FINDINGS: readonly FindingKind[] = [
+  'access-control',
+  'delay-levels',
+  'retention',
+  'tiered-store',
+  'users',
+]
+
+/** `consequence` is what happens if the operator accepts it. */
+export const Finding = shape({ kind: isFindingKind, message: isString, consequence: isString })
+export type Finding = Guarded<typeof Finding>
+
+export const findingText = ({ kind, message, consequence }: Finding): string =>
+  MIRROR_FINDINGS.includes(kind) ? `${message}. With --accept ${kind}, ${consequence}` : message
 
 const LISTED_MAX = 20
 
@@ -51,4 +72,13 @@ export class Findings {
     if (kind === 'note') this.notes.push(message)
     else this.add(kind, message)
   }
+}
+
+/** Explains findings that are not accepted, and how to accept them. */
+export function describeFindings(findings: readonly Finding[]): string {
+  const lines = findings.map(
+    ({ kind, message, consequence }) => `  ${kind}: ${message}\n    If accepted, ${consequence}.\n`,
+  )
+  const kinds = [...new Set(findings.map(({ kind }) => kind))].join()
+  return `the migration needs a decision:\n${lines.join('')}Resolve these, or add --accept ${kinds}`
 }

@@ -1,0 +1,71 @@
+/** What a move to this group would change or lose, as far as settings and definitions show it. `raftmq migrate` checks the same. */
+import type { Findings } from '../../../lib/findings.ts'
+import { LimitAttribute } from '../../../lib/topic-flags.ts'
+import type { BrokerOptions } from '../../foundation/config/options.ts'
+import { delays } from '../../foundation/config/options-values.ts'
+import { isCompacted, type TopicConfig } from '../../foundation/metadata/topics.ts'
+
+/** Returns the value of a broker setting, or undefined if it is unknown. */
+type Setting = (key: string) => string | undefined
+
+export interface PreflightSource {
+  /** Whether it is RocketMQ. */
+  readonly isStock: boolean
+  readonly setting: Setting
+  /** Those that move. */
+  readonly topics: readonly TopicConfig[]
+}
+
+const ACCESS_KEYS = ['aclEnable', 'authenticationEnabled', 'authorizationEnabled'] as const
+
+export type PreflightDestination = Pick<
+  BrokerOptions,
+  (typeof ACCESS_KEYS)[number] | 'fileReservedTime' | 'messageDelayLevel'
+>
+
+/** The settings under which RocketMQ keeps pending state in RocksDB, where neither a request nor a migration can read it. */
+const UNREADABLE = [
+  ['rocksdb-timers', 'timerRocksDBEnable', 'timer messages'],
+  ['rocksdb-transactions', 'transRocksDBEnable', 'open transactions'],
+  ['rocksdb-pop', 'popConsumerKVServiceEnable', 'unacknowledged POP messages'],
+] as const
+
+const isEnabled = (setting: Setting, key: string): boolean => setting(key)?.toLowerCase() === 'true'
+
+export function preflight(source: PreflightSource, destination: PreflightDestination, findings: Findings): void {
+  const { setting, topics } = source
+  const disabled = ACCESS_KEYS.filter((key) => isEnabled(setting, key) && !destination[key])
+  findings.list('access-control', 'the destination does not enable', disabled)
+  const [hours, ownHours] = [Number(setting('fileReservedTime') ?? 0), destination.fileReservedTime]
+  if (hours > ownHours)
+    findings.add('retention', `fileReservedTime is ${hours} hours at the source, but ${ownHours} at the destination`)
+  const [levels, ownLevels] = [delays.fromText(setting('messageDelayLevel') ?? ''), destination.messageDelayLevel]
+  if (levels !== undefined && levels.length > 0 && levels.join() !== ownLevels.join())
+    findings.add(
+      'delay-levels',
+      `messageDelayLevel is ${delays.toText(levels)} at the source, but ${delays.toText(ownLevels)} at the destination`,
+    )
+  if (!source.isStock) return
+  const shorter = topics.flatMap(({ topicName, attributes }) => {
+    const reserved = Number(attributes[LimitAttribute.reserveTime] ?? -1)
+    return reserved >= 0 && reserved < ownHours ? `${topicName} (${reserved} hours)` : []
+  })
+  findings.list(
+    'retention',
+    'RocketMQ applies reserve.time only to its tiered store, but RaftMQ enforces it for',
+    shorter,
+  )
+  if (setting('enableCompaction')?.toLowerCase() === 'false') {
+    const compacted = topics.flatMap((config) => (isCompacted(config) ? config.topicName : []))
+    findings.list('retention', 'the source has enableCompaction=false, but RaftMQ compacts', compacted)
+  }
+  const plugIn = setting('messageStorePlugIn') ?? ''
+  if (plugIn !== '') findings.add('tiered-store', `the source has a store plug-in (${plugIn})`)
+  findUnreadableState(setting, findings)
+}
+
+export function findUnreadableState(setting: Setting, findings: Findings): void {
+  for (const [kind, key, what] of UNREADABLE)
+    if (isEnabled(setting, key))
+      findings.add(kind, `the source has ${key}=true, so its ${what} are in RocksDB and cannot be carried over`)
+}
