@@ -72,6 +72,9 @@ export type MirrorProgress = Guarded<typeof MirrorProgress>
 export const Carried = shape({ scheduled: isCount, transactions: isCount, retries: isCount, popped: isCount })
 export type Carried = Guarded<typeof Carried>
 
+export const carriedText = ({ scheduled, transactions, retries, popped }: Carried): string =>
+  `${scheduled} scheduled, ${transactions} in open transactions, ${retries} waiting for a retry, ${popped} unacknowledged`
+
 /** The outcome of the latest promotion. */
 export const Promotion = shape({
   atMs: isCount,

@@ -27,6 +27,7 @@ import { lossCommands } from '../../src/broker/foundation/metadata/losses.ts'
 import { requestModeCommands } from '../../src/broker/foundation/metadata/request-modes.ts'
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
+import { mirroredQueueCommands } from '../../src/broker/extensions/mirror/queue-history.ts'
 import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
 import { type Change, mqttCommands, type SessionChange, shareKey } from '../../src/broker/extensions/mqtt/table.ts'
 import { outboxCommands } from '../../src/broker/messaging/outbox/table.ts'
@@ -498,6 +499,20 @@ function mirrors(log: Log): void {
     mirrorCommands.barrier(),
     mirrorCommands.forgetPops(['M']),
     mirrorCommands.open(['M']),
+    mirrorCommands.define('diverged', 'second', {
+      source,
+      sourceBroker: A,
+      otherBrokers: [],
+      topics: ['M'],
+      adopts: true,
+    }),
+    mirrorCommands.close({ kind: 'mirror', id: 'second', name: 'diverged' }, ['M']),
+    mirrorCommands.change('second', ['copying'], {
+      pending: { scheduled: 1, transactions: 2, retries: 3, popped: 4, atMs: 5 },
+    }),
+    mirroredQueueCommands.set('second', [
+      { ...queue, last: { queueOffset: 0, fingerprint: '1 2 3' }, stop: { kind: 'recreated', message: 'it differs' } },
+    ]),
   )
 }
 

@@ -28,6 +28,7 @@ import { remotingErrors } from '../../net/errors.ts'
 import type { Sockets } from '../../net/sockets.ts'
 import { createTlsDialer, fixedContext } from '../../net/tls/dialer.ts'
 import { certificateOf } from '../../net/tls/pem.ts'
+import { AclInfoList, UserInfoList } from '../../remoting/bodies/auth.ts'
 import { KvTable, QueryConsumeQueueResponseBody } from '../../remoting/bodies/broker.ts'
 import { type DataVersion, sameDataVersion } from '../../remoting/bodies/data-version.ts'
 import { SubscriptionGroupWrapper } from '../../remoting/bodies/group.ts'
@@ -36,7 +37,7 @@ import {
   DelayOffsetSerializeWrapper,
   MessageRequestModeSerializeWrapper,
 } from '../../remoting/bodies/queue.ts'
-import { ClusterInfo } from '../../remoting/bodies/route.ts'
+import { ClusterInfo, TopicList } from '../../remoting/bodies/route.ts'
 import { TopicConfigWrapper } from '../../remoting/bodies/topic.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import { PullFlag, RaftmqCode, RequestCode, ResponseCode, responseCodeName } from '../../remoting/codes.ts'
@@ -68,6 +69,8 @@ const TABLE_ROWS_MAX = 1_000_000
 /** A stock broker sends its tables in one frame. */
 const FRAME_BYTES_MAX = 64 * 1024 * 1024
 const MASTER_ID = 0
+/** RocketMQ quotes it in its error. No topic can have this name. */
+const MALFORMED_ATTRIBUTE = 'raftmq.dry.run'
 
 /** The topic's configuration forbids the pull. A stock 4.9 broker reports an illegal queue id as SYSTEM_ERROR. */
 const NOT_PULLABLE: ReadonlySet<number> = new Set([
@@ -84,6 +87,7 @@ const PULLED: ReadonlySet<number> = new Set([
 ])
 const ERROR_CODES: Readonly<Record<number, BrokerErrorCode>> = {
   [ResponseCode.NO_PERMISSION]: 'BROKER_NO_PERMISSION',
+  [ResponseCode.INVALID_PARAMETER]: 'BROKER_ILLEGAL_OPERATION',
   [ResponseCode.ILLEGAL_OPERATION]: 'BROKER_ILLEGAL_OPERATION',
   [ResponseCode.REQUEST_CODE_NOT_SUPPORTED]: 'BROKER_UNSUPPORTED',
 }
@@ -160,6 +164,8 @@ export class RemotingSource implements MirrorSource, StockBroker {
     })
     for (const own of topicsNamedAfter({ brokerName, clusterName: cluster })) configs.delete(own)
     const described = await this.call(mirrorOperations.describeMirrorSource, {}, address).catch(unlessUnsupported)
+    // RocketMQ's system topics depend on its version and its settings, and it lets nobody fence them.
+    if (described === undefined) for (const topic of await this.#systemTopics(address)) configs.delete(topic)
     return { configs, staticTopics: new Set([...staticTopics, ...(described?.staticTopics ?? [])]) }
   }
 
@@ -189,6 +195,19 @@ export class RemotingSource implements MirrorSource, StockBroker {
   async offsets(): Promise<SourceOffsets> {
     const { body } = await this.#succeed({ code: RequestCode.GET_ALL_CONSUMER_OFFSET })
     return ConsumerOffsetSerializeWrapper.decode(body).offsetTable
+  }
+
+  async users(): ReturnType<MirrorSource['users']> {
+    const { body } = await this.#succeed({ code: RequestCode.AUTH_LIST_USER })
+    return (body.length === 0 ? [] : UserInfoList.decode(body)).map(({ username = '', ...user }) => ({
+      username,
+      ...user,
+    }))
+  }
+
+  async acls(): ReturnType<MirrorSource['acls']> {
+    const { body } = await this.#succeed({ code: RequestCode.AUTH_LIST_ACL })
+    return body.length === 0 ? [] : AclInfoList.decode(body)
   }
 
   async end({ topic, queueId }: Queue): Promise<number> {
@@ -253,22 +272,25 @@ export class RemotingSource implements MirrorSource, StockBroker {
     return result
   }
 
-  async updateTopic({
-    topicName: topic,
-    attributes: _attributes,
-    peakQueueNums: _peak,
-    ...config
-  }: TopicConfig): Promise<void> {
-    const request = {
-      code: RequestCode.UPDATE_AND_CREATE_TOPIC,
-      header: { topic, defaultTopic: SystemTopic.autoCreate, ...config },
-    }
+  async updateTopic(config: TopicConfig): Promise<void> {
+    const request = updateRequest(config)
     const master = this.#address
     const slaves = [...(this.#brokers.get(this.#brokerName)?.brokerAddrs.values() ?? [])].filter(
       (address) => address !== master,
     )
     await this.#succeed(request)
     await Promise.allSettled(slaves.map((address) => this.#succeed(request, 1_000, address)))
+  }
+
+  /**
+   * RocketMQ 5.x parses the attributes after it has checked the user and the topic, and before it changes anything, so a malformed
+   * one makes the request a dry run. 4.9 has no attributes, and stores the configuration that it already has.
+   */
+  async checkTopicUpdate(config: TopicConfig): Promise<void> {
+    const address = this.#address
+    const response = await this.#client.invoke(address, updateRequest(config, MALFORMED_ATTRIBUTE), TRANSFER_TIMEOUT_MS)
+    if (response.code !== ResponseCode.SUCCESS && response.remark?.includes(MALFORMED_ATTRIBUTE) !== true)
+      throw failureOf(address, response)
   }
 
   async settings(): Promise<ReadonlyMap<string, string>> {
@@ -333,6 +355,15 @@ export class RemotingSource implements MirrorSource, StockBroker {
       }
     }
     throw toError(failure)
+  }
+
+  async #systemTopics(address: string): Promise<Iterable<string>> {
+    const { body } = await this.#succeed(
+      { code: RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_BROKER },
+      TRANSFER_TIMEOUT_MS,
+      address,
+    )
+    return TopicList.decode(body).topicList
   }
 
   async #succeed(request: Request, timeoutMs = TRANSFER_TIMEOUT_MS, address = this.#address): Promise<RemotingCommand> {
@@ -402,6 +433,12 @@ export class RemotingSource implements MirrorSource, StockBroker {
     const next = (messages.at(-1)?.queueOffset ?? queueOffset - 1) + 1
     return { min, max: Math.max(max, next), next, messages }
   }
+}
+
+function updateRequest(config: TopicConfig, attributes?: string): Request {
+  const { topicName: topic, attributes: _attributes, peakQueueNums: _peak, ...fields } = config
+  const header = { topic, defaultTopic: SystemTopic.autoCreate, ...fields, attributes }
+  return { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header }
 }
 
 function pullRequest({ topic, queueId }: Queue, queueOffset: number, maxMsgNums: number, waitMs: number): Request {

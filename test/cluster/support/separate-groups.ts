@@ -11,6 +11,7 @@ import { register as clean } from '../../../src/cli/commands/cluster/clean.ts'
 import { register as cluster } from '../../../src/cli/commands/cluster/cluster.ts'
 import { register as doctor } from '../../../src/cli/commands/cluster/doctor.ts'
 import { register as consumerGroup } from '../../../src/cli/commands/messages/group.ts'
+import { register as metadata } from '../../../src/cli/commands/recovery/metadata.ts'
 import { register as mirror } from '../../../src/cli/commands/recovery/mirror.ts'
 import { register as quota } from '../../../src/cli/commands/access/quota.ts'
 import { register as status } from '../../../src/cli/commands/cluster/status.ts'
@@ -43,7 +44,20 @@ import { type Outcome, runWith, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
 
 export const root = { accessKey: 'root', secretKey: 'secret' }
-const commands = runWith([acl, audit, clean, cluster, doctor, status, consumerGroup, mirror, quota, topic, user])
+const commands = runWith([
+  acl,
+  audit,
+  clean,
+  cluster,
+  doctor,
+  status,
+  consumerGroup,
+  metadata,
+  mirror,
+  quota,
+  topic,
+  user,
+])
 
 export class SeparateGroups {
   /** What the nodes have logged at the levels info and above. */

@@ -35,6 +35,7 @@ import { remotingProxy } from './remoting-proxy.ts'
 import { requests } from './requests.ts'
 import { returningConsumers } from './returning-consumers.ts'
 import { scriptFilters } from './script-filters.ts'
+import { securedMigration } from './secured-migration.ts'
 import { slaves } from './slaves.ts'
 import { smokes } from './smoke.ts'
 import { spring } from './spring.ts'
@@ -69,6 +70,7 @@ export const concurrent: readonly Scenario[] = [
   ...migration,
   ...offlineMigration,
   ...mirror,
+  ...securedMigration,
   ...traces,
   ...differential,
   ...grpcDifferential,

@@ -84,7 +84,7 @@ async function moveApplication(context: Context, release: StockRelease, topology
     await application.start(stock.namesrv)
     await application.sendRound()
     await application.catchUp()
-    await mirror('create', 'move', '--from', link.namesrv, '--topics', `${name}*`)
+    await mirror('create', 'move', '--from', link.namesrv, '--topics', '*')
     await Promise.all([application.sendRound(), standby.killLeader()])
     await until('the mirror', isCaughtUp, progress)
     link.cut()
@@ -120,6 +120,8 @@ async function moveApplication(context: Context, release: StockRelease, topology
     await application.stop()
     // On a slow machine, the application's delayed messages are delivered before the promotion.
     await send(source, busy, 'in two hours', 'DELAY\u000118\u0002')
+
+    await mirror('promote', 'move', '--dry-run')
 
     // This producer ignores routes, so only a fence that refuses sends keeps its messages from being lost.
     const acknowledged: string[] = []

@@ -1,15 +1,14 @@
 /** A stock application moves from RocketMQ to a Raft group with `raftmq migrate`, and back. The commands are those of the guide. */
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
-import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { stop } from '../../../testkit/java/jvm.ts'
-import { checkout, temporaryDirectory } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
-import { type RaftmqProcess, raftmqProgram, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
+import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { Application } from '../support/application.ts'
+import { follow } from '../support/guide.ts'
 import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
 import { type StockOptions, type StockRelease, type StockTarget, startStock } from '../support/stock.ts'
@@ -18,22 +17,6 @@ const GET_MAX_OFFSET = 30
 const GET_ROUTEINFO_BY_TOPIC = 105
 const NODES = [0, 1, 2]
 const CHECK_SOON = ['transactionCheckInterval=1000', 'transactionTimeOut=1000']
-
-/** The shell blocks of a section of the guide, with its paths inside `directory`. */
-async function follow(heading: string, directory: string, namesrv: string): Promise<string> {
-  const page = readFileSync(join(checkout, 'docs/operations/migration.md'), 'utf8')
-  const section = page.split(new RegExp(`^#+ ${heading}\n`, 'm'))[1]?.split(/^#+ /m)[0] ?? ''
-  const blocks = [...section.matchAll(/^ *```sh\n(.*?)^ *```$/gms)].map(([, code]) => code)
-  assert.ok(blocks.length > 0, `the commands of "${heading}"`)
-  const commands = blocks
-    .join('')
-    .replaceAll('/home/rocketmq/', 'rocketmq-')
-    .replaceAll('/etc/raftmq/', '')
-    .replaceAll(/^ *raftmq /gm, `'${process.execPath}' '${raftmqProgram()}' `)
-  const env = { ...process.env, NAMESRV_ADDR: namesrv }
-  const { stdout, stderr } = await promisify(execFile)('sh', ['-ec', commands], { cwd: directory, env })
-  return stdout + stderr
-}
 
 /** Writes the configuration of each node into a directory of its own, next to the source. */
 async function prepare(root: string, stock: StockTarget): Promise<string[]> {

@@ -12,6 +12,7 @@ import { FencedSource, type FencedSourceDeps } from './fenced-source.ts'
 import { type MirrorHandlerDeps, mirrorHandlers, mirrorInterceptors } from './handlers.ts'
 import { heldTimer } from './hold.ts'
 import { mirrorOperations } from './operations.ts'
+import { MirroredQueues } from './queue-history.ts'
 import { RunningMirror, type RunningMirrorDeps } from './running-mirror.ts'
 import { reasonOf } from './session.ts'
 import { stagingQueue } from './staging.ts'
@@ -52,7 +53,10 @@ export class MirrorRunner implements Lifecycle {
   }
 
   topicDeleted(topic: string): void {
-    for (const { topics } of this.running.values()) topics.forget(topic)
+    for (const { topics, history } of this.running.values()) {
+      topics.forget(topic)
+      history.forget(topic)
+    }
   }
 
   roleChanged(): void {
@@ -109,7 +113,7 @@ export const mirrorFeature = defineFeature({
   operations: mirrorOperations,
   tables(deps: ClosedTopicsDeps) {
     const closedTopics = new ClosedTopics(deps)
-    return { closedTopics, mirrors: new Mirrors(deps, closedTopics) }
+    return { closedTopics, mirrors: new Mirrors(deps, closedTopics), mirroredQueues: new MirroredQueues(closedTopics) }
   },
   services(deps: MirrorDeps) {
     const { listen, closedTopics, clock } = deps

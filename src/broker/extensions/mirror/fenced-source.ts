@@ -10,7 +10,7 @@ import { recordLength, writeRecord } from '../../../message/record-writer.ts'
 import { decodeRecord, decodeRecords, type StoredMessage } from '../../../message/record.ts'
 import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore, TimerIndex } from '../../../store/index.ts'
-import type { ResultOf } from '../../foundation/api/operation.ts'
+import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
@@ -97,12 +97,19 @@ export class FencedSource {
     return topics.length
   }
 
-  async read(id: string, cursor: string | undefined): Promise<ResultOf<typeof mirrorOperations.readFencedPending>> {
+  async read({
+    id: fenceId,
+    cursor,
+    unfenced,
+  }: RequestOf<typeof mirrorOperations.readFencedPending>): Promise<
+    ResultOf<typeof mirrorOperations.readFencedPending>
+  > {
     const { leadership, uniqueId } = this.#deps
     const { term } = leadership
+    const id = unfenced === undefined ? fenceId : `preview of ${fenceId}`
     const reading = this.#readings.get(id)
     if (cursor !== undefined && cursor !== reading?.cursor) throw busy('the read has been interrupted; begin again')
-    const pending = cursor === undefined || reading === undefined ? this.#pending(id) : reading.items
+    const pending = cursor === undefined || reading === undefined ? this.#pending(fenceId, unfenced) : reading.items
     this.#readings.delete(id)
     await leadership.readBarrier()
     const items = []
@@ -190,10 +197,10 @@ export class FencedSource {
     }
   }
 
-  async *#pending(id: string): AsyncGenerator<Pending> {
-    const { closedTopics, queueHomes, store, clock } = this.#deps
-    const isFenced = this.#isFencedBy(id)
-    const fenced = closedTopics.topicsOf(id).filter(isFenced)
+  async *#pending(id: string, unfenced: readonly string[] | undefined): AsyncGenerator<Pending> {
+    const { topics, closedTopics, queueHomes, store, clock } = this.#deps
+    const isFenced = unfenced === undefined ? this.#isFencedBy(id) : (topic: string) => selects(unfenced, topic)
+    const fenced = (unfenced === undefined ? closedTopics.topicsOf(id) : topics.namesWithPrefix('')).filter(isFenced)
     const [spend, queueIds] = [workMeter(clock), new Set<number>()]
     for (const topic of [...fenced, ...this.#popRetries(isFenced)]) {
       for (const queueId of store.queueIds(topic)) {

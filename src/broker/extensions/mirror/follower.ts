@@ -1,7 +1,7 @@
 /**
  * Copies one queue. Each read begins with the last message that this group has, and continues only if the source has the same one
- * there. That detects a source that has lost its tail or recreated the topic, even after it has grown again, and needs no state
- * besides the queue itself.
+ * there. That detects a source that has lost its tail or recreated the topic, even after it has grown again. A queue that
+ * differs is stopped until a resync, whatever later comparisons show: the messages that prove the difference may expire.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
@@ -14,6 +14,7 @@ import { isCompacted, isLiteTopic, type Topics } from '../../foundation/metadata
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue, QueueCopier, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { MirroredQueue, QueueHistory, Stop } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { type SourceBounds, type SourcePage, unreadable } from './source.ts'
 import { mirrorCommands } from './tables.ts'
@@ -27,22 +28,31 @@ export interface FollowerDeps {
   readonly clock: Clock
 }
 
-/** Why a queue is not copied any more. It continues at `resumeAt` once its messages here are discarded. */
-export interface Stop {
-  readonly kind: 'expired' | 'recreated' | 'truncated'
+/** How the source differs from the copy. The queue continues at `resumeAt` once its messages here are discarded. */
+interface Divergence {
+  readonly kind: Stop['kind']
   readonly reason: string
   readonly resumeAt: number
+}
+
+const REMEDIES = {
+  expired: 'to discard the older messages here and continue after the gap',
+  recreated: 'to discard this copy and take the new queue',
+  truncated: 'to discard this copy and take the queue as the source has it',
 }
 
 /** The messages of the source in the queue offsets `[from, next)`, where `from` is the end of the copy. */
 export interface Fetched extends QueueSpan {
   readonly messages: readonly StoredMessage[]
-  /** The end of the source's queue. */
+  /** The bounds of the source's queue. */
+  readonly min: number
   readonly max: number
+  /** Whether the source has shown the same last message. */
+  readonly isConfirmed: boolean
   readonly readAtMs: number
 }
 
-/** The pause before a stopped queue is compared again, in contacts. A source that was only lagging then resumes by itself. */
+/** The pause before a stopped queue is compared again, in contacts. That keeps its lag current. */
 const STOPPED_CONTACTS = 10
 /** An idle queue is compared again after this many waits. */
 const IDLE_WAITS = 4
@@ -57,7 +67,6 @@ const fingerprintOf = ({ storeTimestampMs, bornTimestampMs, bodyCrc }: StoredMes
 
 export class QueueFollower {
   readonly queue: Queue
-  stop: Stop | undefined
   /** Why the last step has failed, unless the whole source is unreachable. */
   failure: string | undefined
   /** Undefined until the queue has been compared with the source. */
@@ -68,13 +77,16 @@ export class QueueFollower {
   readonly #session: MirrorSession
   readonly #merged: { step(): Promise<boolean> }
   readonly #turns = new Semaphore(1)
-  #last: { readonly queueOffset: number; readonly fingerprint: string } | undefined
+  readonly #history: QueueHistory
+  /** What a resync would do, as of the last comparison of a stopped queue. Undefined if the copy can be kept. */
+  #repair: { readonly resumeAt: number; readonly isOtherQueue: boolean } | undefined
   #isClosed = false
 
   /** `merged` copies all queues of the topic instead, if that is a lite topic. */
   constructor(
     deps: FollowerDeps,
     session: MirrorSession,
+    history: QueueHistory,
     queue: Queue,
     behindSinceMs: number,
     merged: { step(): Promise<boolean> },
@@ -82,12 +94,23 @@ export class QueueFollower {
     this.#merged = merged
     this.#deps = deps
     this.#session = session
+    this.#history = history
     this.queue = queue
     this.behindSinceMs = behindSinceMs
   }
 
   get bounds(): SourceBounds {
     return this.#deps.store.queueBounds(this.queue.topic, this.queue.queueId) ?? { min: 0, max: 0 }
+  }
+
+  get stop(): Stop | undefined {
+    return this.#history.get(this.queue)?.stop
+  }
+
+  /** The messages that the source is known to have, and this group lacks. Of another queue, it lacks all. */
+  get lagMessages(): number {
+    const from = this.#repair?.isOtherQueue === true ? this.#repair.resumeAt : this.bounds.max
+    return Math.max(0, (this.sourceEnd ?? 0) - from)
   }
 
   /** Whether the queue is known to be a prefix of the source's, so that offsets mean the same in both. */
@@ -128,13 +151,32 @@ export class QueueFollower {
     }
   }
 
-  /** Discards the messages of a stopped queue, so that it is copied again. */
-  resync(): Promise<void> {
+  /** Compares the queue with the source now, without copying anything. */
+  async compare(): Promise<void> {
+    for (;;) {
+      try {
+        return void (await this.fetch(1))
+      } catch (error) {
+        if (errorCode(error) !== 'BROKER_BUSY') throw error
+        await this.#session.nextBatch()
+      }
+    }
+  }
+
+  /** Lets a stopped queue be copied again. Returns the number of messages that it discards: none if the source has them again. */
+  resync(isDryRun: boolean): Promise<number> {
     return this.#turns.run(async () => {
-      if (this.stop === undefined) return
-      await this.#restart(this.stop.resumeAt, this.stop.kind !== 'expired')
-      this.stop = undefined
-      this.behindSinceMs = this.#deps.clock.nowMs()
+      if (this.stop === undefined) return 0
+      await this.#session.reads.run(() => this.#fetch(1))
+      const [repair, { min, max }] = [this.#repair, this.bounds]
+      if (!isDryRun) {
+        if (repair !== undefined) await this.#restart(repair.resumeAt, repair.isOtherQueue)
+        this.#history.update(this.queue, { stop: undefined })
+        this.#repair = undefined
+        this.behindSinceMs = this.#deps.clock.nowMs()
+        await this.#history.save()
+      }
+      return repair === undefined ? 0 : max - min
     })
   }
 
@@ -146,7 +188,7 @@ export class QueueFollower {
   /** Records that a page is stored. */
   copied({ messages, from, next, max, readAtMs }: Fetched): void {
     const last = messages.at(-1)
-    if (next > from) this.#last = last && { queueOffset: last.queueOffset, fingerprint: fingerprintOf(last) }
+    if (last !== undefined) this.#remember(last)
     const copiedMs = last?.storeTimestampMs ?? (next > from ? readAtMs : (this.behindSinceMs ?? readAtMs))
     this.behindSinceMs = next >= max ? undefined : Math.max(copiedMs, this.behindSinceMs ?? 0)
   }
@@ -166,7 +208,7 @@ export class QueueFollower {
   async #wait(): Promise<void> {
     const session = this.#session
     const end = this.bounds.max
-    for (let waits = 0; waits < IDLE_WAITS && this.#isRunning; ) {
+    for (let waits = 0; waits < IDLE_WAITS && this.#isRunning && this.behindSinceMs === undefined; ) {
       let sourceEnd = await session.source.wait(this.queue, end)
       if (sourceEnd === undefined) {
         await session.nextContact()
@@ -200,6 +242,27 @@ export class QueueFollower {
   }
 
   async #fetch(maxCount?: number): Promise<Fetched | boolean> {
+    const found = await this.#read(maxCount)
+    if (found === true) return true
+    const { stop, queue } = this
+    if ('kind' in found) {
+      const wasOtherQueue = stop !== undefined && stop.kind !== 'expired'
+      this.#repair = { resumeAt: found.resumeAt, isOtherQueue: wasOtherQueue || found.kind !== 'expired' }
+      if (stop === undefined || (!wasOtherQueue && found.kind !== 'expired')) {
+        const remedy = `${REMEDIES[found.kind]}, run raftmq mirror resync ${this.#session.mirror.name} --topic ${queue.topic}`
+        const message = `queue ${queue.queueId} of topic ${queue.topic} has stopped: ${found.reason}; ${remedy}`
+        this.#update({ stop: { kind: found.kind, message } })
+      }
+    } else if (stop === undefined) return found
+    else if (found.isConfirmed && stop.kind !== 'expired') this.#repair = undefined
+    else this.#repair = { resumeAt: found.min, isOtherQueue: !found.isConfirmed }
+    this.behindSinceMs ??= this.#deps.clock.nowMs()
+    if (this.stop !== stop) await this.#history.save()
+    return false
+  }
+
+  /** Resolves with true if the queue was empty, and has been moved to the oldest message of the source. */
+  async #read(maxCount?: number): Promise<Fetched | Divergence | true> {
     const { counters, topics, retention, clock } = this.#deps
     const { source, mirror } = this.#session
     const { queue } = this
@@ -208,35 +271,49 @@ export class QueueFollower {
     if (counters.peek(queue.topic, queue.queueId) !== end) throw busy('an earlier page is not applied yet')
     if (retention.rejectsSends) throw brokerError('BROKER_DISK_FULL', 'the disks of this group are nearly full')
     const readAtMs = clock.nowMs()
-    const last = await this.#fingerprint(end - 1)
-    let page = await source.read(queue, last === undefined ? end : end - 1, maxCount)
+    const last = await this.#lastMessage()
+    const isUnknown = last === undefined && min === end && end > 0
+    const readsLast = isUnknown || last?.queueOffset === end - 1
+    let page = await source.read(queue, readsLast ? end - 1 : end, maxCount)
     const config = topics.get(queue.topic)
     const allowsGaps = config !== undefined && isCompacted(config)
     // A source redirects pulls after a reset of offsets or the deletion of the topic, which must not skip the comparison.
-    const lacksLast = (): boolean => last !== undefined && page.min < end && page.next < end && page.max >= end
+    const lacksLast = (): boolean => readsLast && page.min < end && page.next < end && page.max >= end
     if (lacksLast()) {
       // A pull at another queue offset ends the redirection.
       await source.read(queue, end, 1)
       page = await source.read(queue, end - 1, maxCount)
     }
     if (lacksLast() && !allowsGaps) throw unreadable(queue, end - 1)
-    const [first] = page.messages
-    const differs = first?.queueOffset === end - 1 && fingerprintOf(first) !== last
+    const comparedAt = last?.queueOffset ?? end - 1
+    const [first] = (readsLast || last === undefined ? page : await source.read(queue, comparedAt, 1)).messages
+    const theirs = first?.queueOffset === comparedAt ? first : undefined
+    const isConfirmed = theirs !== undefined && fingerprintOf(theirs) === last?.fingerprint
     // A node that lags reports a short queue too, so only the source's own end counts.
-    if (differs || (page.max < end && (await source.end(queue)) < end))
-      return this.#stopAt(await this.#divergence(page))
-    if (page.next <= end && page.max > end && page.min <= end) page = await source.read(queue, end, maxCount)
-    if (page.min > end && min === end && !mirror.isPositioned && this.sourceEnd === undefined) {
+    if (
+      (theirs !== undefined && last !== undefined && !isConfirmed) ||
+      (page.max < end && (await source.end(queue)) < end)
+    )
+      return this.#divergence(page)
+    const isNew = min === end && !mirror.isPositioned && this.sourceEnd === undefined && this.stop === undefined
+    // Nothing shows that an adopted queue has ever had the messages before its end.
+    if (isNew && (page.min > end || (isUnknown && theirs !== undefined))) {
       await this.#restart(page.min, false)
       return true
     }
+    if (isUnknown && theirs !== undefined && this.stop === undefined) {
+      // An earlier leader has compared what the source had then. A later message cannot have been copied and expired here.
+      if (theirs.storeTimestampMs > (this.#history.inheritedAtMs ?? Infinity)) return this.#divergence(page)
+      this.#remember(theirs)
+    }
+    if (page.next <= end && page.max > end && page.min <= end) page = await source.read(queue, end, maxCount)
     this.sourceEnd = Math.max(end, page.max)
     const messages = page.messages.filter(({ queueOffset }) => queueOffset >= end)
     const gap = allowsGaps ? -1 : messages.findIndex(({ queueOffset }, at) => queueOffset !== end + at)
     const resumeAt = Math.max(page.min, allowsGaps ? end : (messages[0]?.queueOffset ?? page.next))
     if (resumeAt > end) {
       const reason = `the source no longer has the ${resumeAt - end} messages from queue offset ${end}, which were never copied`
-      return this.#stopAt({ kind: 'expired', reason, resumeAt })
+      return { kind: 'expired', reason, resumeAt }
     }
     const graceMs = Math.max(GRACE_MIN_MS, Number(config?.attributes[DELETE_RETENTION] ?? DELETE_RETENTION_DEFAULT_MS))
     if (
@@ -246,45 +323,58 @@ export class QueueFollower {
       readAtMs - (this.behindSinceMs ?? readAtMs) > graceMs
     ) {
       const reason = `the copy has lagged for longer than ${DELETE_RETENTION}, so it may keep keys that the source has deleted`
-      return this.#stopAt({ kind: 'expired', reason, resumeAt: page.min })
+      return { kind: 'expired', reason, resumeAt: page.min }
     }
-    this.stop = undefined
     if (gap > 0) messages.length = gap
     const next = allowsGaps ? Math.max(end, page.next) : end + messages.length
     if (next === end && page.max > end) throw unreadable(queue, end)
-    return { messages, from: end, next, max: page.max, readAtMs }
+    return { messages, from: end, next, min: page.min, max: page.max, isConfirmed, readAtMs }
   }
 
   async #restart(queueOffset: number, forgetsConsumers: boolean): Promise<void> {
     this.checkRunning()
-    this.#last = undefined
     await this.#session.propose(mirrorCommands.restart(this.queue, queueOffset, forgetsConsumers))
+    this.#update({ last: undefined })
   }
 
-  #stopAt(stop: Stop): false {
-    this.stop = stop
-    this.behindSinceMs ??= this.#deps.clock.nowMs()
-    return false
+  /** The topic may have been deleted here during a read, and a new one of its name must not inherit anything. */
+  #update(change: Pick<MirroredQueue, 'last' | 'stop'>): void {
+    if (!this.#isClosed) this.#history.update(this.queue, change)
+  }
+
+  #remember(message: StoredMessage): void {
+    this.#update({ last: { queueOffset: message.queueOffset, fingerprint: fingerprintOf(message) } })
+  }
+
+  /** The latest message that this group is known to have had. It may have expired, and so may later ones. */
+  async #lastMessage(): Promise<MirroredQueue['last']> {
+    const queueOffset = this.bounds.max - 1
+    if (this.#history.get(this.queue)?.last?.queueOffset !== queueOffset) {
+      const message = await this.#stored(queueOffset)
+      if (message !== undefined) this.#remember(message)
+    }
+    const last = this.#history.get(this.queue)?.last
+    return last !== undefined && last.queueOffset <= queueOffset ? last : undefined
   }
 
   /** The oldest message that both sides have tells a lost tail from a new topic. */
-  async #divergence({ min, max }: SourcePage): Promise<Stop> {
+  async #divergence({ min, max }: SourcePage): Promise<Divergence> {
     const own = this.bounds
     const common = Math.max(min, own.min)
     const [theirs] = common < max ? (await this.#session.source.read(this.queue, common, 1)).messages : []
     this.sourceEnd = max
     const ends = `it ends at ${max} there and at ${own.max} here`
-    return theirs !== undefined && fingerprintOf(theirs) === (await this.#fingerprint(theirs.queueOffset))
+    const ours = theirs && (await this.#stored(theirs.queueOffset))
+    return theirs !== undefined && ours !== undefined && fingerprintOf(theirs) === fingerprintOf(ours)
       ? { kind: 'truncated', reason: `the source lacks the latest messages of this copy (${ends})`, resumeAt: min }
       : { kind: 'recreated', reason: `the source has a different queue of this name (${ends})`, resumeAt: min }
   }
 
   /** Undefined if this group does not have that message. */
-  async #fingerprint(queueOffset: number): Promise<string | undefined> {
-    if (this.#last?.queueOffset === queueOffset) return this.#last.fingerprint
+  async #stored(queueOffset: number): Promise<StoredMessage | undefined> {
     if (queueOffset < this.bounds.min) return undefined
     const [record] = (await this.#deps.store.pull({ ...this.queue, queueOffset, maxCount: 1, maxBytes: 1 })).slices
     const message = record && decodeRecord(record, 0)
-    return message?.queueOffset === queueOffset ? fingerprintOf(message) : undefined
+    return message?.queueOffset === queueOffset ? message : undefined
   }
 }

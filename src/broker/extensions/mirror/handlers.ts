@@ -2,6 +2,7 @@
 import { present } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
+import { findingText, MIRROR_FINDINGS } from '../../../lib/findings.ts'
 import type { MirrorProgress, SourceAccess } from '../../../lib/mirrors.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
@@ -20,12 +21,15 @@ import type { FencedSource } from './fenced-source.ts'
 import { type MirrorHandlers, mirrorOperations } from './operations.ts'
 import type { RunningMirror } from './running-mirror.ts'
 import { reasonOf } from './session.ts'
-import { MIRROR_GROUP, type MirrorSource, type OpenSource, type SourceTopics } from './source.ts'
+import { findingsOf, type SourceFindingsDeps } from './source-findings.ts'
+import { describeSource, MIRROR_GROUP, type MirrorSource, type OpenSource, type SourceTopics } from './source.ts'
 import { stagingQueue } from './staging.ts'
 import { chunksOf, isOpened, type Mirror, mirrorCommands, type Mirrors, MIRRORS_MAX, selects } from './tables.ts'
 import { obstacleTo, type TopicSyncDeps } from './topic-sync.ts'
 
-export interface MirrorHandlerDeps extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'> {
+export interface MirrorHandlerDeps
+  extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'>,
+    SourceFindingsDeps {
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly mirrors: Mirrors
   readonly mirrorRunner: {
@@ -107,12 +111,20 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       }
     },
 
-    async checkMirrorPromotion({ name }) {
+    async checkMirrorPromotion({ name, accepted = [] }) {
       const mirror = await existing(name)
       if (mirror.phase !== 'copying') return []
-      return runningOf(mirror)
-        .promoter.check()
-        .catch((error: unknown) => [`the source cannot be read: ${reasonOf(error)}`])
+      const { promoter, session } = runningOf(mirror)
+      const obstacles = await promoter.check()
+      try {
+        // The other findings are among the obstacles, because only a forced promotion passes them.
+        const open = (await findingsOf(deps, session.source, mirror.topics)).filter(
+          ({ kind }) => MIRROR_FINDINGS.includes(kind) && !accepted.includes(kind),
+        )
+        return [...obstacles, ...open.map(findingText)]
+      } catch (error) {
+        return obstacles.length > 0 ? obstacles : [`the source cannot be read: ${reasonOf(error)}`]
+      }
     },
 
     async promoteMirror({ name, force = false }) {
@@ -144,13 +156,21 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     async resyncMirror({ name, topic, isDryRun }) {
       const mirror = await existing(name)
       if (mirror.phase !== 'copying') throw refused(`mirror ${name} is ${mirror.phase}, not copying`)
-      const stopped = [...runningOf(mirror).topics.queues()].filter(
-        ({ queue, stop }) => stop !== undefined && queue.topic === (topic ?? queue.topic),
-      )
-      const messages = stopped.reduce((sum, { bounds }) => sum + bounds.max - bounds.min, 0)
-      if (isDryRun !== true)
-        for (const chunk of chunksOf(stopped, 64)) await Promise.all(chunk.map((one) => one.resync()))
-      return { queues: stopped.length, messages }
+      const { topics } = runningOf(mirror)
+      try {
+        // A new leader has no queues until it has read the topics.
+        if (topics.source === undefined) await topics.sync()
+        const stopped = [...topics.queues()].filter(
+          ({ queue, stop }) => stop !== undefined && queue.topic === (topic ?? queue.topic),
+        )
+        let messages = 0
+        for (const chunk of chunksOf(stopped, 64))
+          for (const count of await Promise.all(chunk.map((one) => one.resync(isDryRun === true)))) messages += count
+        return { queues: stopped.length, messages }
+      } catch (error) {
+        if (errorCode(error)?.startsWith('REMOTING_') !== true) throw error
+        throw brokerError('BROKER_REJECTED', `the source cannot be read: ${reasonOf(error)}`)
+      }
     },
 
     async describeMirrorSource() {
@@ -158,13 +178,14 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       const { staticTopics } = deps
       return {
         nonce: mirrorRunner.nonce,
+        canPreview: true,
         staticTopics: staticTopics.keys.slice().filter((key) => staticTopics.live(key) !== undefined),
         fenceIds: [...new Set(Array.from(closedTopics.fences(), ([, { id }]) => id))],
       }
     },
     fenceTopics: ({ id, name, topics, isDryRun = false }) => fencedSource.fence(id, name, topics, isDryRun),
     unfenceTopics: ({ name, id }) => fencedSource.unfence(name, id),
-    readFencedPending: ({ id, cursor }) => fencedSource.read(id, cursor),
+    readFencedPending: (request) => fencedSource.read(request),
     retireFencedPending: ({ id }) => fencedSource.retire(id),
   }
 
@@ -201,10 +222,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
 
   async function checkIsOther(source: MirrorSource): Promise<void> {
     await source.locate()
-    const described = await source.call(mirrorOperations.describeMirrorSource, {}).catch((error: unknown) => {
-      if (errorCode(error) !== 'BROKER_UNSUPPORTED') throw error
-    })
-    if (described?.nonce === mirrorRunner.nonce)
+    if ((await describeSource(source))?.nonce === mirrorRunner.nonce)
       throw brokerError(
         'BROKER_INVALID_PARAMETER',
         'the source is this cluster; name the name servers of the other one',
@@ -229,10 +247,12 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     source: access,
     topics: patterns,
     adopts,
+    sourceBroker = '',
   }: RequestOf<typeof mirrorOperations.inspectMirrorSource>) {
     const mirror = { id: mirrors.get(name)?.id, adopts }
-    return withSource(access, '', async (source) => {
+    return withSource(access, sourceBroker, async (source) => {
       const found = []
+      const findings = sourceBroker === '' ? [] : await source.locate().then(() => findingsOf(deps, source, patterns))
       for (const brokerName of await source.brokerNames()) {
         try {
           const theirs = await source.topics(brokerName)
@@ -241,7 +261,12 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
             (topic) => obstacleTo(deps, mirror, theirs, topic)?.message ?? refusalOf(theirs, topic) ?? [],
           )
           const topics = patterns.filter((pattern) => selected.some((topic) => selects([pattern], topic)))
-          found.push({ brokerName, topics, obstacles: obstacles.slice(0, LISTED_MAX) })
+          found.push({
+            brokerName,
+            topics,
+            obstacles: obstacles.slice(0, LISTED_MAX),
+            ...(brokerName === sourceBroker && { findings }),
+          })
         } catch (error) {
           found.push({ brokerName, topics: [], obstacles: [], error: reasonOf(error) })
         }

@@ -1,5 +1,6 @@
 /** The operations of mirrors (docs/operations/mirroring.md): those of the target, and those that it calls in a RaftMQ source. */
 import * as field from '../../foundation/api/fields.ts'
+import { Finding } from '../../../lib/findings.ts'
 import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import { isMirrorName, MirrorState, SourceAccess } from '../../../lib/mirrors.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
@@ -20,12 +21,24 @@ const PendingItem = shape({ record: maybe(isString), dueMs: maybe(isCount), queu
 export const mirrorOperations = defineOperations({
   /**
    * The brokers of a source that have selected topics, or cannot be asked. `topics` are the patterns that match there, and
-   * `obstacles` says why this group could not copy that broker.
+   * `obstacles` says why this group could not copy that broker. The entry of `sourceBroker` also has the `findings` of the preflight.
    */
   inspectMirrorSource: operation({
-    request: shape({ ...named, source: SourceAccess, topics: MirrorDefinition.fields.topics, adopts: isBoolean }),
+    request: shape({
+      ...named,
+      source: SourceAccess,
+      topics: MirrorDefinition.fields.topics,
+      adopts: isBoolean,
+      sourceBroker: maybe(field.name),
+    }),
     result: arrayOf(
-      shape({ brokerName: isString, topics: arrayOf(isString), error: maybe(isString), obstacles: arrayOf(isString) }),
+      shape({
+        brokerName: isString,
+        topics: arrayOf(isString),
+        error: maybe(isString),
+        obstacles: arrayOf(isString),
+        findings: maybe(arrayOf(Finding)),
+      }),
     ),
     ...toChange,
     audit: () => undefined,
@@ -53,8 +66,12 @@ export const mirrorOperations = defineOperations({
     }),
     ...toRead,
   }),
-  /** What would block a promotion now. */
-  checkMirrorPromotion: operation({ request: shape(named), result: arrayOf(isString), ...toRead }),
+  /** Rehearses a promotion without fencing the source. Returns what would block it, and the findings that are not `accepted`. */
+  checkMirrorPromotion: operation({
+    request: shape({ ...named, accepted: maybe(arrayOf(field.keyword, 64)) }),
+    result: arrayOf(isString),
+    ...toRead,
+  }),
   /** Begins a promotion, or forces one that has begun. `listMirrors` shows its phase and outcome. It is safe to repeat. */
   promoteMirror: operation({
     request: shape({ ...named, force: maybe(isBoolean) }),
@@ -68,7 +85,7 @@ export const mirrorOperations = defineOperations({
     ...toChange,
     audit: ({ name }) => ['mirror promotion cancelled', { mirror: name }],
   }),
-  /** Discards the messages of the queues that have stopped, and copies them again. Returns their number, and that of the messages. */
+  /** Copies the stopped queues again. Returns their number, and that of the messages which it discards because they differ. */
   resyncMirror: operation({
     request: shape({ ...named, topic: maybe(field.name), isDryRun: maybe(isBoolean) }),
     result: shape({ queues: isCount, messages: isCount }),
@@ -77,10 +94,15 @@ export const mirrorOperations = defineOperations({
       isDryRun === true ? undefined : ['mirror resynced', { mirror: name, topic }],
   }),
 
-  /** `nonce` is unique to the leader. `fenceIds` are the mirrors whose fences this group has. */
+  /** `nonce` is unique to the leader. `fenceIds` are the mirrors whose fences this group has. `canPreview`: it takes `unfenced` below. */
   describeMirrorSource: operation({
     request: noFields,
-    result: shape({ nonce: isString, staticTopics: arrayOf(isString), fenceIds: arrayOf(isString) }),
+    result: shape({
+      nonce: isString,
+      staticTopics: arrayOf(isString),
+      fenceIds: arrayOf(isString),
+      canPreview: maybe(isBoolean),
+    }),
     ...toRead,
   }),
   /**
@@ -101,9 +123,12 @@ export const mirrorOperations = defineOperations({
     ...toChange,
     audit: ({ name }) => ['topics unfenced', { mirror: name }],
   }),
-  /** A page of what is pending for the fenced topics. Pass `cursor` to continue; it is absent on the last page. */
+  /**
+   * A page of what is pending for the fenced topics or, as a preview, for those that `unfenced` selects. Pass `cursor` to continue; it is
+   * absent on the last page.
+   */
   readFencedPending: operation({
-    request: shape({ ...ofFence, cursor: maybe(field.shortText) }),
+    request: shape({ ...ofFence, cursor: maybe(field.shortText), unfenced: maybe(MirrorDefinition.fields.topics) }),
     result: shape({ items: arrayOf(PendingItem), cursor: maybe(isString) }),
     ...toChange,
     audit: () => undefined,

@@ -22,8 +22,8 @@ export interface Handover {
   readonly keepsDelivering: boolean
   /** What cannot be carried over. */
   obstacles(): Promise<string[]>
-  /** Rejects if the source is known to refuse `fence`. It changes nothing. */
-  checkFence?(configs: readonly TopicConfig[]): Promise<void>
+  /** Rejects if the source would refuse `fence`. It changes nothing. */
+  checkFence(configs: readonly TopicConfig[]): Promise<void>
   /** Does whatever can be done before the fence. */
   prepare(): Promise<void>
   /** Once it has resolved, the source acknowledges no message for these topics. */
@@ -34,6 +34,8 @@ export interface Handover {
    * so none is missed.
    */
   pending(offsets: SourceOffsets): AsyncIterable<Pending>
+  /** Like `pending`, without a fence, so the messages keep moving. Undefined if the source's version cannot do that. */
+  preview(offsets: SourceOffsets): AsyncIterable<Pending> | undefined
 }
 
 /** Whether consumers of a selected topic get the messages that `topic` stores with these properties. */
@@ -56,7 +58,7 @@ export function isDestinedFor(isSelected: (topic: string) => boolean, message: R
 }
 
 /** A RaftMQ source. `fenced-source.ts` is its other side. */
-export function raftmqHandover(session: MirrorSession): Handover {
+export function raftmqHandover(session: MirrorSession, canPreview: boolean): Handover {
   const { source } = session
   const { id, name } = session.mirror
   async function fence(configs: readonly TopicConfig[], options: { readonly isDryRun?: true } = {}): Promise<void> {
@@ -64,6 +66,19 @@ export function raftmqHandover(session: MirrorSession): Handover {
       const topics = chunk.map(({ topicName }) => topicName)
       await source.call(mirrorOperations.fenceTopics, { id, name, topics, ...options })
     }
+  }
+  async function* read(unfenced: readonly string[] | undefined): AsyncGenerator<Pending> {
+    let cursor: string | undefined
+    do {
+      const page = await source.call(mirrorOperations.readFencedPending, { id, cursor, unfenced })
+      for (const { record, dueMs, queue } of page.items) {
+        if (queue !== undefined) yield { queue }
+        if (record === undefined) continue
+        const message = decodeRecord(Buffer.from(record, 'base64'), 0)
+        yield dueMs === undefined ? { message } : { message, dueMs }
+      }
+      ;({ cursor } = page)
+    } while (cursor !== undefined)
   }
   return {
     keepsDelivering: false,
@@ -76,18 +91,7 @@ export function raftmqHandover(session: MirrorSession): Handover {
       if ((await source.call(mirrorOperations.describeMirrorSource, {})).fenceIds.includes(id))
         await source.call(mirrorOperations.unfenceTopics, { id, name })
     },
-    async *pending() {
-      let cursor: string | undefined
-      do {
-        const page = await source.call(mirrorOperations.readFencedPending, { id, cursor })
-        for (const { record, dueMs, queue } of page.items) {
-          if (queue !== undefined) yield { queue }
-          if (record === undefined) continue
-          const message = decodeRecord(Buffer.from(record, 'base64'), 0)
-          yield dueMs === undefined ? { message } : { message, dueMs }
-        }
-        ;({ cursor } = page)
-      } while (cursor !== undefined)
-    },
+    pending: () => read(undefined),
+    preview: () => (canPreview ? read(session.mirror.topics) : undefined),
   }
 }

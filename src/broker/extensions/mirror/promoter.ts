@@ -1,13 +1,15 @@
 /** Takes a mirror through the phases of a promotion. Each phase follows from the mirror's row, so the next leader continues it. */
 import { errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
-import type { MirrorProblem, MirrorProgress } from '../../../lib/mirrors.ts'
+import { carriedText, type MirrorProblem, type MirrorProgress } from '../../../lib/mirrors.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
 import { isRetryTopic, retryTopic } from '../../../message/topic-name.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import type { PullResets } from '../../messaging/consume/pull-resets.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
@@ -15,12 +17,13 @@ import { clampQueueCount, type TopicConfig, type Topics } from '../../foundation
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { OffsetSync } from './offset-sync.ts'
 import { mirrorOperations } from './operations.ts'
-import { concerns, type Handover, isDestinedFor, raftmqHandover } from './pending.ts'
+import { concerns, type Handover, isDestinedFor, type Pending, raftmqHandover } from './pending.ts'
+import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
-import { scan, type SourceOffsets } from './source.ts'
+import { describeSource, scan, type SourceOffsets } from './source.ts'
 import { Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
 import { StockHandover } from './stock-handover.ts'
-import { chunksOf, type ClosedTopics, mirrorCommands } from './tables.ts'
+import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
 
 export interface PromoterDeps extends StagingDeps {
@@ -37,6 +40,7 @@ export interface PromoterDeps extends StagingDeps {
 export interface Copy {
   readonly topics: TopicSync
   readonly offsets: OffsetSync
+  readonly history: Pick<QueueHistory, 'isReplicated'>
   /** Compares the definitions, and looks for brokers that no group copies. */
   survey(): Promise<void>
   problems(): MirrorProblem[]
@@ -51,6 +55,9 @@ const PATIENCE_MS = 30_000
 /** The source is fenced once catching up takes less than this, or has been tried `CATCH_UPS_MAX` times. */
 const CAUGHT_UP_MS = 1_000
 const CATCH_UPS_MAX = 5
+/** What is pending is counted this often, and less often if that would take more than a fiftieth of the time. */
+const COUNT_MS = 10_000
+const COUNT_PAUSE_FACTOR = 50
 const OBSTACLES_MAX = 50
 const READS_AT_A_TIME = 64
 const RESETS_PER_COMMAND = 100
@@ -63,6 +70,9 @@ export class Promoter {
   readonly #copy: Copy
   #handover: Handover | undefined
   #failingSinceMs: number | undefined
+  #counted: PendingCount | undefined
+  /** The source keeps one preview for each mirror. */
+  readonly #counts = new Semaphore(1)
 
   constructor(deps: PromoterDeps, session: MirrorSession, copy: Copy) {
     this.#deps = deps
@@ -71,21 +81,65 @@ export class Promoter {
   }
 
   /** What would block a promotion now. */
-  async check(): Promise<string[]> {
-    const obstacles = await this.#obstacles()
-    try {
-      await (await this.#connect()).checkFence?.(this.#configs)
-      return obstacles
-    } catch (error) {
-      return [`the source cannot be fenced: ${reasonOf(error)}`, ...obstacles]
+  check(): Promise<string[]> {
+    return this.#rehearse().catch((error: unknown) => this.#obstacles([reasonOf(error)]))
+  }
+
+  /** Keeps the count that a forced promotion reports if it finds the source lost. */
+  async keepCounting(): Promise<void> {
+    const [session, { clock }] = [this.#session, this.#deps]
+    while (session.isOpen && !isOpened(session.mirror)) {
+      await session.nextContact()
+      if (session.mirror.phase !== 'copying' || this.#copy.topics.source === undefined) continue
+      const startMs = clock.monotonicMs()
+      let tookMs = 0
+      try {
+        await this.#count()
+        tookMs = clock.monotonicMs() - startMs
+      } catch (error) {
+        // A user may be allowed to copy but not to promote, and the source records each refusal.
+        if (errorCode(error) === 'BROKER_NO_PERMISSION') return
+        this.#deps.log.debug({ mirror: session.mirror.name, reason: reasonOf(error) }, 'cannot count pending messages')
+        if (session.silentMs < LOST_MS) tookMs = clock.monotonicMs() - startMs
+      }
+      await session.sleep(Math.max(COUNT_MS, COUNT_PAUSE_FACTOR * tookMs))
     }
   }
 
-  /** What a promotion would leave behind now. */
-  async #obstacles(): Promise<string[]> {
-    await this.#copy.survey()
-    const unreadable = await (await this.#connect()).obstacles()
-    return limited([...this.#copy.problems().map(({ message }) => message), ...unreadable])
+  /** Performs every step of a promotion that changes nothing. Returns what it would leave behind, and rejects if a step fails. */
+  async #rehearse(): Promise<string[]> {
+    const compare = async (): Promise<Handover> => {
+      await this.#copy.survey()
+      await Promise.all(Array.from(this.#copy.topics.queues(), (follower) => follower.compare()))
+      return this.#connect()
+    }
+    const handover = await explained('the topics cannot be compared with the source', compare())
+    await explained('the source cannot be fenced', handover.checkFence(this.#configs))
+    const unfit = await explained('the pending messages of the source cannot be read', this.#count())
+    return this.#obstacles(await handover.obstacles(), unfit)
+  }
+
+  /** `unfit` is that of a `Stager`. */
+  #obstacles(more: readonly string[], unfit = 0): string[] {
+    const unfitting = unfit === 0 ? [] : [`${unfit} pending messages have too many properties to be carried over`]
+    return limited([...more, ...unfitting, ...this.#copy.problems().map(({ message }) => message)])
+  }
+
+  /** Reads and counts what is pending, without a fence. Resolves with the number of messages that cannot be carried over. */
+  #count(): Promise<number> {
+    const session = this.#session
+    if (this.#counts.waiting > 1) return Promise.reject(busy('they are being read'))
+    return this.#counts.run(async () => {
+      const atMs = this.#deps.clock.nowMs()
+      const offsets = await session.source.offsets()
+      const items = (await this.#connect()).preview(offsets)
+      if (items === undefined) return 0
+      const stager = new Stager(this.#deps, session, true)
+      await this.#stage(items, offsets, stager)
+      this.#counted = { ...stager.carried, atMs }
+      if (this.#copy.history.isReplicated) await session.change(['copying'], { pending: this.#counted })
+      return stager.unfit
+    })
   }
 
   /** Tries to complete the present phase. */
@@ -111,13 +165,11 @@ export class Promoter {
 
   async #connect(): Promise<Handover> {
     const session = this.#session
-    try {
-      await session.source.call(mirrorOperations.describeMirrorSource, {})
-      return (this.#handover ??= raftmqHandover(session))
-    } catch (error) {
-      if (errorCode(error) !== 'BROKER_UNSUPPORTED') throw error
-      return (this.#handover ??= new StockHandover(session, this.#isSelected))
-    }
+    const described = await describeSource(session.source)
+    return (this.#handover ??=
+      described === undefined
+        ? new StockHandover(session, this.#isSelected)
+        : raftmqHandover(session, described.canPreview === true))
   }
 
   readonly #isSelected = (topic: string): boolean => this.#deps.closedTopics.get(topic)?.id === this.#session.mirror.id
@@ -129,8 +181,11 @@ export class Promoter {
 
   async #prepare(): Promise<void> {
     const { clock } = this.#deps
-    const obstacles = await this.#obstacles()
-    if (obstacles.length > 0 && !this.#session.mirror.isForced) return this.#refuse(obstacles)
+    if (this.#session.mirror.isForced) await this.#copy.survey()
+    else {
+      const obstacles = await this.#rehearse()
+      if (obstacles.length > 0 && !this.#session.mirror.isForced) return this.#refuse(obstacles)
+    }
     await (await this.#connect()).prepare()
     for (let round = 0, tookMs = Infinity; round < CATCH_UPS_MAX && tookMs > CAUGHT_UP_MS; round++) {
       const startMs = clock.monotonicMs()
@@ -152,8 +207,9 @@ export class Promoter {
     const fenced = this.#configs
     await handover.fence(fenced)
     const offsets = await source.offsets()
-    const stager = new Stager(this.#deps, session)
-    await this.#stage(handover, offsets, stager)
+    const stager = new Stager(this.#deps, session, false)
+    await this.#stage(handover.pending(offsets), offsets, stager, handover.keepsDelivering)
+    await stager.flush()
     await this.#catchUp()
     await this.#copy.offsets.apply(offsets)
     await this.#copy.topics.sync()
@@ -161,9 +217,7 @@ export class Promoter {
       throw busy('the source has created a topic during the promotion')
     await source.locate()
     if (source.epoch !== epoch) throw busy('the master of the source has changed during the promotion')
-    const unfit =
-      stager.unfit === 0 ? [] : [`${stager.unfit} pending messages have too many properties to be carried over`]
-    const obstacles = limited([...this.#copy.problems().map(({ message }) => message), ...unreadable, ...unfit])
+    const obstacles = this.#obstacles(unreadable, stager.unfit)
     if (obstacles.length > 0 && !session.mirror.isForced) return this.#refuse(obstacles)
     await session.change(['fencing'], {
       phase: 'opening',
@@ -173,15 +227,20 @@ export class Promoter {
     })
   }
 
-  async #stage(handover: Handover, offsets: SourceOffsets, stager: Stager): Promise<void> {
+  async #stage(
+    items: AsyncIterable<Pending>,
+    offsets: SourceOffsets,
+    stager: Stager,
+    mayBeCopied = false,
+  ): Promise<void> {
     /** The unacknowledged messages of POP retry queues, by `topic@queueId`, with the time at which each is visible again. */
     const popped = new Map<string, Map<number, number>>()
-    for await (const item of handover.pending(offsets)) {
-      if (this.#session.mirror.phase !== 'fencing') throw busy('the promotion was cancelled')
+    for await (const item of items) {
+      if (!stager.isDryRun && this.#session.mirror.phase !== 'fencing') throw busy('the promotion was cancelled')
       if ('message' in item) {
         const destination = realDestination(item.message)
         if (destination === undefined || !isDestinedFor(this.#isSelected, item.message)) continue
-        await stager.addMessage(draftFrom(item.message, destination), item.dueMs, handover.keepsDelivering)
+        await stager.addMessage(draftFrom(item.message, destination), item.dueMs, mayBeCopied)
       } else if (this.#isSelected(item.queue.topic)) await stager.addRows(item.queue)
       else {
         const key = `${item.queue.topic}@${item.queue.queueId}`
@@ -192,7 +251,6 @@ export class Promoter {
       }
     }
     await this.#stageRetries(offsets, popped, stager)
-    await stager.flush()
   }
 
   /**
@@ -251,12 +309,29 @@ export class Promoter {
     await session.change(['cancelling'], { phase: 'copying' })
   }
 
-  /** Continues with what has been copied. */
-  #abandon(reason: string): Promise<void> {
+  /** Continues with what can still be copied, and reports what stays behind. */
+  async #abandon(reason: string): Promise<void> {
+    const session = this.#session
+    if (session.silentMs < LOST_MS) await this.#count().catch(reasonOf)
+    if (session.silentMs < LOST_MS) await this.#catchUp().catch(reasonOf)
+    // The promotion may have been cancelled meanwhile.
+    if (!session.mirror.isForced) return
     const progress = this.#copy.progress()
     const known = progress.problems.flatMap(({ kind, message }) => (kind === 'unreachable' ? [] : message))
-    const promotion = { atMs: this.#deps.clock.nowMs(), obstacles: limited([reason, ...known]), isComplete: false }
-    return this.#session.change(['preparing', 'fencing', 'cancelling'], { phase: 'opening', progress, promotion })
+    const obstacles = limited([reason, this.#leftBehind(), ...known])
+    const promotion = { atMs: this.#deps.clock.nowMs(), obstacles, isComplete: false }
+    await session.change(['preparing', 'fencing', 'cancelling'], { phase: 'opening', progress, promotion })
+  }
+
+  #leftBehind(): string {
+    const { mirror } = this.#session
+    const counted = this.#counted ?? mirror.pending
+    if (counted === undefined)
+      return 'an unknown number of scheduled messages, open transactions, retries and unacknowledged messages stay in the source'
+    // What an interrupted attempt has staged is delivered here.
+    const isPartial = (this.#deps.store.queueBounds(stagingQueue(mirror).topic, 0)?.max ?? 0) > 0
+    const time = new Date(counted.atMs).toISOString()
+    return `${isPartial ? 'some' : 'these'} pending messages stay in the source, as counted at ${time}: ${carriedText(counted)}`
   }
 
   async #open(): Promise<void> {
@@ -307,6 +382,13 @@ export class Promoter {
     await session.change(['promoted'], { needsRetirement: false })
   }
 }
+
+/** Puts `what` before the reason of a failure. A refusal remains one. */
+const explained = <Result>(what: string, step: Promise<Result>): Promise<Result> =>
+  step.catch((error: unknown) => {
+    const code = refusedCodes.has(errorCode(error)) ? 'BROKER_ILLEGAL_OPERATION' : 'BROKER_REJECTED'
+    throw brokerError(code, `${what}: ${reasonOf(error)}`)
+  })
 
 const limited = (obstacles: readonly string[]): string[] =>
   obstacles.length <= OBSTACLES_MAX

@@ -2,11 +2,12 @@
 import type { MirrorProblem, MirrorProgress } from '../../../lib/mirrors.ts'
 import { OffsetSync, type OffsetSyncDeps } from './offset-sync.ts'
 import { type Copy, Promoter, type PromoterDeps } from './promoter.ts'
+import { isStop, QueueHistory, type QueueHistoryDeps } from './queue-history.ts'
 import { MirrorSession, reasonOf, type SessionDeps } from './session.ts'
 import { isOpened, type Mirror, selects } from './tables.ts'
 import { TopicSync, type TopicSyncDeps } from './topic-sync.ts'
 
-export type RunningMirrorDeps = SessionDeps & TopicSyncDeps & OffsetSyncDeps & PromoterDeps
+export type RunningMirrorDeps = SessionDeps & TopicSyncDeps & OffsetSyncDeps & PromoterDeps & QueueHistoryDeps
 
 const STEP_MS = 100
 /** Definitions and offsets are compared this often, and less often if there are many. */
@@ -17,14 +18,12 @@ const SAVE_MS = 5_000
 /** Until the source has been silent for this long, a queue that waits for messages counts as complete. */
 const SILENCE_MS = 3_000
 const LISTED_MAX = 20
-const REMEDIES = {
-  expired: 'to discard the older messages here and continue after the gap',
-  recreated: 'to discard this copy and take the new queue',
-  truncated: 'to discard this copy and take the queue as the source has it',
-}
+/** At feature level 1, the stops that the saved progress keeps. */
+const SAVED_STOPS_MAX = 1_000
 
 export class RunningMirror implements Copy {
   readonly session: MirrorSession
+  readonly history: QueueHistory
   readonly topics: TopicSync
   readonly offsets: OffsetSync
   readonly promoter: Promoter
@@ -40,13 +39,19 @@ export class RunningMirror implements Copy {
     this.#deps = deps
     this.revision = mirror.revision
     this.session = new MirrorSession(deps, mirror)
-    this.topics = new TopicSync(deps, this.session)
+    this.history = new QueueHistory(deps, this.session, () => this.#save(this.progress()))
+    this.topics = new TopicSync(deps, this.session, this.history)
     this.offsets = new OffsetSync(deps, this.session, this.topics)
     this.promoter = new Promoter(deps, this.session, this)
   }
 
   async run(): Promise<void> {
-    await Promise.all([this.session.keepContact(), this.#keepStepping(), this.#keepSaving()])
+    await Promise.all([
+      this.session.keepContact(),
+      this.#keepStepping(),
+      this.#keepSaving(),
+      this.promoter.keepCounting(),
+    ])
   }
 
   /** Called when the mirror's row or a topic has changed. */
@@ -73,19 +78,21 @@ export class RunningMirror implements Copy {
   }
 
   problems(): MirrorProblem[] {
-    const { session } = this
-    const { name, progress } = session.mirror
-    const problems = [...this.#uncovered, ...this.topics.problems, ...this.offsets.problems]
+    const { topics } = this
+    // A topic that is not followed, such as a deleted one, has a problem of its own.
+    const stops = this.history
+      .problems()
+      .filter(({ topic = '' }) => topics.source === undefined || topics.followers.has(topic))
+    const problems = [...stops, ...this.#uncovered, ...topics.problems, ...this.offsets.problems]
     // A new leader that cannot reach the source knows only what its predecessor has saved.
-    if (this.topics.source === undefined)
-      problems.push(...progress.problems.filter(({ kind }) => kind !== 'unreachable'))
-    for (const { queue, stop, failure } of this.topics.queues()) {
-      const subject = `queue ${queue.queueId} of topic ${queue.topic}`
-      if (stop !== undefined) {
-        const remedy = `${REMEDIES[stop.kind]}, run raftmq mirror resync ${name} --topic ${queue.topic}`
-        problems.push({ kind: stop.kind, ...queue, message: `${subject} has stopped: ${stop.reason}; ${remedy}` })
-      } else if (failure !== undefined)
-        problems.push({ kind: 'failing', ...queue, message: `${subject} cannot be copied: ${failure}` })
+    if (topics.source === undefined)
+      problems.push(
+        ...this.session.mirror.progress.problems.filter((one) => one.kind !== 'unreachable' && !isStop(one)),
+      )
+    for (const { queue, stop, failure } of topics.queues()) {
+      if (stop !== undefined || failure === undefined) continue
+      const message = `queue ${queue.queueId} of topic ${queue.topic} cannot be copied: ${failure}`
+      problems.push({ kind: 'failing', ...queue, message })
     }
     return problems
   }
@@ -112,11 +119,11 @@ export class RunningMirror implements Copy {
       : (saved.contactAtMs ?? nowMs) - saved.lagMs
     let [queueCount, lagMessages] = [0, 0]
     const behind: MirrorProgress['behind'][number][] = []
-    for (const { queue, bounds, sourceEnd = 0, behindSinceMs } of this.topics.queues()) {
+    for (const { queue, bounds, sourceEnd = 0, behindSinceMs, lagMessages: lacking } of this.topics.queues()) {
       queueCount++
       completeAtMs = Math.min(completeAtMs, behindSinceMs ?? Infinity)
-      if (sourceEnd <= bounds.max) continue
-      lagMessages = Math.min(Number.MAX_SAFE_INTEGER, lagMessages + sourceEnd - bounds.max)
+      if (lacking === 0) continue
+      lagMessages = Math.min(Number.MAX_SAFE_INTEGER, lagMessages + lacking)
       behind.push({ ...queue, end: bounds.max, sourceEnd })
     }
     behind.sort((a, b) => b.sourceEnd - b.end - (a.sourceEnd - a.end))
@@ -150,6 +157,7 @@ export class RunningMirror implements Copy {
     const { session, topics } = this
     const { clock } = this.#deps
     if (!session.hasContact || clock.monotonicMs() < this.#dueMs.sync) return
+    await this.history.save()
     const isSurveyDue = clock.monotonicMs() >= this.#dueMs.survey
     await (isSurveyDue ? this.survey() : topics.sync())
     if (isSurveyDue) this.#dueMs.survey = clock.monotonicMs() + SURVEY_MS
@@ -166,11 +174,20 @@ export class RunningMirror implements Copy {
     for (await session.sleep(SAVE_MS); session.isOpen && !isOpened(session.mirror); await session.sleep(SAVE_MS)) {
       const progress = this.progress()
       this.#log(progress)
-      // `lagMs` is saved as of the last contact, and grows from there.
-      const lagMs = Math.max(0, progress.lagMs - (this.#deps.clock.nowMs() - (progress.contactAtMs ?? 0)))
-      const change = { progress: { ...progress, lagMs: Math.min(progress.lagMs, Math.round(lagMs)) } }
-      await session.change(['copying', 'preparing', 'fencing', 'cancelling'], change).catch(reasonOf)
+      await this.#save(progress).catch(reasonOf)
     }
+  }
+
+  #save(progress: MirrorProgress): Promise<void> {
+    const { session, history } = this
+    // `lagMs` is saved as of the last contact, and grows from there.
+    const lagMs = Math.max(0, progress.lagMs - (this.#deps.clock.nowMs() - (progress.contactAtMs ?? 0)))
+    const problems = history.isReplicated
+      ? progress.problems
+      : [...history.problems().slice(0, SAVED_STOPS_MAX), ...progress.problems.filter((one) => !isStop(one))]
+    return session.change(['copying', 'preparing', 'fencing', 'cancelling'], {
+      progress: { ...progress, problems, lagMs: Math.min(progress.lagMs, Math.round(lagMs)) },
+    })
   }
 
   #log({ problems, problemCount }: MirrorProgress): void {

@@ -8,6 +8,9 @@ import type { SubscriptionGroup } from '../../foundation/metadata/subscription-g
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { TOOLS_GROUP } from '../../../message/topic-name.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import type { AclDetails, UserDetails } from '../../foundation/api/shapes.ts'
+import { mirrorOperations } from './operations.ts'
 
 export interface SourceBounds {
   readonly min: number
@@ -43,11 +46,15 @@ export interface MirrorSource {
   locate(): Promise<void>
   /** The brokers that the name servers list, except those of other clusters once this one is located. */
   brokerNames(): Promise<string[]>
-  /** Without the topics that every broker creates for itself. */
+  /** Without the topics that the broker keeps for itself. */
   topics(brokerName?: string): Promise<SourceTopics>
   groups(): Promise<ReadonlyMap<string, SubscriptionGroup>>
   requestModes(): Promise<readonly ({ readonly topic: string; readonly group: string } & RequestMode)[]>
   offsets(): Promise<SourceOffsets>
+  settings(): Promise<ReadonlyMap<string, string>>
+  /** The source may withhold their passwords. */
+  users(): Promise<readonly UserDetails[]>
+  acls(): Promise<readonly AclDetails[]>
   /** The end of a queue, including every message that has been acknowledged. */
   end(queue: Queue): Promise<number>
   /** Up to `maxCount` messages, and by default a few megabytes. It works even if the topic cannot be pulled. */
@@ -65,7 +72,8 @@ export interface MirrorSource {
 export interface StockBroker {
   /** Applies to the master and, as far as they respond, to its slaves, which may become the master. */
   updateTopic(config: TopicConfig): Promise<void>
-  settings(): Promise<ReadonlyMap<string, string>>
+  /** Rejects if the master would refuse `updateTopic`. `config` must be the one that it has. */
+  checkTopicUpdate(config: TopicConfig): Promise<void>
   runtime(): Promise<ReadonlyMap<string, string>>
   /** By delay level, the next queue offset to deliver. */
   delayOffsets(): Promise<ReadonlyMap<number, number>>
@@ -78,6 +86,13 @@ export type OpenSource = (access: SourceAccess, brokerName: string) => MirrorSou
 
 /** The consumer group with which a mirror pulls. Every broker has it. */
 export const MIRROR_GROUP = TOOLS_GROUP
+
+/** Resolves with undefined if the source is a stock broker. */
+export const describeSource = (source: MirrorSource) =>
+  source.call(mirrorOperations.describeMirrorSource, {}).catch((error: unknown) => {
+    if (errorCode(error) !== 'BROKER_UNSUPPORTED') throw error
+    return undefined
+  })
 
 /** The messages from `from`, or from the oldest one, up to the end that the queue has at the first read. */
 export async function* scan(source: MirrorSource, queue: Queue, from: number): AsyncGenerator<StoredMessage> {

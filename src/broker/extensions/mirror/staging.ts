@@ -63,19 +63,21 @@ function identityOf({ topic, queueId, properties, bornTimestampMs, reconsumeTime
   return createHash('sha1').update(text).digest().toString('latin1', 0, 12)
 }
 
-/** One attempt to fill the queue. */
+/** One attempt to fill the queue. A dry run only counts. */
 export class Stager {
   readonly carried = { scheduled: 0, transactions: 0, retries: 0, popped: 0 }
   /** The messages whose properties have no room for what the broker adds. */
   unfit = 0
   readonly #deps: StagingDeps
   readonly #session: MirrorSession
+  readonly isDryRun: boolean
   readonly #identities = new Set<string>()
   #drafts: RecordDraft[] = []
   #bytes = 0
   #isRestarted = false
 
-  constructor(deps: StagingDeps, session: MirrorSession) {
+  constructor(deps: StagingDeps, session: MirrorSession, isDryRun: boolean) {
+    this.isDryRun = isDryRun
     this.#deps = deps
     this.#session = session
   }
@@ -83,7 +85,7 @@ export class Stager {
   /** `message` has its real destination. It is a half message without `dueMs`. */
   async addMessage(message: RecordDraft, dueMs: number | undefined, mayBeCopied: boolean): Promise<void> {
     const { identity, autoCreate, uniqueId } = this.#deps
-    if (this.#isRepeated(identityOf(message), dueMs)) return
+    if (!this.isDryRun && this.#isRepeated(identityOf(message), dueMs)) return
     const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
     const own = draftFrom(message, {
       storeHost: identity.storeHost,
@@ -99,14 +101,16 @@ export class Stager {
       return void this.unfit++
     }
     const isRetry = isRetryTopic(message.topic)
-    if (isRetry) await autoCreate.topicWithQueues(message.topic, 1, BROKER_OWNER)
     this.carried[isRetry ? 'retries' : dueMs === undefined ? 'transactions' : 'scheduled']++
+    if (this.isDryRun) return
+    if (isRetry) await autoCreate.topicWithQueues(message.topic, 1, BROKER_OWNER)
     await this.#add({ ...enclosed(draft, '', 0), flag: mayBeCopied && !isRetry ? Staged.unlessCopied : Staged.message })
   }
 
   async addRows(queue: QueueRows): Promise<void> {
     const { storeHost } = this.#deps.identity
     for (const row of queue.rows) if (row.kind === 'pop') this.carried.popped += row.offsets.length
+    if (this.isDryRun) return
     const head = { sysFlag: 0, bornTimestampMs: 0, bornHost: storeHost, storeHost, reconsumeTimes: 0 }
     const content = { flag: Staged.queueRows, body: Buffer.from(JSON.stringify(queue)), properties: NO_PROPERTIES }
     await this.#add({ ...stagingQueue(this.#session.mirror), ...head, ...content, preparedTransactionOffset: 0 })

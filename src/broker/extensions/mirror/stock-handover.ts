@@ -4,6 +4,7 @@
  *
  * What is pending is reconstructed from the system topics, as RocketMQ does when it restarts.
  */
+import { Findings } from '../../../lib/findings.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import {
   endedHalves,
@@ -22,16 +23,11 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { originalQueueOffset } from '../../messaging/transaction/half-messages.ts'
 import { type Handover, isDestinedFor, type Pending } from './pending.ts'
+import { findUnreadableState } from './preflight.ts'
 import type { MirrorSession } from './session.ts'
 import { scan, type SourceOffsets, unreadable } from './source.ts'
 import { chunksOf } from './tables.ts'
 
-/** The settings under which pending state is in RocksDB or in memory, where no request can read it. */
-const UNREADABLE: Readonly<Record<string, string>> = {
-  timerRocksDBEnable: 'timer messages',
-  transRocksDBEnable: 'open transactions',
-  popConsumerKVServiceEnable: 'unacknowledged POP messages',
-}
 /** A send that was accepted just before the fence is in the log after this time. */
 const SETTLE_MS = 300
 /** With DLedger or a controller, it may wait for its replicas until `maxWaitAckTimeMs` or `slaveTimeout`. */
@@ -68,10 +64,23 @@ export class StockHandover implements Handover {
   }
 
   async obstacles(): Promise<string[]> {
-    const settings = await this.#session.source.stock.settings()
-    return Object.entries(UNREADABLE).flatMap(([setting, what]) =>
-      settings.get(setting) === 'true' ? `the source has ${setting}=true, so its ${what} cannot be carried over` : [],
-    )
+    const settings = await this.#session.source.settings()
+    const findings = new Findings()
+    findUnreadableState((key) => settings.get(key), findings)
+    return findings.all.map(({ message }) => message)
+  }
+
+  async checkFence(configs: readonly TopicConfig[]): Promise<void> {
+    const { source } = this.#session
+    const theirs = (await source.topics()).configs
+    const current = configs.flatMap(({ topicName }) => theirs.get(topicName) ?? [])
+    for (const chunk of chunksOf(current, TOPICS_AT_A_TIME))
+      await Promise.all(chunk.map((config) => source.stock.checkTopicUpdate(config)))
+  }
+
+  /** Another instance reads, so that what `prepare` has read is kept for `pending`. */
+  preview(offsets: SourceOffsets): AsyncGenerator<Pending> {
+    return new StockHandover(this.#session, this.#isSelected).pending(offsets)
   }
 
   async prepare(): Promise<void> {
@@ -80,7 +89,7 @@ export class StockHandover implements Handover {
   }
 
   async fence(configs: readonly TopicConfig[]): Promise<void> {
-    const settings = await this.#session.source.stock.settings()
+    const settings = await this.#session.source.settings()
     await this.#update(configs.map((config) => ({ ...config, readQueueNums: 0, writeQueueNums: 0 })))
     const isReplicated = ['enableDLegerCommitLog', 'enableControllerMode'].some((name) => settings.get(name) === 'true')
     await this.#session.sleep(isReplicated ? REPLICATED_SETTLE_MS : SETTLE_MS)
@@ -97,7 +106,7 @@ export class StockHandover implements Handover {
   }
 
   async *pending(offsets: SourceOffsets): AsyncGenerator<Pending> {
-    const settings = await this.#session.source.stock.settings()
+    const settings = await this.#session.source.settings()
     yield* this.#halves(offsets)
     yield* this.#delayed(settings)
     const prepared = this.#prepared?.epoch === this.#session.source.epoch ? this.#prepared.timers : undefined

@@ -14,7 +14,7 @@ import {
   maybe,
   shape,
 } from '../../../lib/guards.ts'
-import { isTopicPattern, MirrorPhase, MirrorProgress, Promotion, SourceAccess } from '../../../lib/mirrors.ts'
+import { isTopicPattern, MirrorPhase, MirrorProgress, Promotion, SourceAccess, Carried } from '../../../lib/mirrors.ts'
 import { isLevel1SystemTopic, isRetryTopic, isSystemTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
@@ -39,6 +39,9 @@ export const MirrorDefinition = shape({
 })
 export type MirrorDefinition = Guarded<typeof MirrorDefinition>
 
+const PendingCount = shape({ ...Carried.fields, atMs: isCount })
+export type PendingCount = Guarded<typeof PendingCount>
+
 const Mirror = shape({
   ...MirrorDefinition.fields,
   name: isString,
@@ -60,6 +63,8 @@ const Mirror = shape({
   /** Saved every few seconds, so that a new leader knows the last position of a source that is lost. */
   progress: MirrorProgress,
   promotion: maybe(Promotion),
+  /** The last count of what a promotion would carry over, for one that finds the source lost. From feature level 2. */
+  pending: maybe(PendingCount),
 })
 export type Mirror = Guarded<typeof Mirror>
 export type MirrorChange = Partial<Omit<Mirror, keyof MirrorDefinition | 'name' | 'id' | 'revision'>>
@@ -159,6 +164,8 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
   readonly #byGroup = this.stored.indexBy(keyPart(1))
   /** Set by `Mirrors`. */
   mirrorOf: (id: string) => Mirror | undefined = () => undefined
+  /** Set by `MirroredQueues`. */
+  onOpened: (topic: string) => void = () => undefined
 
   constructor(deps: ClosedTopicsDeps) {
     super(perTopic, { decode: (value) => checked(Closure, value) })
@@ -237,6 +244,7 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
 
   forgetTopic(topic: string): void {
     for (const key of this.#byTopic.get(topic)) this.stored.delete(key)
+    this.onOpened(topic)
   }
 
   forgetGroup(group: string): void {
@@ -270,6 +278,10 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
   /** Sorted by name. */
   all(): Mirror[] {
     return [...this.stored.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
+  }
+
+  featureLevelOf(op: string, [, , change]: readonly unknown[]): number {
+    return op === 'change' && isObject(change) && 'pending' in change ? 2 : 1
   }
 
   /** The error for a message that would create a topic which the source may create too. */

@@ -17,6 +17,7 @@ import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { type FollowerDeps, QueueFollower } from './follower.ts'
 import { MergedCopy } from './merged-copy.ts'
+import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import type { SourceTopics } from './source.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.ts'
@@ -59,12 +60,14 @@ export class TopicSync {
   source: SourceTopics | undefined
   readonly #deps: TopicSyncDeps
   readonly #session: MirrorSession
+  readonly #history: QueueHistory
   readonly #local: LocalChanges
   readonly #merged = new Map<string, MergedCopy>()
   readonly #turns = new Semaphore(1)
 
-  constructor(deps: TopicSyncDeps, session: MirrorSession) {
+  constructor(deps: TopicSyncDeps, session: MirrorSession, history: QueueHistory) {
     this.#deps = deps
+    this.#history = history
     this.#session = session
     this.#local = localChanges(deps).topic
   }
@@ -105,7 +108,7 @@ export class TopicSync {
       for (const { topicName } of usable) if (this.#follow(topicName)) copied.add(topicName)
     }
     for (const topic of closedTopics.topicsOf(mirror.id)) {
-      if (source.configs.has(topic)) continue
+      if (source.configs.has(topic) || !selects(mirror.topics, topic)) continue
       const message = `topic ${topic} was deleted in the source; its copy is kept until you delete it here`
       problems.push({ kind: 'deleted', topic, message })
     }
@@ -176,6 +179,7 @@ export class TopicSync {
       const follower = new QueueFollower(
         this.#deps,
         this.#session,
+        this.#history,
         { topic, queueId: followers.length },
         sinceMs,
         merged,

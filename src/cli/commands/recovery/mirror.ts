@@ -1,10 +1,15 @@
 import { readFileSync } from 'node:fs'
 import type { Command } from 'commander'
 import { type GroupMirror, MirrorAdmin, type MirrorListing } from '../../../client/admin/migration/mirrors.ts'
+import type { ImportResult } from '../../../client/admin/migration/import-result.ts'
+import { TableImport } from '../../../client/admin/migration/table-import.ts'
+import { exportUsers } from '../../../client/admin/migration/user-transfer.ts'
+import { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { clientErrors } from '../../../client/core/errors.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import { isMirrorName, isTopicPattern, type SourceAccess } from '../../../lib/mirrors.ts'
+import { type FindingKind, findingText, MIRROR_FINDINGS } from '../../../lib/findings.ts'
+import { carriedText, isMirrorName, isTopicPattern, type SourceAccess } from '../../../lib/mirrors.ts'
 import { type Setting, settingsArgument, usageError } from '../../support/arguments.ts'
 import {
   clientCommand,
@@ -20,10 +25,13 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { isTerminal, promptSecrets, readSecret } from '../../support/secret-input.ts'
+import { acceptOption } from './accept-option.ts'
+import { checkImported, summary } from './metadata-import.ts'
 
 interface MirrorFlags extends ClientFlags {
   readonly broker?: string
   readonly cluster?: string
+  readonly accept?: readonly FindingKind[]
 }
 
 interface CreateFlags extends MirrorFlags {
@@ -31,6 +39,7 @@ interface CreateFlags extends MirrorFlags {
   readonly topics: string
   readonly map?: readonly Setting[]
   readonly adopt?: boolean
+  readonly copyUsers?: boolean
   readonly sourceUser?: string
   readonly sourcePasswordFile?: string
   readonly sourceTls?: boolean
@@ -61,6 +70,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       settingsArgument,
     )
     .option('--adopt', 'take over topics that already have messages here: they become read-only and are continued')
+    .option('--copy-users', 'also copy the users and ACLs of the source, once; this command must be able to reach it')
+    .addOption(acceptOption(MIRROR_FINDINGS))
     .option('--source-user <name>', 'an administrator of the source')
     .option('--source-password-file <file>', 'that user’s password, or - for standard input; default: a prompt')
     .option('--source-tls', 'connect to the source with TLS; implied by the options below')
@@ -77,7 +88,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         usageError(self, `${JSON.stringify(invalid)} is neither a topic nor a prefix followed by *`)
       const source = await sourceOf(flags, self, io)
       const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
-      const { copies, unmatched } = await withMirrors(flags, (mirrors) => mirrors.create(options))
+      const { copies, unmatched, findings } = await withMirrors(flags, (mirrors) =>
+        mirrors.create({ ...options, accepted: flags.accept }),
+      )
+      if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)
+      for (const finding of findings)
+        if (finding.kind !== 'users' || flags.copyUsers !== true)
+          printStatus(io, `warning: this will block the promotion: ${findingText(finding)}`)
       for (const pattern of unmatched) printStatus(io, `warning: no topic of the source matches ${pattern} yet`)
       const pairs = copies.map(({ broker, sourceBroker }) => `${sourceBroker} into ${broker}`).join(', ')
       await reportChange(io, flags, `mirror ${name} copies ${pairs}; follow it with: raftmq mirror status`, {
@@ -94,12 +111,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
 
   inGroups('promote <name>', 'fence the source, copy the rest, and open the topics here for writes')
-    .option('--dry-run', 'only show what would block the promotion')
+    .option('--dry-run', 'rehearse the promotion without fencing the source, and show what would block it')
+    .addOption(acceptOption(MIRROR_FINDINGS))
     .option('--force', 'promote even if the source is lost or something cannot be carried over')
     .action((name: string, flags: MirrorFlags & { readonly dryRun?: boolean; readonly force?: boolean }) =>
       withMirrors(flags, async (mirrors) => {
         const { dryRun = false, force = false } = flags
-        const obstacles = force && !dryRun ? [] : await mirrors.obstacles(name)
+        const obstacles = force && !dryRun ? [] : await mirrors.obstacles(name, flags.accept)
         if (obstacles.length > 0) throw blocked(name, obstacles)
         if (dryRun)
           return reportChange(io, flags, `nothing blocks the promotion of ${name}`, {
@@ -200,6 +218,35 @@ async function sourceOf(flags: CreateFlags, command: Command, io: ClientIo): Pro
   return { ...source, credentials: { accessKey, secretKey } }
 }
 
+/** Each RocketMQ broker has its own users, so every one that is mirrored is read. */
+async function copyUsers(
+  { namesrvs, credentials, tls }: SourceAccess,
+  copies: readonly { readonly broker: string; readonly sourceBroker: string }[],
+  flags: MirrorFlags,
+  io: ClientIo,
+): Promise<void> {
+  const source = new AdminConnection({ namesrv: namesrvs.join(';'), ...credentials, tls, clock: io.clock })
+  const rows: ImportResult[] = []
+  try {
+    await withConnection(flags, io, async (connection) => {
+      for (const { broker, sourceBroker } of copies) {
+        const file = await exportUsers(source, sourceBroker)
+        for await (const row of new TableImport(connection).into(broker, [file])) rows.push(row)
+      }
+    })
+    checkImported(rows)
+  } catch (error) {
+    throw clientErrors.create(
+      'CLIENT_REJECTED',
+      `the mirror is copying, but its users are not copied: ${errorMessage(error)}`,
+      error,
+    )
+  } finally {
+    source.close()
+  }
+  printStatus(io, `users and ACLs: ${summary(rows)}`)
+}
+
 const listed = (lines: readonly string[]): string => lines.map((line) => `  ${line}\n`).join('')
 
 const blocked = (name: string, obstacles: readonly string[]): Error =>
@@ -237,19 +284,19 @@ const secondsOf = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
 function promotionText({ broker, promotion, progress }: GroupMirror): string {
   const { atMs = 0, isComplete = false, carried, obstacles = [] } = promotion ?? {}
   const lines = obstacles.map((obstacle) => `forced although ${obstacle}`)
-  if (carried !== undefined)
+  if (carried !== undefined) lines.push(`carried over: ${carriedText(carried)}`)
+  if (!isComplete || progress.lagMessages > 0)
     lines.push(
-      `carried over: ${carried.scheduled} scheduled, ${carried.transactions} in open transactions, ${carried.retries} waiting for a retry, ${carried.popped} unacknowledged`,
+      `not copied from the queues of the source: ${pluralize(progress.lagMessages, 'message')}${isComplete ? '' : ', and whatever it accepted later'}`,
+      ...progress.behind.map(
+        ({ topic, queueId, end, sourceEnd }) =>
+          `  queue ${queueId} of ${topic} ends at ${end} here and at ${sourceEnd} in the source`,
+      ),
     )
   if (!isComplete) {
     const contact = progress.contactAtMs === undefined ? 'never' : new Date(progress.contactAtMs).toISOString()
     lines.push(
       `last contact with the source: ${contact}; the copy is complete up to ${new Date(atMs - progress.lagMs).toISOString()}`,
-      `known to be missing: ${pluralize(progress.lagMessages, 'message')}, and whatever the source accepted later or had pending`,
-      ...progress.behind.map(
-        ({ topic, queueId, end, sourceEnd }) =>
-          `  queue ${queueId} of ${topic} ends at ${end} here and at ${sourceEnd} in the source`,
-      ),
       'consumer offsets are limited to the ends of the queues here',
       'the source may not be fenced: keep applications away from it if it returns',
     )

@@ -1,6 +1,7 @@
 /** Mirrors of another cluster's topics (docs/operations/mirroring.md). Each broker group runs its own part of a mirror. */
 import { present } from '../../../lib/assert.ts'
 import { errorMessage } from '../../../lib/errors.ts'
+import { describeFindings, Finding, type FindingKind } from '../../../lib/findings.ts'
 import { arrayOf, type Guard, type Guarded, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import { MirrorState, type SourceAccess } from '../../../lib/mirrors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
@@ -21,6 +22,8 @@ export interface MirrorOptions {
   readonly groups?: Readonly<Record<string, string>> | undefined
   /** Whether topics that already have messages here become read-only and are continued. */
   readonly adopts?: boolean | undefined
+  /** The findings to proceed despite. */
+  readonly accepted?: readonly FindingKind[] | undefined
 }
 
 export type GroupMirror = MirrorState & { readonly broker: string }
@@ -37,11 +40,23 @@ export interface MirrorListing {
 const strings = arrayOf(isString)
 const Fence = shape({ name: isString, topicCount: isCount, topics: strings })
 const Listed = shape({ mirrors: arrayOf(MirrorState), fences: arrayOf(Fence) })
-const Inspected = arrayOf(shape({ brokerName: isString, topics: strings, error: maybe(isString), obstacles: strings }))
+const Inspected = arrayOf(
+  shape({
+    brokerName: isString,
+    topics: strings,
+    error: maybe(isString),
+    obstacles: strings,
+    findings: maybe(arrayOf(Finding)),
+  }),
+)
 const Resynced = shape({ queues: isCount, messages: isCount })
 const anything = (_value: unknown): _value is unknown => true
 /** The group may have to read the tables of the source. */
 const TIMEOUT_MS = 60_000
+/** A rehearsal reads every pending message, and every timer that RocketMQ has retained. */
+const REHEARSAL_TIMEOUT_MS = 3_600_000
+/** These apply to the copy at once. The others matter only to a promotion. */
+const BLOCKING: ReadonlySet<FindingKind> = new Set(['access-control', 'retention'])
 
 const rejected = (message: string): Error => clientErrors.create('CLIENT_REJECTED', message)
 
@@ -55,13 +70,14 @@ export class MirrorAdmin {
   }
 
   /**
-   * Creates a mirror or replaces its definition, and returns the groups that run it. It is safe to repeat.
+   * Creates a mirror or replaces its definition, and returns the groups that run it and the findings that would block its
+   * promotion. It is safe to repeat.
    * @throws `CLIENT_REJECTED`, with nothing changed, unless every selected topic can be copied from every broker that has it.
    */
-  async create({ name, source, topics, groups: named = {}, adopts = false }: MirrorOptions) {
+  async create({ name, source, topics, groups: named = {}, adopts = false, accepted = [] }: MirrorOptions) {
     const groups = await this.#connection.brokersOf(this.#selector)
-    const inspect = (group: BrokerGroup) =>
-      this.#call(group, 'inspectMirrorSource', { name, source, topics, adopts }, Inspected)
+    const inspect = (group: BrokerGroup, sourceBroker?: string) =>
+      this.#call(group, 'inspectMirrorSource', { name, source, topics, adopts, sourceBroker }, Inspected)
     const brokers = await inspect(present(groups[0], 'a broker group'))
     const names = brokers.map(({ brokerName }) => brokerName)
     const targets = new Map<string, BrokerGroup>()
@@ -89,9 +105,17 @@ export class MirrorAdmin {
       obstacles.push(
         `no group has the name of a broker of the source (${names.join(', ') || 'none is registered'}); use --map`,
       )
-    for (const [brokerName, group] of obstacles.length === 0 ? targets : [])
-      obstacles.push(...((await inspect(group)).find((one) => one.brokerName === brokerName)?.obstacles ?? []))
+    const open = new Map<string, Finding>()
+    for (const [brokerName, group] of obstacles.length === 0 ? targets : []) {
+      const inspected = (await inspect(group, brokerName)).find((one) => one.brokerName === brokerName)
+      obstacles.push(...(inspected?.obstacles ?? []))
+      for (const finding of inspected?.findings ?? [])
+        if (!accepted.includes(finding.kind)) open.set(finding.message, finding)
+    }
     if (obstacles.length > 0) throw rejected(`cannot create mirror ${name}: ${[...new Set(obstacles)].join('; ')}`)
+    const findings = [...open.values()]
+    const blocking = findings.filter(({ kind }) => BLOCKING.has(kind))
+    if (blocking.length > 0) throw rejected(`cannot create mirror ${name}: ${describeFindings(blocking)}`)
     const copies = await applyToEach(
       Array.from(targets, ([sourceBroker, group]) => {
         const otherBrokers = [...targets.keys()].filter((other) => other !== sourceBroker)
@@ -101,7 +125,7 @@ export class MirrorAdmin {
         return [group.brokerName, set] as const
       }),
     )
-    return { copies, unmatched }
+    return { copies, unmatched, findings }
   }
 
   /** Stock brokers are left out. */
@@ -142,8 +166,8 @@ export class MirrorAdmin {
   }
 
   /** What would block a promotion, each with the name of its group. */
-  async obstacles(name: string): Promise<string[]> {
-    const found = await this.#inEach(name, 'checkMirrorPromotion', {}, strings)
+  async obstacles(name: string, accepted: readonly FindingKind[] = []): Promise<string[]> {
+    const found = await this.#inEach(name, 'checkMirrorPromotion', { accepted }, strings, REHEARSAL_TIMEOUT_MS)
     return found.flatMap(({ broker, result }) => result.map((obstacle) => `${broker}: ${obstacle}`))
   }
 
@@ -156,7 +180,7 @@ export class MirrorAdmin {
     return (await this.#inEach(name, 'cancelMirrorPromotion', {}, anything)).map(({ broker }) => broker)
   }
 
-  /** Returns the number of stopped queues, and of the messages that they have here. */
+  /** Returns the number of stopped queues, and of the messages that are discarded here. */
   async resync(name: string, options: { readonly topic?: string | undefined; readonly isDryRun: boolean }) {
     const results = await this.#inEach(name, 'resyncMirror', options, Resynced)
     const sum = (key: 'queues' | 'messages'): number => results.reduce((total, { result }) => total + result[key], 0)
@@ -179,7 +203,7 @@ export class MirrorAdmin {
   }
 
   /** Calls nothing unless every group responds, because one that does not may run a part of the mirror. */
-  async #inEach<Result>(name: string, operation: string, request: object, guard: Guard<Result>) {
+  async #inEach<Result>(name: string, operation: string, request: object, guard: Guard<Result>, timeoutMs?: number) {
     const { mirrors, unavailable } = await this.list(name)
     const [first] = unavailable
     if (first !== undefined)
@@ -192,18 +216,30 @@ export class MirrorAdmin {
       mirrors.map(({ broker }) => {
         const call = async () => ({
           broker,
-          result: await this.#call(await this.#connection.brokerOf(broker), operation, { name, ...request }, guard),
+          result: await this.#call(
+            await this.#connection.brokerOf(broker),
+            operation,
+            { name, ...request },
+            guard,
+            timeoutMs,
+          ),
         })
         return [broker, call] as const
       }),
     )
   }
 
-  async #call<Result>(group: BrokerGroup, operation: string, request: object, guard: Guard<Result>): Promise<Result> {
+  async #call<Result>(
+    group: BrokerGroup,
+    operation: string,
+    request: object,
+    guard: Guard<Result>,
+    timeoutMs = TIMEOUT_MS,
+  ): Promise<Result> {
     return checkedResult(
       guard,
       operation,
-      await callOperation(this.#connection, group, operation, request, { timeoutMs: TIMEOUT_MS }),
+      await callOperation(this.#connection, group, operation, request, { timeoutMs }),
     )
   }
 }

@@ -1,0 +1,165 @@
+/**
+ * What a mirror must remember about a queue although the messages that show it expire: its last message, with which the source is
+ * compared, and a divergence, which stays until a resync.
+ *
+ * At feature level 1 there is no table for either. Stops are then kept among the problems in the mirror's saved progress, and only
+ * the leader that has seen a last message knows it.
+ */
+import { assert } from '../../../lib/assert.ts'
+import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import type { MirrorProblem } from '../../../lib/mirrors.ts'
+import { Semaphore } from '../../../lib/semaphore.ts'
+import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import type { MirrorSession } from './session.ts'
+import { chunksOf, type ClosedTopics } from './tables.ts'
+
+const isStopKind = literal('expired', 'recreated', 'truncated')
+
+/** Why a queue is not copied any more. `message` includes the remedy. */
+const Stop = shape({ kind: isStopKind, message: isString })
+export type Stop = Guarded<typeof Stop>
+
+const MirroredQueue = shape({
+  topic: isString,
+  queueId: isCount,
+  last: maybe(shape({ queueOffset: isCount, fingerprint: isString })),
+  stop: maybe(Stop),
+})
+export type MirroredQueue = Guarded<typeof MirroredQueue>
+
+const TABLE = 'mirroredQueues'
+export const HISTORY_LEVEL = 2
+const ROWS_PER_COMMAND = 1_000
+
+const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
+
+export const mirroredQueueCommands = defineCommands(TABLE, {
+  /** Replaces the rows of those queues that the mirror `id` still copies. */
+  set: command<[id: string, rows: readonly MirroredQueue[]]>(isString, arrayOf(MirroredQueue)).since(HISTORY_LEVEL),
+})
+
+export class MirroredQueues extends RowTable<MirroredQueue> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = perQueue
+  readonly #byTopic = this.stored.indexBy(keyPart(0))
+  readonly #closedTopics: Pick<ClosedTopics, 'get'>
+
+  constructor(closedTopics: ClosedTopics) {
+    super(perQueue, { decode })
+    this.#closedTopics = closedTopics
+    closedTopics.onOpened = (topic) => {
+      for (const key of this.#byTopic.get(topic)) this.stored.delete(key)
+    }
+  }
+
+  ofTopic(topic: string): MirroredQueue[] {
+    return this.#byTopic.get(topic).flatMap((key) => this.stored.get(key) ?? [])
+  }
+
+  readonly apply = commandHandlers(mirroredQueueCommands, {
+    set: ([id, rows]) => {
+      for (const row of rows) if (this.#closedTopics.get(row.topic)?.id === id) this.stored.set(keyOf(row), row)
+    },
+  })
+}
+
+const perQueue = { exempt: 'it has at most one row for each queue of a topic' }
+
+function decode(value: unknown): MirroredQueue {
+  assert(MirroredQueue(value), 'invalid row of a mirrored queue')
+  return value
+}
+
+export interface QueueHistoryDeps {
+  readonly mirroredQueues: Pick<MirroredQueues, 'ofTopic'>
+  readonly closedTopics: Pick<ClosedTopics, 'get' | 'topicsOf'>
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
+}
+
+/** The rows of one mirror on its leader. A change applies here at once, and is replicated by `save`. */
+export class QueueHistory {
+  /** When an earlier leader was last in contact with the source. */
+  readonly inheritedAtMs: number | undefined
+  readonly #deps: QueueHistoryDeps
+  readonly #session: MirrorSession
+  readonly #saveProgress: () => Promise<void>
+  /** By topic, then by queue id. */
+  readonly #rows = new Map<string, Map<number, MirroredQueue>>()
+  /** By `keyOf`. */
+  readonly #unsaved = new Map<string, MirroredQueue>()
+  #hasUnsavedStops = false
+  readonly #saves = new Semaphore(1)
+
+  constructor(deps: QueueHistoryDeps, session: MirrorSession, saveProgress: () => Promise<void>) {
+    this.#deps = deps
+    this.#session = session
+    this.#saveProgress = saveProgress
+    const { id, progress } = session.mirror
+    this.inheritedAtMs = progress.contactAtMs
+    for (const topic of deps.closedTopics.topicsOf(id))
+      this.#rows.set(topic, new Map(deps.mirroredQueues.ofTopic(topic).map((row) => [row.queueId, row])))
+    for (const { kind, topic = '', queueId, message } of progress.problems) {
+      if (!isStopKind(kind) || queueId === undefined || !this.#rows.has(topic)) continue
+      if (this.get({ topic, queueId })?.stop === undefined) this.update({ topic, queueId }, { stop: { kind, message } })
+    }
+  }
+
+  get isReplicated(): boolean {
+    return this.#deps.featureLevel.current >= HISTORY_LEVEL
+  }
+
+  get(queue: Queue): MirroredQueue | undefined {
+    return this.#rows.get(queue.topic)?.get(queue.queueId)
+  }
+
+  /** A field that is undefined in `change` is removed. */
+  update({ topic, queueId }: Queue, change: Pick<MirroredQueue, 'last' | 'stop'>): void {
+    const previous = this.get({ topic, queueId })
+    const { last, stop } = { ...previous, ...change }
+    const row = { topic, queueId, ...(last && { last }), ...(stop && { stop }) }
+    this.#rows.set(topic, (this.#rows.get(topic) ?? new Map<number, MirroredQueue>()).set(queueId, row))
+    this.#unsaved.set(keyOf(row), row)
+    this.#hasUnsavedStops ||= stop !== previous?.stop
+  }
+
+  /** Called when the copy of a topic has been deleted. */
+  forget(topic: string): void {
+    for (const row of this.#rows.get(topic)?.values() ?? []) {
+      this.#unsaved.delete(keyOf(row))
+      this.#hasUnsavedStops ||= row.stop !== undefined
+    }
+    this.#rows.delete(topic)
+  }
+
+  problems(): MirrorProblem[] {
+    const problems: MirrorProblem[] = []
+    for (const rows of this.#rows.values())
+      for (const { topic, queueId, stop } of rows.values())
+        if (stop !== undefined) problems.push({ topic, queueId, ...stop })
+    return problems
+  }
+
+  /** Replicates the changes so far. If it fails, the next call repeats them. */
+  save(): Promise<void> {
+    return this.#saves.run(async () => {
+      const { id } = this.#session.mirror
+      for (const rows of chunksOf(this.isReplicated ? [...this.#unsaved.values()] : [], ROWS_PER_COMMAND)) {
+        await this.#session.propose(mirroredQueueCommands.set(id, rows))
+        for (const row of rows) if (this.#unsaved.get(keyOf(row)) === row) this.#unsaved.delete(keyOf(row))
+      }
+      if (!this.#hasUnsavedStops) return
+      // The next leader reads the progress at any level, so a resync must reach it too.
+      this.#hasUnsavedStops = false
+      await this.#saveProgress().catch((error: unknown) => {
+        this.#hasUnsavedStops = true
+        throw error
+      })
+    })
+  }
+}
+
+export const isStop = ({ kind }: MirrorProblem): boolean => isStopKind(kind)

@@ -1,0 +1,118 @@
+/** A copy whose messages have expired can no longer show that its source has changed. */
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { mirrorCommands } from '../../../../src/broker/extensions/mirror/tables.ts'
+import { FeatureLevel } from '../../../../src/broker/foundation/metadata/feature-level.ts'
+import { present } from '../../../../src/lib/assert.ts'
+import { until } from '../../../support/until.ts'
+import { bodiesOf, createTopic, kindsOf, linkTo, numbered, poll, type Site, site } from './sites.ts'
+
+async function restart({ cluster, admin }: Site): Promise<void> {
+  const node = present(cluster.nodes[0], 'a node')
+  cluster.kill(node)
+  await cluster.restart(node)
+  await until('the route', () => admin.route('orders'))
+}
+
+async function recreate(source: Site, bodies: readonly string[]): Promise<void> {
+  await source.admin.deleteTopic('orders')
+  await createTopic(source, 'orders')
+  await source.send('orders', bodies)
+}
+
+/** Five messages of `orders` have been copied, and have expired in the copy. */
+async function expiredCopy(level: number) {
+  const spy = vi.spyOn(FeatureLevel.prototype, 'current', 'get').mockReturnValue(level)
+  onTestFinished(() => spy.mockRestore())
+  const [source, standby] = [await site(), await site()]
+  const link = await linkTo(source)
+  for (const topic of ['orders', 'orders2']) await createTopic(source, topic)
+  await source.send('orders', numbered('old', 5))
+  await standby.succeed(`mirror create dr --from ${link.namesrv} -t orders*`)
+  await poll(() => bodiesOf(standby, 'orders')).toHaveLength(5)
+  // The second offset arrives after a whole pass, which saves what the mirror knows.
+  for (const offset of [1, 2]) {
+    await source.commit('orders', 'G', offset)
+    await poll(() => standby.offsetOf('orders', 'G')).toBe(offset)
+  }
+  await standby.succeed('topic purge orders --queue 0 --to 5')
+  return { source, standby, link }
+}
+
+async function expectResyncNeeded(standby: Site): Promise<void> {
+  await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
+  await standby.mirrors.promote('dr', false)
+  await poll(async () => (await standby.mirrors.list()).mirrors[0]).toMatchObject({
+    phase: 'copying',
+    promotion: { obstacles: [expect.stringContaining('queue 0 of topic orders has stopped')] },
+    progress: { lagMessages: 8 },
+  })
+  await standby.succeed('mirror resync dr --yes')
+  await restart(standby)
+  await poll(() => bodiesOf(standby, 'orders')).toEqual(numbered('new', 8))
+  await standby.succeed('mirror promote dr')
+}
+
+describe.each([1, 2])('at feature level %i', (level) => {
+  test('a stop outlasts the growth of the source, and a restart of each side', async () => {
+    const { source, standby, link } = await expiredCopy(level)
+    await recreate(source, [])
+    await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
+    link.cut()
+    await source.send('orders', numbered('new', 8))
+    await restart(source)
+    await restart(standby)
+    expect(await kindsOf(standby)).toContain('recreated')
+    link.heal()
+    await expectResyncNeeded(standby)
+  })
+
+  test('a new leader notices a topic that was recreated while the link was down', async () => {
+    const { source, standby, link } = await expiredCopy(level)
+    // Without the table, the evidence is the time of the last contact, which a leader saves every few seconds.
+    const saves = vi.spyOn(mirrorCommands, 'change')
+    onTestFinished(() => saves.mockRestore())
+    if (level === 1)
+      await until('two saves', () => saves.mock.calls.filter(([, , { progress }]) => progress).length > 1)
+    link.cut()
+    await recreate(source, numbered('new', 8))
+    await restart(standby)
+    link.heal()
+    await expectResyncNeeded(standby)
+  })
+
+  test('a new leader continues an expired copy of the same queue', async () => {
+    const { source, standby } = await expiredCopy(level)
+    await restart(standby)
+    await source.send('orders', ['later'])
+    await poll(() => bodiesOf(standby, 'orders', 5)).toEqual(['later'])
+    await standby.succeed('mirror promote dr')
+  })
+})
+
+test('a gap stays reported when the source has been recreated since', async () => {
+  const { source, standby, link } = await expiredCopy(2)
+  link.cut()
+  await source.send('orders', numbered('unread', 3))
+  await source.succeed('topic purge orders --queue 0 --to 7')
+  link.heal()
+  await poll(() => kindsOf(standby)).toEqual(['expired'])
+  await recreate(source, numbered('new', 8))
+  await expectResyncNeeded(standby)
+})
+
+test('an adopted queue whose messages have expired is copied from the start', async () => {
+  const [source, standby] = [await site(), await site()]
+  for (const one of [source, standby]) await createTopic(one, 'orders')
+  await source.send('orders', numbered('theirs', 8))
+  await standby.send('orders', numbered('ours', 5))
+  await standby.succeed('topic purge orders --queue 0 --to 5')
+  await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders --adopt`)
+  await poll(() => bodiesOf(standby, 'orders')).toEqual(numbered('theirs', 8))
+})
+
+test('a forced promotion counts every message of the recreated queue as left behind', async () => {
+  const { source, standby } = await expiredCopy(2)
+  await recreate(source, numbered('new', 8))
+  await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
+  expect((await standby.succeed('mirror promote dr --force')).out).toContain('queues of the source: 8 messages')
+})
