@@ -42,7 +42,6 @@ import { changeInvisibility, release, type Renewals } from './renewals.ts'
 import { readCount } from './routes.ts'
 import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
 import type { Recipients } from './recipients.ts'
-import { sumOf } from '../../broker/foundation/common/budgets.ts'
 import { brokersOf } from './metadata.ts'
 
 interface ConsumeDeps extends HandlerDeps {
@@ -124,9 +123,8 @@ export function consumeHandlers(deps: ConsumeDeps) {
           context.call.end('DEADLINE_EXCEEDED', 'the gateway is stopping; repeat the request')
         const popped = polled ?? []
         if (holder !== undefined && popped.length > 0) {
-          const bytes = sumOf(popped, ({ stored }) => stored.size)
           const isSettled = (): boolean => renewed.length > 0 && !renewed.some((isRenewed) => isRenewed())
-          void recipients.follow(context, homeOf(deps, brokerName, pop), holder, bytes, isSettled)
+          void recipients.follow(context, homeOf(deps, brokerName, pop), holder, isSettled)
         }
         for (const message of popped) {
           const { stored, handle, deliveries } = message

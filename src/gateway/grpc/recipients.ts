@@ -14,7 +14,7 @@ import { callBroker, type CallContext, type HandlerDeps } from './context.ts'
 interface Response {
   readonly id: string
   readonly brokerName: string
-  /** It is reported until this time. */
+  /** It is reported until this time, and at least once. */
   untilMs: number
   isReceived: boolean
 }
@@ -23,9 +23,6 @@ const REPORT_PERIOD_MS = 200
 const REPORT_TIMEOUT_MS = 1_000
 /** An acknowledgement confirms a response too, so a consumer that is faster than this costs no further log entry. */
 const CONFIRM_AFTER_MS = 20
-/** How long a client has to confirm a response: a fixed time, and more for each byte, so that a slow link is not taken for a lost one. */
-const CONFIRM_WITHIN_MS = 1_000
-const SLOW_LINK_BYTES_PER_MS = 16
 
 export class Recipients {
   readonly #deps: HandlerDeps
@@ -52,22 +49,24 @@ export class Recipients {
   }
 
   /**
-   * Reports a response of `bytes` while it is on its way, and confirms it when it has arrived.
+   * Reports a response while it is on its way, and confirms it when it has arrived. Only the end of the connection shows that it is
+   * lost: a client that is merely slow would get its messages again and again, because a redelivery voids its acknowledgements.
    * @param isSettled Whether the client has settled all of its messages.
    */
   async follow(
     { call }: CallContext,
     brokerName: string,
     { response: id }: PopRecipient,
-    bytes: number,
     isSettled: () => boolean,
   ): Promise<void> {
     const { clock, options } = this.#deps
-    const untilMs = clock.monotonicMs() + CONFIRM_WITHIN_MS + bytes / SLOW_LINK_BYTES_PER_MS
+    const untilMs = clock.monotonicMs() + options.defaultInvisibleTimeMills
     const response: Response = { id, brokerName, untilMs, isReceived: false }
     this.#responses.add(response)
     await sleep(clock, CONFIRM_AFTER_MS)
-    if (isSettled() || !(await call.isReceived())) return void this.#responses.delete(response)
+    // If this gateway has stalled and the response was released meanwhile, one report tells the leader to wait longer next time.
+    if (isSettled()) return void (response.untilMs = 0)
+    if (!(await call.isReceived())) return void this.#responses.delete(response)
     response.isReceived = true
     response.untilMs = clock.monotonicMs() + options.defaultInvisibleTimeMills
     this.#responses.add(response)
@@ -92,7 +91,7 @@ export class Recipients {
     }
     for (const response of this.#responses) {
       if (nowMs > response.untilMs) this.#responses.delete(response)
-      else if (response.isReceived) reportTo(response.brokerName).received.push(response)
+      if (response.isReceived) reportTo(response.brokerName).received.push(response)
       else reportTo(response.brokerName).alive.push(response.id)
     }
     for (const [name, { alive, received }] of reports)

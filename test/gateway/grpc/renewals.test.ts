@@ -118,10 +118,12 @@ test('reports a response until it has arrived, confirms that through an election
   expect(report).toEqual([])
 })
 
-test.each(['closed', 'silent'])('stops reporting a response on a %s connection', async (state) => {
+test('reports a response to a client that is slow to confirm it, until the connection closes', async () => {
   const { report, arrival, advance } = await received()
-  if (state === 'closed') arrival.resolve(false)
-  for (const ms of [20, state === 'closed' ? 200 : 1_200]) await advance(ms)
+  for (const ms of [20, 10_000]) await advance(ms)
+  expect(report).toEqual(['consumer', 'response'])
+  arrival.resolve(false)
+  for (const ms of [0, 200]) await advance(ms)
   expect(report).toEqual(['consumer'])
 })
 
@@ -131,6 +133,10 @@ test('a prompt acknowledgement needs neither a confirmation nor a renewal', asyn
   await ack()
   await advance(20)
   expect(report).toEqual([])
+  await advance(180)
+  expect(report).toEqual(['consumer', 'response'])
+  await advance(200)
+  expect(report).toEqual(['consumer'])
   await advance(60_000)
   expect(calls).toEqual(['pop 60000', 'ack'])
 })

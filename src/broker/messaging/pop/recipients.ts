@@ -12,6 +12,7 @@ import type { LongPolls } from '../delivery/long-polls.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type HeldPop, orderChanges, type OrderedPops } from './ordered-pops.ts'
+import { ReleaseBackoff } from './release-backoff.ts'
 
 /** What recipients block: the queues of ordered pops, or lite topics. */
 export interface Holds<Held> {
@@ -43,19 +44,20 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
   readonly #deps: PopRecipientsDeps
   readonly #holds: Holds<Held>
   readonly #liveness: Liveness<Held>
+  readonly #backoff: ReleaseBackoff
   readonly #releasing = new Set<Held>()
   #isClosed = false
 
   constructor(deps: PopRecipientsDeps, holds: Holds<Held>) {
-    const { clock, options } = deps
+    const { clock } = deps
     this.#deps = deps
     this.#holds = holds
+    this.#backoff = new ReleaseBackoff(clock)
     this.#liveness = new Liveness({
       clock,
       periodMs: CHECK_PERIOD_MS,
       peers: () => holds.index.held(),
-      timeoutMs: ({ holder }) =>
-        options.orderedPopHolderTimeoutMs * (holder.response === '' ? 1 : RESPONSE_TIMEOUT_SHARE),
+      timeoutMs: (held) => this.#usualTimeoutMs(held) * this.#backoff.factorOf(held.holder),
       checked: (expired) => expired.forEach((held) => void this.#release(held)),
     })
     holds.index.onHeld = () => this.roleChanged()
@@ -76,14 +78,25 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
   /** See `keepOrderedPops`. Rejects like `Proposals.command`. */
   async keep(alive: readonly string[], received: readonly string[]): Promise<void> {
     const { index, confirm } = this.#holds
-    for (const id of [...alive, ...received]) for (const held of index.heldBy(id)) this.#liveness.heardFrom(held)
+    for (const id of [...alive, ...received]) {
+      this.#backoff.reported(id)
+      for (const held of index.heldBy(id)) {
+        if (this.#liveness.silentMs(held) > this.#usualTimeoutMs(held)) this.#backoff.prolong(held.holder)
+        this.#liveness.heardFrom(held)
+      }
+    }
     await Promise.all(received.flatMap((id) => index.heldBy(id)).map(confirm))
+  }
+
+  #usualTimeoutMs({ holder }: Held): number {
+    return this.#deps.options.orderedPopHolderTimeoutMs * (holder.response === '' ? 1 : RESPONSE_TIMEOUT_SHARE)
   }
 
   async #release(held: Held): Promise<void> {
     const { clock, log } = this.#deps
     if (this.#releasing.has(held)) return
     this.#releasing.add(held)
+    this.#backoff.released(held.holder)
     try {
       if (await this.#holds.release(held, clock.nowMs()))
         log.debug({ consumer: held.holder.consumer }, 'released an ordered pop that no gateway has reported')

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
+import type { PopRecipient } from '../../../../src/broker/foundation/api/shapes.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../../testkit/operations.ts'
 import { wait, withTopic } from '../../../gateway/remoting/bindings/topic-harness.ts'
 
@@ -32,8 +33,8 @@ async function setUp() {
       }
     },
     /** What another consumer gets, as `queueOffset:earlier deliveries`. */
-    popped: async () => {
-      const { queues } = await driven(call('pop', pop))
+    popped: async (holder?: PopRecipient) => {
+      const { queues } = await driven(call('pop', { ...pop, holder }))
       return queues.flatMap(({ offsets, counts }) => offsets.map((offset, at) => `${offset}:${counts?.[at]}`))
     },
   }
@@ -71,6 +72,37 @@ test('a late acknowledgement blocks the queue again, unless another consumer has
   for (const offset of [1, 2]) await ack(offset)
   await report([], 3_000)
   expect(await popped()).toEqual([])
+})
+
+test('a gateway that keeps stalling causes one redelivery, and the usual timeout returns once it has recovered', async () => {
+  const { report, popped } = await setUp()
+  let [response, redeliveries] = ['response', 0]
+  for (let stall = 0; stall < 16; stall++) {
+    await report([], 3_000)
+    await report(['consumer', response], 200)
+    if ((await popped({ response: `response ${stall}`, consumer: 'consumer' })).length === 0) continue
+    response = `response ${stall}`
+    redeliveries++
+  }
+  expect(redeliveries).toBe(1)
+  await report(['consumer'], 61_000)
+  expect(await popped({ response: 'lost', consumer: 'consumer' })).toHaveLength(3)
+  await report(['consumer'], 1_200)
+  expect(await popped()).toHaveLength(3)
+})
+
+test.each([
+  ['the same consumer', 'consumer', 0],
+  ['no other consumer', 'bystander', 3],
+])('a consumer that is reported after its release gains time for %s', async (_who, consumer, released) => {
+  const { confirm, report, popped } = await setUp()
+  await confirm()
+  await report([], 2_800)
+  await report(['consumer'], 200)
+  expect(await popped({ response: 'response', consumer })).toHaveLength(3)
+  await confirm()
+  await report([], 2_800)
+  expect(await popped()).toHaveLength(released)
 })
 
 test('a duration that the consumer has chosen outlasts its gateway', async () => {

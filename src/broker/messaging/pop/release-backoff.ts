@@ -1,0 +1,79 @@
+/**
+ * Lengthens the timeouts of recipients after a release that was premature, which a report that follows it proves. A stalled gateway
+ * looks like a failed one, and with fixed timeouts each of its stalls would deliver the same messages again.
+ *
+ * A late response shows that a gateway is slow, and counts for everyone. A client can make its own reports late by reconnecting, so a
+ * late consumer counts only for itself.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import type { PopRecipient } from '../../foundation/api/shapes.ts'
+import { idOf } from './ordered-pops.ts'
+
+interface Backoff {
+  readonly factor: number
+  /** Monotonic time. */
+  readonly untilMs: number
+}
+
+const STEP = 4
+const FACTOR_MAX = 16
+/** How long a backoff outlasts the last late report, and how long a release is remembered. */
+const MEMORY_MS = 60_000
+/** Bounds both maps. One remembered release is enough to detect a slow gateway. */
+const ROWS_MAX = 10_000
+const EVERYONE = ''
+
+const scopeOf = ({ response, consumer }: PopRecipient): string => (response === '' ? consumer : EVERYONE)
+
+export class ReleaseBackoff {
+  readonly #clock: Clock
+  /** By consumer id, or `EVERYONE`. */
+  readonly #backoffs = new Map<string, Backoff>()
+  /** By recipient id, with the factor that was too small. */
+  readonly #releases = new Map<string, Backoff & { readonly scope: string }>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** What the recipient's timeout is multiplied by. */
+  factorOf({ consumer }: PopRecipient): number {
+    return Math.max(this.#factorIn(EVERYONE), this.#factorIn(consumer))
+  }
+
+  released(recipient: PopRecipient): void {
+    const release = { scope: scopeOf(recipient), factor: this.factorOf(recipient), untilMs: this.#untilMs() }
+    setBounded(this.#releases, idOf(recipient), release)
+  }
+
+  reported(id: string): void {
+    const release = this.#releases.get(id)
+    if (release === undefined) return
+    this.#releases.delete(id)
+    if (release.untilMs > this.#clock.monotonicMs()) this.#raise(release.scope, release.factor * STEP)
+  }
+
+  /** Called for a report that was in time only because of the backoff. */
+  prolong(recipient: PopRecipient): void {
+    this.#raise(scopeOf(recipient), 1)
+  }
+
+  #raise(scope: string, atLeast: number): void {
+    const factor = Math.min(FACTOR_MAX, Math.max(atLeast, this.#factorIn(scope)))
+    setBounded(this.#backoffs, scope, { factor, untilMs: this.#untilMs() })
+  }
+
+  #factorIn(scope: string): number {
+    const backoff = this.#backoffs.get(scope)
+    return backoff !== undefined && backoff.untilMs > this.#clock.monotonicMs() ? backoff.factor : 1
+  }
+
+  #untilMs(): number {
+    return this.#clock.monotonicMs() + MEMORY_MS
+  }
+}
+
+function setBounded<Value>(map: Map<string, Value>, key: string, value: Value): void {
+  if (map.size >= ROWS_MAX && !map.has(key)) map.clear()
+  map.set(key, value)
+}
