@@ -36,7 +36,7 @@ import {
 import { bindTopicOf, popLite } from './lite.ts'
 import { isCompressed, toMessage } from './messages.ts'
 import { isUnavailable, type Metadata } from './metadata.ts'
-import { longPoll, tagMatcher } from './polls.ts'
+import { longPoll, pollInTurn, tagMatcher } from './polls.ts'
 import { Code, fromMs, type OfMessage, type Requests, type Time, toMs } from './protocol.ts'
 import { changeInvisibility, release, type Renewals } from './renewals.ts'
 import { readCount } from './routes.ts'
@@ -64,6 +64,7 @@ const NO_MATCHES = { code: Code.MESSAGE_NOT_FOUND, message: 'no match message' }
 export function consumeHandlers(deps: ConsumeDeps) {
   const { metadata, renewals, recipients, clock, options } = deps
   let turn = 0
+  let liteTurn = 0
 
   return {
     async ReceiveMessage(request, context) {
@@ -104,6 +105,8 @@ export function consumeHandlers(deps: ConsumeDeps) {
         holder,
         filter,
       }
+      // The lite simple consumers of the SDKs always name the first queue of the route, but their keys may be in any group.
+      const polledGroups = isLite && client === undefined ? await groupsInTurn(topic) : [brokerName]
       const releaseAll = (popped: readonly Popped[]): void => {
         for (const message of popped) release(deps, background(context), message, true)
       }
@@ -112,11 +115,13 @@ export function consumeHandlers(deps: ConsumeDeps) {
       let emptyStatus = NO_MESSAGES
       while (responses.length === 0) {
         const poll = (polling: RequestContext) =>
-          popUntil(untilMs, polling, async (waitMs) => {
-            if (isLite) return popLite(deps, { call: context, polling }, brokerName, { waitMs, ...pop })
-            const result = await callBroker(deps, [brokerName, popOperations.pop], polling, { waitMs, ...pop })
-            return { outcome: result.outcome, popped: poppedOf(brokerName, pop, result) }
-          })
+          pollInTurn(clock, polling.session, { groups: polledGroups, untilMs, abandoned: releaseAll }, (name, endMs) =>
+            popUntil(endMs, polling, async (waitMs) => {
+              if (isLite) return popLite(deps, { call: context, polling }, name, { waitMs, ...pop })
+              const result = await callBroker(deps, [name, popOperations.pop], polling, { waitMs, ...pop })
+              return { outcome: result.outcome, popped: poppedOf(name, pop, result) }
+            }),
+          )
         const polled = await longPoll(context, poll, releaseAll)
         // SDKs repeat the attempt id only after this status. That recovers what the interrupted pop may have taken.
         if (polled === undefined && ordered && request.attemptId)
@@ -205,6 +210,14 @@ export function consumeHandlers(deps: ConsumeDeps) {
     const selected = readable.find(({ brokerName }) => brokerName === named) ?? useful[turn++ % useful.length]
     if (selected === undefined) throw proxyError('FORBIDDEN', 'no readable queue')
     return selected.brokerName
+  }
+
+  /** The readable groups, starting with another one each time, so that a busy group does not starve the others. */
+  async function groupsInTurn(topic: string): Promise<string[]> {
+    const { queueDatas } = await metadata.route(topic)
+    const names = queueDatas.filter((data) => readCount(data) > 0).map(({ brokerName }) => brokerName)
+    const first = liteTurn++ % names.length
+    return [...names.slice(first), ...names.slice(0, first)]
   }
 
   /** A forwarded poll returns early, and a change of leader ends it, so it is repeated. */
