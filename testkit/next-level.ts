@@ -45,6 +45,7 @@ class Stamps extends RowTable<number> implements ReplicatedTable {
 }
 
 export const nextLevelFeature = defineFeature({
+  directory: 'extensions/next-level',
   featureLevel: NEXT_LEVEL,
   operations: defineOperations({
     /** Adds a stamp, and returns their number. */

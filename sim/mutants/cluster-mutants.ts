@@ -12,7 +12,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without its consumer offsets',
-    file: 'broker/extensions/static-topics/queue-state',
+    file: 'broker/messaging/queue-state/queue-state',
     find: 'yield* this.offsetRows({ topic, queueId })',
     replace: 'void 0',
     scope: 'cluster',
@@ -20,7 +20,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without the results of recent sends',
-    file: 'broker/extensions/static-topics/queue-state',
+    file: 'broker/messaging/queue-state/queue-state',
     find: 'sends.sessions.latestTo(queueId, SENDS_MAX)',
     replace: '[]',
     scope: 'cluster',

@@ -10,7 +10,15 @@ import type { Replica } from '../raft/driver/replica.ts'
 import type { MessageStore, TimerIndex } from '../store/index.ts'
 import { adminFeature } from './management/admin/feature.ts'
 import type { BrokerApi } from './foundation/api/broker-api.ts'
-import type { AnyFeature, BasicDeps, Combined, Declared, TableDeps, Wired } from './foundation/api/feature.ts'
+import type {
+  AnyFeature,
+  BasicDeps,
+  Combined,
+  Declared,
+  TableDeps,
+  Wired,
+  ForbiddenUses,
+} from './foundation/api/feature.ts'
 import type { OtherGroups } from './foundation/api/other-groups.ts'
 import type { GatewayConnection } from './foundation/api/shapes.ts'
 import { auditFeature } from './foundation/audit/feature.ts'
@@ -116,7 +124,8 @@ export const features = [
 ] as const
 
 type Features = typeof features
-export type Tables = Combined<Features, 'tables'>
+type ExtensionPoints = Combined<Features, 'extensionPoints'>
+export type Tables = ExtensionPoints & Combined<Features, 'tables'>
 export type Services = Combined<Features, 'services'>
 export type Operations = Combined<Features, 'operations'>
 export type TableBudgetName = keyof Combined<Features, 'budgets'>
@@ -150,6 +159,7 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly replica: Replica<Draft>
   readonly machine: StateMachine
   readonly isQueueClosed: IsQueueClosed
+  readonly isFenced: TableDeps['isFenced']
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly members: Members
   /** Present on a SYNC_MASTER. */
@@ -204,9 +214,17 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
 type ServiceContext = NodeContext & BasicDeps & Tables & { readonly declared: Declared }
 
 // A compile error here names a dependency that neither the contexts nor the features before it provide.
-features satisfies Wired<Features, TableContext & TableDeps, ServiceContext, ServiceContext & Services>
+features satisfies Wired<
+  Features,
+  TableContext & TableDeps & ExtensionPoints,
+  ServiceContext,
+  ServiceContext & Services
+>
 
-/** The tables of a node. `all` must include `features`. */
+// A compile error here names a table or service that a feature takes from a higher layer, or from an extension that it does not require.
+new Set<ForbiddenUses<Features[number]>>() satisfies Set<never>
+
+/** The tables of a node. `all` must include the core, and what its extensions require. */
 export function createTables(
   context: TableContext & ReplicatedStateHooks & { readonly isAdminAccount?: (name: string) => boolean },
   all: readonly AnyFeature[] = features,

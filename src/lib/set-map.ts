@@ -8,6 +8,11 @@ export class SetMap {
     return typeof values === 'string' ? 1 : (values?.size ?? 0)
   }
 
+  has(key: string, value: string): boolean {
+    const values = this.#values.get(key)
+    return typeof values === 'object' ? values.has(value) : values === value
+  }
+
   /** A copy, in the order of insertion. */
   get(key: string): string[] {
     return [...this.values(key)]

@@ -180,3 +180,8 @@ export function isDlqTopic(topic: string): boolean {
 export const STATIC_SCOPE = '__global__'
 /** The broker name that consumers use for the queues of a static topic, whichever group is their home. */
 export const STATIC_BROKER_NAME = '__syslo__global__'
+
+/** Starts the name of a topic that lives only as long as the JMS connection that created it. */
+export const TEMPORARY_PREFIX = 'JMS_TEMP_'
+
+export const isTemporaryTopic = (topic: string): boolean => topic.startsWith(TEMPORARY_PREFIX)

@@ -364,10 +364,9 @@ export class BrokerNode implements RunningBroker {
         core.replica.status().isSynced ||
         (leadership.view.leader === null && network.peers.rejections.some(({ reason }) => isNameMismatch(reason))),
       isWithdrawn: () => this.#isRemovedFromCluster,
-      drainGuard: services.provided.drainGuard,
       logId: () => core.replica.clusterId,
       topics: tables.topics,
-      mappingOf: (topic) => tables.queueHomes.mappingOf(topic),
+      queueLocations: tables.queueLocations,
       changed: () => this.#publishStatus(),
       onLeaderRegistered: () => services.emit('leaderRegistered'),
       options: {

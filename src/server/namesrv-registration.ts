@@ -19,7 +19,8 @@ import { RequestCode, ResponseCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/connection.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
 import type { TopicConfig } from '../broker/foundation/metadata/topics.ts'
-import { type QueueMapping, type RegisteredSelf, registerRequest, type Registration } from './register-request.ts'
+import type { QueueLocations } from '../broker/foundation/metadata/queue-locations.ts'
+import { type RegisteredSelf, registerRequest, type Registration } from './register-request.ts'
 import { Perm } from '../lib/topic-flags.ts'
 
 export interface RegistrationDeps {
@@ -37,8 +38,6 @@ export interface RegistrationDeps {
   readonly isComplete: () => boolean
   /** The group was removed from its cluster, so clients must not find it. */
   readonly isWithdrawn?: () => boolean
-  /** While it is active, the topics that it covers are registered as read-only. */
-  readonly drainGuard?: { readonly isActive: boolean; covers(topic: string): boolean }
   readonly controlsAccess: boolean
   readonly logId: () => string | null
   readonly topics: {
@@ -46,8 +45,8 @@ export interface RegistrationDeps {
     get(name: string): TopicConfig | undefined
     readonly version: { readonly timestampMs: number; readonly counter: number }
   }
-  /** Undefined for a topic that is not static. */
-  readonly mappingOf?: (topic: string) => QueueMapping | undefined
+  /** Topics that other groups are taking over are registered as read-only. */
+  readonly queueLocations?: Pick<QueueLocations, 'mappingOf' | 'activeSuccession'>
   /** Called when a name server confirms or stops confirming this node. */
   readonly changed: () => void
   /** Called when a name server first lists this node as the leader in the current term. */
@@ -208,8 +207,8 @@ export class NamesrvRegistration {
 
   /** 0 if the topics are registered with their own permissions, and otherwise a different number for each restriction. */
   #restriction(): number {
-    const { self, drainGuard } = this.#deps
-    return READ_AND_WRITE - self.permission + (drainGuard?.isActive === true ? READ_AND_WRITE + 1 : 0)
+    const { self, queueLocations } = this.#deps
+    return READ_AND_WRITE - self.permission + (queueLocations?.activeSuccession === undefined ? 0 : READ_AND_WRITE + 1)
   }
 
   #run(): void {
@@ -441,12 +440,15 @@ export class NamesrvRegistration {
   }
 
   #request({ rows: topics, isComplete, page }: Page, version: DataVersion): Request {
-    const { self, leadership, drainGuard } = this.#deps
+    const { self, leadership, queueLocations } = this.#deps
     const isLeader = leadership.isReady
     // Producers follow the routes, so apply `brokerPermission` to every topic (BrokerController.registerBrokerAll).
     // Entries are built as pairs because a topic may be named `__proto__`, which cannot be assigned.
     const rows = topics.map((topic) => {
-      const permission = drainGuard?.covers(topic.topicName) === true ? self.permission & Perm.read : self.permission
+      const permission =
+        queueLocations?.activeSuccession?.covers(topic.topicName) === true
+          ? self.permission & Perm.read
+          : self.permission
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const
     })
@@ -455,7 +457,7 @@ export class NamesrvRegistration {
       brokerId,
       isPrimeSlave: self.isSlave,
       topics: Object.fromEntries(rows),
-      mappings: topics.flatMap(({ topicName }) => this.#deps.mappingOf?.(topicName) ?? []),
+      mappings: topics.flatMap(({ topicName }) => queueLocations?.mappingOf(topicName) ?? []),
       isComplete,
       page,
       logId: this.#deps.logId(),

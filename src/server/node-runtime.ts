@@ -6,6 +6,7 @@ import type { Role } from '../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../broker/messaging/consume/truncated-queues.ts'
 import type { Leadership } from '../broker/foundation/replication/leadership.ts'
 import type { NamesrvRejections, PeerRejections } from '../remoting/bodies/namesrv.ts'
+import type { Declared } from '../broker/foundation/api/feature.ts'
 import type { NodeCore } from './node-core.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
@@ -30,7 +31,7 @@ export interface NodeRuntimeDeps {
   readonly peerRejections: PeerRejections
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
-  readonly tier: { isUsed(): boolean; report(): object }
+  readonly declared: Pick<Declared, 'runtimeInfo'>
   readonly tasks: Pick<Tasks, 'failing'>
 }
 
@@ -85,7 +86,7 @@ function raftRows(
     nowMs: deps.localClock.nowMs(),
     hasClusterSecret: String(parts.clusterSecret !== undefined),
     tls: JSON.stringify(parts.certificates?.status) ?? '',
-    ...(deps.tier.isUsed() && { tier: JSON.stringify(deps.tier.report()) }),
+    ...deps.declared.runtimeInfo(),
     version: parts.version ?? '',
     featureLevel: tables.featureLevel.current,
     supportedFeatureLevel: tables.featureLevel.supported,

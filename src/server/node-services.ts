@@ -62,9 +62,8 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   const identity = identityOf(options)
   const bootTimestampMs = clock.nowMs()
   const namesrvs = { client: network.client, namesrvs: namesrvsOf(options, parts) }
-  const context: NodeContext & Tables = {
+  const context: NodeContext = {
     ...deps,
-    ...tables,
     identity,
     clock,
     random,
@@ -78,6 +77,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
     machine: core.machine,
     counters: core.counters,
     isQueueClosed: replicated.isQueueClosed,
+    isFenced: replicated.isFenced,
     members: core.members,
     slaveAcks: core.slaveAcks,
     latencies: { commit: core.pending.commitLatency, fsync: state.slowDisk.latency },
@@ -114,7 +114,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
       nodeRuntime({ ...deps, ...services.provided, state, bootTimestampMs, tables, peerRejections: peers.rejections }),
     metadataDigest: () => replicated.digest(),
   }
-  const services: NodeServices = new RunningFeatures(featuresOf(parts), context)
+  const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
   const { provided } = services
   network.onForwardFailed((error) => provided.stats.rejected(error))
   network.metrics?.serve({

@@ -6,6 +6,7 @@ import type { Request } from '../remoting/connection.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { TopicConfig } from '../broker/foundation/metadata/topics.ts'
+import type { QueueMapping } from '../broker/foundation/metadata/queue-locations.ts'
 
 export interface RegisteredSelf {
   readonly clusterName: string
@@ -21,14 +22,6 @@ export interface RegisteredSelf {
   readonly isSlave: boolean
   /** `brokerPermission`: 4 for read, 2 for write. May change at run time. */
   readonly permission: number
-}
-
-/** The queues of a static topic that routes list for this group. */
-export interface QueueMapping {
-  readonly topic: string
-  /** Equal in all groups that have the same topic. */
-  readonly epoch: number
-  readonly queueIds: readonly number[]
 }
 
 export interface Registration {

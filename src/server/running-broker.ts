@@ -62,6 +62,8 @@ export interface BrokerParts {
   readonly healthSockets?: Sockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */
   readonly saveSettings?: (changes: ReadonlyMap<string, string>) => void
+  /** Replaces the features of this build, so that a test can run the core alone. Such a node cannot read the log of a complete one. */
+  readonly features?: readonly AnyFeature[] | undefined
   /** Added to the features of this build, so that a test can run the next version. */
   readonly moreFeatures?: readonly AnyFeature[] | undefined
   /** Gives a checker access to the accounting of the node's tables. */
@@ -70,9 +72,9 @@ export interface BrokerParts {
   readonly onStatus?: (status: BrokerStatus) => void
 }
 
-export const featuresOf = ({ moreFeatures = [] }: Pick<BrokerParts, 'moreFeatures'>): readonly AnyFeature[] => [
-  ...features,
-  ...moreFeatures,
+export const featuresOf = (parts: Pick<BrokerParts, 'features' | 'moreFeatures'>): readonly AnyFeature[] => [
+  ...(parts.features ?? features),
+  ...(parts.moreFeatures ?? []),
 ]
 
 export const namesrvsOf =

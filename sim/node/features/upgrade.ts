@@ -31,7 +31,11 @@ export class UpgradeWorkload implements Feature {
       if (table === STAMPS && this.#state === 'pending')
         deps.cluster.fail(new Violation('upgrade', 'a command of the next level was committed before the finalization'))
     }
-    const observer = defineFeature({ featureLevel: 1, services: ({ listen }) => ({ observer: listen({ applied }) }) })
+    const observer = defineFeature({
+      directory: 'management/observer',
+      featureLevel: 1,
+      services: ({ listen }) => ({ observer: listen({ applied }) }),
+    })
     deps.cluster.moreFeaturesOf = ({ id }) => (this.#old.has(id) ? [] : [nextLevelFeature, observer])
   }
 

@@ -1,7 +1,8 @@
 /** Interprets the addresses and termini of links (AMQP JMS Mapping 1.0). */
 import { randomBytes } from 'node:crypto'
 import type { SubscriptionDefinition } from '../../broker/extensions/jms/shapes.ts'
-import { isTemporaryTopic, TEMPORARY_PREFIX, topicOfDestination } from '../../broker/extensions/jms/names.ts'
+import { topicOfDestination } from '../../broker/extensions/jms/names.ts'
+import { isTemporaryTopic, TEMPORARY_PREFIX } from '../../message/topic-name.ts'
 import { type Composite, composite, entriesOf, symbol, symbolMap, symbols, types, type Value } from './codec.ts'
 import { AmqpError, quoted } from './errors.ts'
 

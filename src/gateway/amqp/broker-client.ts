@@ -11,11 +11,12 @@ import {
   type TransactionRequest,
 } from '../../broker/extensions/jms/shapes.ts'
 import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
-import { homeOfSend, isTemporaryTopic } from '../../broker/extensions/jms/names.ts'
+import { homeOfSend } from '../../broker/extensions/jms/names.ts'
 import { produceOperations } from '../../broker/messaging/produce/operations.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
+import { isTemporaryTopic } from '../../message/topic-name.ts'
 import { randomId } from './addresses.ts'
 import { AmqpError, isTransient } from './errors.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'

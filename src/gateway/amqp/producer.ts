@@ -1,10 +1,9 @@
 /** Stores the messages of a producer link, or adds them to their transaction. */
 import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
-import { isTemporaryTopic } from '../../broker/extensions/jms/names.ts'
 import { JmsProperty, priorityOf } from '../../message/jms-properties.ts'
 import { encodeProperties, PropertyName } from '../../message/properties.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
-import { SystemTopic } from '../../message/topic-name.ts'
+import { SystemTopic, isTemporaryTopic } from '../../message/topic-name.ts'
 import { type Address, parseAddress } from './addresses.ts'
 import type { SendRoute } from './broker-client.ts'
 import { integerOf } from './codec.ts'

@@ -9,12 +9,14 @@ import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { Queue, QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { advancedQueue } from '../../foundation/replication/queue-restarts.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { CompactionBudget, type CompactionBudgetDeps } from './budget.ts'
 import { Cleaner, type CleanerDeps } from './cleaner.ts'
 import { CompactedContents } from './contents.ts'
@@ -32,16 +34,19 @@ export type CompactionDeps = Pick<BasicDeps, 'listen'> &
   > & {
     readonly store: Pick<MessageStore, 'addOlderMessages'>
     readonly topics: Topics
-    readonly retention: Pick<RetentionService, 'addRewritten'>
+    readonly logHolds: Pick<LogHolds, 'addRewritten'>
+    readonly writeGuards: Pick<WriteGuards, 'add'>
+    readonly queueCopier: Pick<QueueCopier, 'compactedCopies'>
     readonly retentionPolicy: Pick<RetentionPolicy, 'extend' | 'addRule'>
     readonly leadership: Pick<Leadership, 'readBarrier'>
     readonly polls: Pick<LongPolls, 'arrived'>
-    readonly queueHomes: { isStatic(topic: string): boolean }
+    readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   }
 
 const PERIOD_MS = 1_000
 
 export const compactionFeature = defineFeature({
+  directory: 'extensions/compaction',
   featureLevel: 1,
   operations: compactionOperations,
   tables: (deps: CompactionTableDeps) => ({ compactionTable: new CompactionTable(deps) }),
@@ -52,12 +57,14 @@ export const compactionFeature = defineFeature({
     const cleaner = new Cleaner({ ...deps, rewriter, compactionBudget })
     const keeper = new Keeper({ ...deps, rewriter, compactionBudget, cleaner })
     deps.store.addOlderMessages(survivors)
-    deps.retention.addRewritten(keeper)
+    deps.logHolds.addRewritten(keeper)
+    deps.writeGuards.add({ scope: deps.compactionTable.isCompacted, charge: (sends) => compactionBudget.admit(sends) })
+    deps.queueCopier.compactedCopies = keeper
     deps.retentionPolicy.extend({ name: 'compaction', keeps: isCompacted, defaultAgeMs: Infinity })
     deps.retentionPolicy.addRule(attributesProblem)
     runOnLeader(deps, { rewriter, compactionBudget, cleaner })
     const compactedContents = new CompactedContents({ ...deps, survivors })
-    return { compactionBudget, compactedContents, compactedCopies: keeper, compaction: { rewriter, cleaner } }
+    return { compactionBudget, compactedContents, compaction: { rewriter, cleaner } }
   },
   handlers: (deps) => ({
     async compactTopic({ topic, untilMs = deps.clock.nowMs() }) {
@@ -89,7 +96,7 @@ export const compactionFeature = defineFeature({
   remains(deps) {
     const counts = new Map<string, number>()
     for (const queue of deps.compaction.rewriter.queues())
-      if (!deps.queueHomes.isStatic(queue.topic))
+      if (!deps.queueLocations.isStatic(queue.topic))
         counts.set(queue.topic, (counts.get(queue.topic) ?? 0) + messagesOf(deps, queue))
     const remedy =
       'they never expire: make the topic static, so that its queues move (raftmq topic create --static), or delete it'
@@ -162,8 +169,9 @@ function runOnLeader(
 
   deps.listen({
     roleChanged: () => (leadership.isReady ? rewriter.queues().forEach(changed) : stop()),
+    arrivalScope: compactionTable.isCompacted,
     arrived(topic, queueId) {
-      if (leadership.isReady && compactionTable.isCompacted(topic)) changed({ topic, queueId })
+      if (leadership.isReady) changed({ topic, queueId })
     },
     applied(command) {
       const queue = advancedQueue(command)

@@ -15,6 +15,7 @@ import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messa
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { Scope } from '../../foundation/common/scopes.ts'
 import type { CompactionTable, Page } from './table.ts'
 
 export interface SurvivorsDeps {
@@ -25,15 +26,13 @@ export interface SurvivorsDeps {
 }
 
 export class Survivors implements OlderMessages {
+  readonly keeps: Scope
   readonly #deps: SurvivorsDeps
   readonly #reportedLost = new WeakSet<Page>()
 
   constructor(deps: SurvivorsDeps) {
     this.#deps = deps
-  }
-
-  keeps(topic: string): boolean {
-    return this.#deps.compactionTable.isCompacted(topic)
+    this.keeps = deps.compactionTable.isCompacted
   }
 
   minQueueOffset(topic: string, queueId: number): number {

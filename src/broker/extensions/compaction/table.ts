@@ -16,6 +16,7 @@ import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
+import { indexedUnder, type Scope } from '../../foundation/common/scopes.ts'
 
 export interface Page {
   /** The queue offsets of its first and last record. */
@@ -54,7 +55,7 @@ export interface CompactedQueue extends Progress {
 export type Survivor = RecordDraft & { readonly queueOffset: number; readonly storeTimestampMs: number }
 
 export interface CompactionTableDeps extends Pick<TableDeps, 'applying'> {
-  readonly topics: Pick<Topics, 'get'>
+  readonly topics: Pick<Topics, 'get' | 'indexBy'>
 }
 
 const TABLE = 'compaction'
@@ -124,6 +125,7 @@ export const compactionCommands = defineCommands(TABLE, {
 export class CompactionTable extends RowTable<CompactedQueue | Page> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
+  readonly isCompacted: Scope
   readonly #deps: CompactionTableDeps
   readonly #byTopic = this.stored.indexBy(keyPart(0))
   /** By queue, in queue order. */
@@ -132,11 +134,8 @@ export class CompactionTable extends RowTable<CompactedQueue | Page> implements 
   constructor(deps: CompactionTableDeps) {
     super(EXEMPTION, { decode })
     this.#deps = deps
-  }
-
-  isCompacted(topic: string): boolean {
-    const config = this.#deps.topics.get(topic)
-    return config !== undefined && isCompacted(config)
+    const byPolicy = deps.topics.indexBy((topic) => (isCompacted(topic) ? 'compacted' : undefined))
+    this.isCompacted = indexedUnder(byPolicy, 'compacted')
   }
 
   queue(queue: Queue): CompactedQueue | undefined {

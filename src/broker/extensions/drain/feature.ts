@@ -1,5 +1,8 @@
 /** Draining a broker group: refusing its writes, moving its scheduled messages, what remains, and its removal. */
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import { whileEither } from '../../foundation/common/scopes.ts'
 import { DrainGuard, type DrainGuardDeps } from './guard.ts'
 import { groupHandlers, type GroupHandlersDeps } from './group-handlers.ts'
 import { MovedTimers, type MovedTimersDeps } from './moved-timers.ts'
@@ -11,19 +14,35 @@ import { DrainTable } from './table.ts'
 import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
 
 export type DrainDeps = Pick<BasicDeps, 'listen'> &
-  Omit<DrainGuardDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'>
+  Omit<DrainGuardDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'> & {
+    readonly writeGuards: Pick<WriteGuards, 'add'>
+    readonly queueLocations: Pick<QueueLocations, 'succession'>
+    readonly drainTable: DrainTable
+  }
 
 export const drainFeature = defineFeature({
+  directory: 'extensions/drain',
   featureLevel: 1,
   operations: drainOperations,
   tables: () => ({ drainTable: new DrainTable() }),
   services(deps: DrainDeps) {
     const drainGuard = new DrainGuard(deps)
     const successors = new Successors(deps)
-    deps.messageHomes.successorOf = (topic) => (drainGuard.covers(topic) ? successors.of(topic) : undefined)
+    const { drainTable } = deps
+    const scope = deps.cluster.isLeaving
+    const refusal = (topic: string | undefined): Error | undefined => drainGuard.refusal(topic)
+    // A topic that only a draining group has would be in the routes without a writable queue, and never be created elsewhere.
+    deps.writeGuards.add({ scope, creationRefusal: refusal, refusalOfNew: refusal })
+    deps.queueLocations.succession = {
+      scope,
+      isClosed: () => drainTable.isClosed,
+      covers: (topic) => drainGuard.covers(topic),
+      lookUp: (topics) => successors.lookUp(topics),
+      successorOf: (topic, queueId) => successors.of(topic, queueId),
+    }
     const mover = deps.listen(new Mover({ ...deps, drainGuard, successors }))
     const arrivals = { count: 0 }
-    deps.listen({ arrived: () => void arrivals.count++ })
+    deps.listen({ arrivalScope: whileEither(scope, drainTable.isUsed), arrived: () => void arrivals.count++ })
     return { drainGuard, successors, mover, arrivals, movedTimers: new MovedTimers(deps) }
   },
   handlers: (deps: GroupHandlersDeps & StateHandlersDeps) => ({ ...groupHandlers(deps), ...stateHandlers(deps) }),

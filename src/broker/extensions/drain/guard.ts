@@ -4,16 +4,16 @@
  */
 import { withoutStack } from '../../../lib/errors.ts'
 import { IS_DRAINING } from '../../../lib/draining.ts'
-import { isDlqTopic, isRetryTopic, MQTT_TOPIC, replyTopic } from '../../../message/topic-name.ts'
+import { isDlqTopic, isRetryTopic, MQTT_TOPIC, replyTopic, isTemporaryTopic } from '../../../message/topic-name.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { isTemporaryTopic } from '../jms/names.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { DrainTable } from './table.ts'
 
 export interface DrainGuardDeps {
-  readonly cluster: Pick<Cluster, 'ownState'>
+  readonly cluster: Pick<Cluster, 'ownState' | 'isLeaving'>
   readonly drainTable: Pick<DrainTable, 'isClosed'>
-  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   readonly identity: { readonly brokerName: string; readonly clusterName: string }
 }
 
@@ -25,13 +25,12 @@ export class DrainGuard {
   }
 
   get isActive(): boolean {
-    const state = this.#deps.cluster.ownState
-    return state === 'draining' || state === 'removed'
+    return this.#deps.cluster.isLeaving()
   }
 
   /** Whether another feature moves the topic to a new group with its messages. That feature then decides when it stops accepting writes. */
   movesItself(topic: string): boolean {
-    return topic === MQTT_TOPIC || isTemporaryTopic(topic) || this.#deps.queueHomes.isStatic(topic)
+    return topic === MQTT_TOPIC || isTemporaryTopic(topic) || this.#deps.queueLocations.isStatic(topic)
   }
 
   /**

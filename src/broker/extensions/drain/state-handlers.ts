@@ -9,13 +9,14 @@ import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { type DrainHandlers, drainOperations } from './operations.ts'
 
 export interface StateHandlersDeps {
   readonly cluster: Pick<Cluster, 'metadataGroup'>
   readonly brokerGroups: Pick<BrokerGroups, 'get' | 'namesIn'>
   readonly groupTopics: { get(brokerName: string): { readonly names: readonly string[]; readonly count: number } }
-  readonly staticTopics: { readonly byHome: { count(brokerName: string): number } }
+  readonly queueLocations: Pick<QueueLocations, 'staticQueues'>
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly proposals: Pick<Proposals, 'command'>
 }
@@ -124,7 +125,11 @@ export function stateHandlers(deps: StateHandlersDeps) {
     return [
       { kind: 'unreachable groups', name: `${name}, with ${ANY_CONTENTS}`, count: 1 },
       { kind: 'topics that it served', name: listed(names, count), count },
-      { kind: 'static queues', name: 'they start again in other groups', count: deps.staticTopics.byHome.count(name) },
+      {
+        kind: 'static queues',
+        name: 'they start again in other groups',
+        count: deps.queueLocations.staticQueues?.queueCountIn(name) ?? 0,
+      },
     ].filter((one) => one.count > 0)
   }
 

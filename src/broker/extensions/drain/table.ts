@@ -3,6 +3,7 @@ import { assert } from '../../../lib/assert.ts'
 import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
+import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 
 const TABLE = 'drain'
 const EXEMPTION = { exempt: 'it has at most two rows' }
@@ -18,6 +19,7 @@ export const drainCommands = defineCommands(TABLE, {
 export class DrainTable extends RowTable<number> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
+  readonly isUsed = whileNotEmpty(this.stored)
 
   constructor() {
     super(EXEMPTION, { decode: checked })

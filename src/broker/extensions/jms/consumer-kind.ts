@@ -1,7 +1,7 @@
 /** The progress of JMS consumers. The committed offset of their group is only its first unacknowledged message. */
 import type { ConsumerKind } from '../../foundation/progress/consumer-kind.ts'
+import { isTemporaryTopic } from '../../../message/topic-name.ts'
 import type { DestinationsTable } from './destinations-table.ts'
-import { isTemporaryTopic } from './names.ts'
 
 export function jmsConsumers(table: Pick<DestinationsTable, 'backlogs' | 'subscriptions'>): ConsumerKind {
   return {

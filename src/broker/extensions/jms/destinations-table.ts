@@ -26,9 +26,10 @@ import {
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Backlogs, DEAD, encodeBacklog, type QueueTake, REFUSAL_BYTES } from './backlogs.ts'
-import { groupOf, isTemporaryTopic } from './names.ts'
+import { groupOf } from './names.ts'
 import { dataBytes, sumOf, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
 import { decodeBindings, encodeBindings, MessageGroups, UNGROUPED } from './message-groups.ts'
+import { isTemporaryTopic } from '../../../message/topic-name.ts'
 
 export interface ConnectionLease {
   readonly id: string
@@ -239,7 +240,6 @@ export class DestinationsTable implements ReplicatedTable {
     return true
   }
 
-  /** Called while applying the entry that deletes the topic. */
   hasSubscriptionsTo(topic: string): boolean {
     return this.#subscriptionsByTopic.count(topic) > 0
   }

@@ -2,6 +2,12 @@
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { GroupSubscriptions } from '../../messaging/consume/group-subscriptions.ts'
+import { type Interceptor, intercept, type Operation } from '../../foundation/api/operation.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
 import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
 import { destinationCommands, DestinationsTable } from './destinations-table.ts'
 import { destinationHandlers } from './handlers.ts'
@@ -15,14 +21,57 @@ export interface JmsDeps extends Pick<BasicDeps, 'listen'>, Omit<DestinationServ
   readonly jmsTable: DestinationsTable
   readonly progress: Pick<ConsumerProgress, 'register'>
   readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
+  readonly writeGuards: Pick<WriteGuards, 'afterMeasuring'>
+}
+
+interface JmsTableDeps extends MovableJmsStateDeps {
+  readonly holdings: Holdings
+  readonly groupSubscriptions: GroupSubscriptions
+  readonly topicDependents: Pick<TopicDependents, 'add'>
+}
+
+function jmsInterceptors({ queueLocations, writeGuards }: JmsDeps): Interceptor[] {
+  /** What JMS keeps about a queue does not move with it, and its transactions need their topics in one log. */
+  const withoutStatic = <Request, Result>(
+    operation: Operation<Request, Result>,
+    named: (request: Request) => readonly { readonly topic: string }[],
+  ) =>
+    intercept(operation, (next) => (request, context, done) => {
+      const topic = named(request).find((one) => queueLocations.isStatic(one.topic))?.topic
+      if (topic === undefined) return next(request, context, done)
+      throw brokerError(
+        'BROKER_UNSUPPORTED',
+        `${topic} is a static topic, to which JMS can only send outside transactions; use an ordinary topic`,
+      )
+    })
+  return [
+    writeGuards.afterMeasuring(jmsOperations.commitTransaction, ({ sends }) => sends.map(({ topic }) => topic)),
+    withoutStatic(jmsOperations.openConsumer, ({ definition }) => [definition]),
+    withoutStatic(jmsOperations.browseQueue, (request) => [request]),
+    withoutStatic(jmsOperations.commitTransaction, ({ sends }) => sends),
+  ]
 }
 
 export const jmsFeature = defineFeature({
+  directory: 'extensions/jms',
+  requires: ['extensions/protocol-state'],
   featureLevel: 1,
   operations: jmsOperations,
-  tables(deps: MovableJmsStateDeps & { readonly holdings: Holdings }) {
+  tables(deps: JmsTableDeps) {
     const jmsTable = new DestinationsTable(deps)
     deps.holdings.register('jms', movableJmsState(jmsTable, deps))
+    deps.groupSubscriptions.provider = {
+      describe(group) {
+        const subscription = jmsTable.subscriptions.get(group)
+        // The gateways of a volatile subscription create it in the other broker group themselves.
+        return subscription && { subscription, isTransient: subscription.kind === 'volatile' }
+      },
+      adopt: (subscription) => jmsTable.adopt(subscription),
+    }
+    deps.topicDependents.add({
+      immovableState: (topic) => (jmsTable.hasSubscriptionsTo(topic) ? 'JMS subscriptions' : undefined),
+    })
     return { jmsTable }
   },
   services(deps: JmsDeps) {
@@ -30,6 +79,7 @@ export const jmsFeature = defineFeature({
     return { destinations: deps.listen(new DestinationServices({ ...deps, table: deps.jmsTable })) }
   },
   handlers: destinationHandlers,
+  interceptors: (deps) => jmsInterceptors(deps),
   *remains({ jmsTable }) {
     for (const { topic, group, queueId, unacknowledged } of jmsTable.backlogs.rows.values())
       yield { kind: 'unacknowledged messages', name: `${topic}/${queueId} by ${group}`, count: unacknowledged.size }

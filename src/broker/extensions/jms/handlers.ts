@@ -3,7 +3,14 @@ import { compileSelector } from '../../../filter/jms-selector.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { Perm } from '../../../lib/topic-flags.ts'
 import { draftLength } from '../../../message/batch-draft.ts'
-import { isRetryTopic, isSystemTopic, retryTopic, SystemTopic, topicNameError } from '../../../message/topic-name.ts'
+import {
+  isRetryTopic,
+  isSystemTopic,
+  retryTopic,
+  SystemTopic,
+  topicNameError,
+  isTemporaryTopic,
+} from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
@@ -29,7 +36,7 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { DestinationServices } from './destination-services.ts'
 import { type Conflict, type ConnectionLease, destinationCommands } from './destinations-table.ts'
-import { groupOf, homeOfSend, isTemporaryTopic } from './names.ts'
+import { groupOf, homeOfSend } from './names.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { assert } from '../../../lib/assert.ts'

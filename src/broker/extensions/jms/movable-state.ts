@@ -9,12 +9,12 @@ import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { inKeyOrder, type Movable } from '../protocol-state/holdings.ts'
 import { encodeBacklog } from './backlogs.ts'
 import type { ConnectionLease, Consumer, DestinationsTable, DestinationsTableDeps } from './destinations-table.ts'
-import { isTemporaryTopic, TEMPORARY_PREFIX } from './names.ts'
 import type { SubscriptionDefinition } from './shapes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { decodeBindings, encodeBindings } from './message-groups.ts'
 import { applyTo, trusted } from '../../foundation/common/commands.ts'
+import { isTemporaryTopic, TEMPORARY_PREFIX } from '../../../message/topic-name.ts'
 
 export interface MovableJmsStateDeps extends DestinationsTableDeps {
   readonly topics: Topics

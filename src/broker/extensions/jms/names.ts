@@ -5,10 +5,6 @@ import { JmsProperty } from '../../../message/jms-properties.ts'
 import { findProperty } from '../../../message/properties.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
 
-export const TEMPORARY_PREFIX = 'JMS_TEMP_'
-
-export const isTemporaryTopic = (topic: string): boolean => topic.startsWith(TEMPORARY_PREFIX)
-
 const digest = (text: string): string => hash('sha256', text, 'hex').slice(0, 24)
 
 const shortened = (name: string, maxLength: number): string =>

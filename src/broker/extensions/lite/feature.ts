@@ -36,6 +36,7 @@ const PENDING_CHANGES_MAX = 20_000
 const CHANGES_PER_ENTRY = 32
 
 export const liteFeature = defineFeature({
+  directory: 'extensions/lite',
   featureLevel: 1,
   operations: liteOperations,
   tables({ topics, groups, offsets, isFenced, applying }: LiteTableDeps) {

@@ -15,6 +15,7 @@ import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { Clock } from '../../../lib/clock.ts'
+import type { TableDeps } from '../../foundation/api/feature.ts'
 import type { LiteClients } from './clients.ts'
 import { checkedGroup, checkedParent } from './groups.ts'
 import { liteChanges, PER_KEY_MAX, prefixOf } from './keys.ts'
@@ -29,7 +30,7 @@ export interface LiteHandlersDeps extends AccessDeps {
   readonly liteProgress: Pick<LiteProgress, 'changed'>
   readonly liteProposer: PopProposer
   readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly closedTopics: { isFenced(topic: string): boolean }
+  readonly isFenced: TableDeps['isFenced']
   readonly polls: LongPolls
   readonly deliveryThrottle: DeliveryThrottle
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -145,7 +146,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
         continue
       }
       // A standby is taking over the consumers of a fenced topic.
-      const isOpen = !deps.closedTopics.isFenced(topic)
+      const isOpen = !deps.isFenced(topic)
       const scanning = isOpen ? dispatcher.scanAhead(owner) : undefined
       const ready = isOpen ? dispatcher.readyFor(id) : 0
       const place = dispatcher.waitingPlace(id)

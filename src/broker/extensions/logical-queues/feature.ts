@@ -15,6 +15,8 @@ import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import { NameBudget, type NameBudgetDeps } from './budget.ts'
 
 export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> &
@@ -23,6 +25,8 @@ export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> &
     readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
     readonly machine: { readonly appliedIndex: number }
     readonly polls: Pick<LongPolls, 'arrived'>
+    readonly writeGuards: Pick<WriteGuards, 'chargeListings'>
+    readonly topicDependents: Pick<TopicDependents, 'add'>
     readonly retentionPolicy: Pick<RetentionPolicy, 'addRule'>
     readonly warnings: Pick<RateLimitedLogger, 'warn'>
   }
@@ -31,10 +35,15 @@ const PERIOD_MS = 2_000
 const QUEUES_PER_PAGE = 1_000
 
 export const logicalQueueFeature = defineFeature({
+  directory: 'extensions/logical-queues',
   featureLevel: 1,
   services(deps: LogicalQueueDeps) {
     const nameBudget = new NameBudget(deps)
     deps.retentionPolicy.addRule((topic, previous) => attributesProblem(deps, topic, previous))
+    deps.writeGuards.chargeListings = (sends) => nameBudget.admit(sends)
+    deps.topicDependents.add({
+      immovableState: (topic) => (deps.store.logical.count(topic) > 0 ? 'logical queues' : undefined),
+    })
     maintain(deps, nameBudget)
     return { nameBudget }
   },

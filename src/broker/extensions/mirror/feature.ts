@@ -5,9 +5,14 @@ import type { Random } from '../../../lib/prng.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { type BasicDeps, defineFeature, type Lifecycle, type MetricFamily } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
+import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
+import { onlyWhile } from '../../foundation/api/operation.ts'
+import { whileEither } from '../../foundation/common/scopes.ts'
+import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 import { FencedSource, type FencedSourceDeps } from './fenced-source.ts'
 import { type MirrorHandlerDeps, mirrorHandlers, mirrorInterceptors } from './handlers.ts'
 import { heldTimer } from './hold.ts'
@@ -24,7 +29,9 @@ export type MirrorDeps = Pick<BasicDeps, 'listen'> &
     readonly random: Random
     readonly messageHomes: Pick<MessageHomes, 'holdOf'>
     readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
-    readonly retention: Pick<RetentionService, 'addPin'>
+    readonly logHolds: Pick<LogHolds, 'addPin'>
+    readonly writeGuards: Pick<WriteGuards, 'add'>
+    readonly topicDependents: Pick<TopicDependents, 'add'>
     readonly store: Pick<MessageStore, 'units'>
   }
 
@@ -109,23 +116,32 @@ const gauge = (name: string, help: string, valueOf: (progress: MirrorProgress) =
 })
 
 export const mirrorFeature = defineFeature({
+  directory: 'extensions/mirror',
+  requires: ['extensions/static-topics'],
   featureLevel: 1,
   operations: mirrorOperations,
-  tables(deps: ClosedTopicsDeps) {
+  tables(given: Omit<ClosedTopicsDeps, 'queueState'> & QueueStateDeps) {
+    const deps = { ...given, queueState: new QueueState(given) }
     const closedTopics = new ClosedTopics(deps)
     return { closedTopics, mirrors: new Mirrors(deps, closedTopics), mirroredQueues: new MirroredQueues(closedTopics) }
   },
   services(deps: MirrorDeps) {
-    const { listen, closedTopics, clock } = deps
+    const { listen, closedTopics, mirrors, clock } = deps
     deps.messageHomes.holdOf = (message) => {
       const closure = closedTopics.refusesRecords(message.topic) && closedTopics.get(message.topic)
       return closure && heldTimer(message, closure.kind, clock.nowMs())
     }
-    deps.retention.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
+    deps.writeGuards.add({
+      scope: whileEither(mirrors.isUsed, closedTopics.scope),
+      creationRefusal: (topic) => mirrors.creationRefusal(topic),
+      refusal: (topic) => closedTopics.refusal(topic),
+    })
+    deps.topicDependents.add({ immovableState: (topic) => closedTopics.get(topic) && 'a mirror' })
+    deps.logHolds.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
     return { mirrorRunner: listen(new MirrorRunner(deps)), fencedSource: listen(new FencedSource(deps)) }
   },
   handlers: (deps: MirrorHandlerDeps) => mirrorHandlers(deps),
-  interceptors: (deps) => mirrorInterceptors(deps),
+  interceptors: (deps) => onlyWhile(deps.closedTopics.scope, mirrorInterceptors(deps)),
   remains: ({ mirrors }) =>
     mirrors.all().map(({ name, phase }) => ({
       kind: 'mirrors',

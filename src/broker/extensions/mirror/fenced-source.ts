@@ -25,8 +25,8 @@ import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/sc
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
 import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
-import type { QueueState } from '../static-topics/queue-state.ts'
 import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
+import type { QueueHomes } from '../static-topics/queue-homes.ts'
 import { dueMsOfTimer } from './hold.ts'
 import type { mirrorOperations } from './operations.ts'
 import { concerns, isDestinedFor, isPopRetryOf, type Pending } from './pending.ts'
@@ -37,7 +37,7 @@ export interface FencedSourceDeps extends RetryTables {
   readonly topics: Topics
   readonly offsets: ConsumerOffsets
   readonly closedTopics: ClosedTopics
-  readonly queueHomes: { readonly state: QueueState; isStatic(topic: string): boolean }
+  readonly queueHomes: Pick<QueueHomes, 'state' | 'isStatic'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'queueIds' | 'recordAt'>
   readonly timerIndex: Pick<TimerIndex, 'from'>
   readonly delayLevels: DelayLevels

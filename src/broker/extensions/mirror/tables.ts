@@ -1,6 +1,6 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
 import * as field from '../../foundation/api/fields.ts'
-import { assert } from '../../../lib/assert.ts'
+import { assert, present } from '../../../lib/assert.ts'
 import { withoutStack } from '../../../lib/errors.ts'
 import {
   arrayOf,
@@ -15,17 +15,24 @@ import {
   shape,
 } from '../../../lib/guards.ts'
 import { isTopicPattern, MirrorPhase, MirrorProgress, Promotion, SourceAccess, Carried } from '../../../lib/mirrors.ts'
-import { isLevel1SystemTopic, isRetryTopic, isSystemTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
+import {
+  isLevel1SystemTopic,
+  isRetryTopic,
+  isSystemTopic,
+  MQTT_TOPIC,
+  isTemporaryTopic,
+} from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
-import type { ReplicatedTable } from '../../foundation/common/ports.ts'
-import { isTemporaryTopic } from '../jms/names.ts'
-import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
+import type { ReplicatedTable, AppliedAt } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { QueueRow, type QueueState } from '../static-topics/queue-state.ts'
+import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
+import { QueueRow, type QueueState } from '../../messaging/queue-state/queue-state.ts'
+import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 
 export const MirrorDefinition = shape({
   source: SourceAccess,
@@ -103,7 +110,7 @@ export const popOriginsOf = (topic: string): string[] =>
   isRetryTopic(topic) ? Array.from(topic.matchAll(/[_+]/g), ({ index }) => topic.slice(index + 1)) : []
 
 export interface ClosedTopicsDeps {
-  readonly queueHomes: { readonly state: QueueState }
+  readonly queueState: QueueState
   readonly topics: Pick<Topics, 'get'>
   readonly checkpoints: Pick<PopCheckpoints, 'forgetQueue'>
 }
@@ -158,6 +165,7 @@ const perTopic = { exempt: 'it has at most one row for each topic and for each r
 export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
   readonly name = 'closedTopics'
   readonly budget = perTopic
+  readonly scope = whileNotEmpty(this.stored)
   readonly #deps: ClosedTopicsDeps
   readonly #byId = this.stored.indexBy(({ id }, key) => (key.includes('@') ? undefined : id))
   readonly #byTopic = this.stored.indexBy(keyPart(0))
@@ -232,7 +240,7 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
           checkpoints.forgetQueue({ topic, queueId })
     },
     restart: ([start, forgetsConsumers]) => {
-      if (forgetsConsumers) this.#deps.queueHomes.state.forget(startOf(start))
+      if (forgetsConsumers) this.#deps.queueState.forget(startOf(start))
     },
     barrier() {},
   })
@@ -257,6 +265,7 @@ const perMirror = { exempt: `a group has at most ${MIRRORS_MAX} mirrors` }
 export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
   readonly name = 'mirrors'
   readonly budget = perMirror
+  readonly isUsed = whileNotEmpty(this.stored)
   readonly #deps: ClosedTopicsDeps
   readonly #closedTopics: ClosedTopics
 
@@ -301,7 +310,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
       const mirror = this.byId(id)
       if (mirror === undefined) return
       for (const { rows, ...queue } of queues)
-        if (this.#deps.topics.get(queue.topic) !== undefined) this.#deps.queueHomes.state.add(queue, rows, at)
+        if (this.#deps.topics.get(queue.topic) !== undefined) this.#deps.queueState.add(queue, rows, at)
       this.#set({ ...mirror, staged })
     },
     delete: ([id, from]) => {

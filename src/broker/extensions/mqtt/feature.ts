@@ -1,5 +1,9 @@
 /** MQTT sessions, shared subscriptions, retained messages and wills (docs/client/mqtt.md). */
 import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { MQTT_TOPIC } from '../../../message/topic-name.ts'
+import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { Placements } from '../protocol-state/placements.ts'
 import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
 import { mqttOperations } from './operations.ts'
 import { MqttTable } from './table.ts'
@@ -11,9 +15,20 @@ type MqttDeps = BasicDeps &
   Omit<MqttServicesDeps, 'table'> & {
     readonly mqttTable: MqttTable
     readonly progress: Pick<ConsumerProgress, 'register'>
+    readonly placements: Pick<Placements, 'holdingOf' | 'ownShard'>
+    readonly topicDependents: Pick<TopicDependents, 'add'>
+    readonly writeGuards: Pick<WriteGuards, 'afterMeasuring'>
   }
 
+function whyTopicIsNeeded({ placements, mqttTable }: MqttDeps): string | undefined {
+  if (placements.ownShard !== undefined) return 'while it is a shard; first run raftmq cluster place mqtt --no-spread'
+  const hasState = mqttTable.isInUse && placements.holdingOf('mqtt').state !== 'vacant'
+  return hasState ? 'while MQTT sessions or retained messages exist' : undefined
+}
+
 export const mqttFeature = defineFeature({
+  directory: 'extensions/mqtt',
+  requires: ['extensions/protocol-state'],
   featureLevel: 1,
   operations: mqttOperations,
   tables: ({ owners, holdings }: TableDeps & { readonly holdings: Holdings }) => ({
@@ -21,9 +36,15 @@ export const mqttFeature = defineFeature({
   }),
   services(deps: MqttDeps) {
     deps.progress.register(mqttConsumers(deps))
+    deps.topicDependents.add({ whyNeeded: (topic) => (topic === MQTT_TOPIC ? whyTopicIsNeeded(deps) : undefined) })
     return { mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })) }
   },
   handlers: ({ mqtt }) => mqtt.handlers,
+  interceptors: ({ writeGuards }) => [
+    writeGuards.afterMeasuring(mqttOperations.mqttUpdate, ({ actions }) =>
+      actions.some(({ kind }) => kind === 'publish') ? [MQTT_TOPIC] : [],
+    ),
+  ],
   remains: ({ mqtt }) => mqtt.shardHost.remains,
   budgets: {
     mqttSessions: {

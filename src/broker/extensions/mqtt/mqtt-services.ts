@@ -5,6 +5,7 @@ import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { pollDeadline } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
+import { keysOf } from '../../foundation/common/scopes.ts'
 import type { MqttHandlers } from './operations.ts'
 import { hasIdempotencyKey, type MqttAction } from './shapes.ts'
 import { ShardHost, type ShardHostDeps } from './shard-host.ts'
@@ -94,8 +95,10 @@ export class MqttServices implements Lifecycle {
     this.handlers = { ...queue.handlers, ...this.shardHost.handlers, ...this.#sessionHandlers() }
   }
 
-  arrived(topic: string): void {
-    if (topic === MQTT_TOPIC) this.#shares.dispatch()
+  readonly arrivalScope = keysOf(new Set([MQTT_TOPIC]))
+
+  arrived(): void {
+    this.#shares.dispatch()
   }
 
   applied(command: Command): void {

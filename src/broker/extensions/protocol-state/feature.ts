@@ -3,6 +3,7 @@
  * cluster. The feature `state-moves` moves them between groups.
  */
 import { defineFeature } from '../../foundation/api/feature.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { Holdings, type HoldingsDeps } from './holdings.ts'
 import { protocolStateOperations } from './operations.ts'
 import { placementCommands, PlacementTable } from './placement-table.ts'
@@ -10,10 +11,15 @@ import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
 
 export const protocolStateFeature = defineFeature({
+  directory: 'extensions/protocol-state',
   featureLevel: 1,
   operations: protocolStateOperations,
   tables: (deps: HoldingsDeps) => ({ placementTable: new PlacementTable(), holdings: new Holdings(deps) }),
-  services: (deps: PlacementsDeps) => ({ placements: new Placements(deps) }),
+  services(deps: PlacementsDeps & { readonly queueLocations: Pick<QueueLocations, 'singleTopics'> }) {
+    const placements = new Placements(deps)
+    deps.queueLocations.singleTopics = placements
+    return { placements }
+  },
   handlers: ({ proposals }) => ({
     async reportShard({ id, state }) {
       await proposals.command(placementCommands.advanceShard(id, state))

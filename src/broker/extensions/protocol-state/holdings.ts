@@ -12,6 +12,7 @@ import type { TableDeps } from '../../foundation/api/feature.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from './shapes.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import { whileNotEmpty, withPrefix } from '../../foundation/common/scopes.ts'
 
 /** A row on its way to another group. `value` is JSON data, and the target charges it to the budget of `owner`. */
 export type MovedRow = readonly [key: string, owner: string, value: unknown]
@@ -98,6 +99,10 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
   readonly budget = { exempt: 'it has one row for each placement, and imported rows were admitted by their source' }
   /** Set by the feature that moves placements, because it needs the tables of later features. */
   importQueueRow: (topic: string, row: unknown, at: AppliedAt) => void = () => {}
+  readonly scope = whileNotEmpty(this.stored)
+  readonly #topicPrefixes: string[] = []
+  /** Includes every topic for which `placementOf` has a result. */
+  readonly mayOwn = withPrefix(this.#topicPrefixes)
   readonly #movables = new Map<PlacementName, Movable>()
   readonly #deps: HoldingsDeps
 
@@ -109,6 +114,7 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
   /** Declares the state of a placement. Called while the tables are built. */
   register<State extends Movable>(name: PlacementName, state: State): State {
     this.#movables.set(name, state)
+    this.#topicPrefixes.push(state.topicPrefix)
     return state
   }
 
@@ -129,7 +135,7 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
   }
 
   closesQueue(topic: string): boolean {
-    const name = this.stored.size === 0 ? undefined : this.placementOf(topic)
+    const name = this.placementOf(topic)
     const { state = 'held' } = (name && this.stored.get(name)) ?? {}
     return state !== 'held' && state !== 'copying'
   }

@@ -1,6 +1,8 @@
 /** Tells features whether this group may serve the state of a placement, and otherwise which group does. */
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Scope } from '../../foundation/common/scopes.ts'
+import type { TopicLocator } from '../../foundation/metadata/queue-locations.ts'
 import type { Holding, Holdings } from './holdings.ts'
 import type { PlacementTable } from './placement-table.ts'
 import type { Holder, Placement, PlacementName, Shard } from './shapes.ts'
@@ -17,7 +19,8 @@ export interface PlacementsDeps {
 /** A group whose state is sealed for a move still serves reads, so that clients stay connected. */
 export type Access = 'read' | 'write'
 
-export class Placements {
+export class Placements implements TopicLocator {
+  readonly scope: Scope
   /** Called when `wasUsed` becomes true. */
   onFirstUse: () => void = () => {}
   readonly #deps: PlacementsDeps
@@ -26,6 +29,7 @@ export class Placements {
 
   constructor(deps: PlacementsDeps) {
     this.#deps = deps
+    this.scope = deps.holdings.mayOwn
   }
 
   /**

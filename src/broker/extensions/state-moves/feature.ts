@@ -2,22 +2,22 @@
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { QueueCopier, type QueueCopierDeps } from '../../foundation/replication/queue-copier.ts'
-import { type Holdings } from '../protocol-state/holdings.ts'
+import { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import type { Holdings } from '../protocol-state/holdings.ts'
 import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover, type MoverDeps } from './mover.ts'
 import { stateMoveOperations } from './operations.ts'
 import { placementCommands } from '../protocol-state/placement-table.ts'
-import { QueueState, type QueueStateDeps } from '../static-topics/queue-state.ts'
 import { PLACEMENT_NAMES, SHARD_ID_MAX, SHARDS_MAX } from '../protocol-state/shapes.ts'
 import { trusted } from '../../foundation/common/commands.ts'
+import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 
 export type StateMoveDeps = Pick<BasicDeps, 'listen'> &
   Omit<MoverDeps, 'queueState'> &
   MoveTargetDeps &
-  QueueCopierDeps &
   QueueStateDeps & {
     readonly brokerGroups: Pick<BrokerGroups, 'all'>
+    readonly queueCopier: QueueCopier
   }
 
 const illegal = (message: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', message)
@@ -30,6 +30,8 @@ function requireActive(brokerGroups: Pick<BrokerGroups, 'get'>, brokerName: stri
 }
 
 export const stateMoveFeature = defineFeature({
+  directory: 'extensions/state-moves',
+  requires: ['extensions/protocol-state'],
   featureLevel: 1,
   operations: stateMoveOperations,
   tables(deps: QueueStateDeps & { readonly holdings: Holdings }) {
@@ -38,7 +40,7 @@ export const stateMoveFeature = defineFeature({
     return {}
   },
   services(deps: StateMoveDeps) {
-    const copier = new QueueCopier(deps)
+    const copier = deps.queueCopier
     return {
       stateMover: deps.listen(new Mover({ ...deps, queueState: new QueueState(deps) }, copier)),
       stateMoveTarget: moveTargetHandlers(deps, copier),

@@ -12,7 +12,7 @@ import { stateMoveOperations } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import type { Move } from './move-target.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import type { QueueState } from '../static-topics/queue-state.ts'
+import type { QueueState } from '../../messaging/queue-state/queue-state.ts'
 
 export interface StateCopyDeps {
   readonly holdings: Holdings

@@ -1,6 +1,5 @@
 /** Static topics: a fixed number of queues, each of which can move between broker groups (docs/operations/scaling.md). */
 
-import type { MessageStore } from '../../../store/index.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
 import { callAsync } from '../../foundation/api/broker-api.ts'
@@ -8,7 +7,9 @@ import { defineFeature, type BasicDeps } from '../../foundation/api/feature.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import { onlyWhile } from '../../foundation/api/operation.ts'
 import { definitionHandlers, type DefinitionsDeps, describe, Evacuation } from './definitions.ts'
 import { staticTopicOperations, type StaticTopicHandlers } from './operations.ts'
 import { QueueHomes, type QueueHomesDeps } from './queue-homes.ts'
@@ -16,23 +17,18 @@ import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
 import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
 import { type InterceptorDeps, QueueRouter, type QueueRouterDeps, staticTopicInterceptors } from './routing.ts'
 import { StaticTopics } from './static-topics.ts'
-import { QueueCopier, type QueueCopierDeps } from '../../foundation/replication/queue-copier.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 
-export type StaticTopicDeps = Omit<ReconcilerDeps, 'queueCopier' | 'deleteHere'> &
+export type StaticTopicDeps = Omit<ReconcilerDeps, 'deleteHere'> &
   DefinitionsDeps &
   QueueRouterDeps &
-  QueueCopierDeps &
   TopicDeletionDeps & { readonly cluster: Pick<Cluster, 'call'> }
 
-export interface StatusDeps extends Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics' | 'identity'> {
-  readonly store: ReconcilerDeps['store'] & Pick<MessageStore, 'logical'>
+export interface StatusDeps extends Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics'> {
+  readonly store: ReconcilerDeps['store']
   readonly staticReconciler: Reconciler
-  readonly jmsTable: { hasSubscriptionsTo(topic: string): boolean }
-  readonly closedTopics: { get(topic: string): unknown }
+  readonly topicDependents: Pick<TopicDependents, 'ask'>
   readonly cluster: Pick<Cluster, 'sync'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly retentionPolicy: Pick<RetentionPolicy, 'ageProblem'>
 }
 
@@ -41,21 +37,25 @@ const ROWS_PER_LISTING = 8_192
 const MOVES_LISTED_MAX = 1_000
 
 export const staticTopicFeature = defineFeature({
+  directory: 'extensions/static-topics',
+  requires: ['extensions/drain'],
   featureLevel: 1,
   operations: staticTopicOperations,
-  tables(deps: Omit<QueueHomesDeps, 'staticTopics'>) {
+  tables(
+    deps: Omit<QueueHomesDeps, 'staticTopics'> & { readonly queueLocations: Pick<QueueLocations, 'staticQueues'> },
+  ) {
     const staticTopics = new StaticTopics()
-    return { staticTopics, queueHomes: new QueueHomes({ ...deps, staticTopics }) }
+    const queueHomes = new QueueHomes({ ...deps, staticTopics })
+    deps.queueLocations.staticQueues = queueHomes
+    return { staticTopics, queueHomes }
   },
   services(deps: Pick<BasicDeps, 'listen'> & StaticTopicDeps) {
     const { listen } = deps
-    const queueCopier = new QueueCopier(deps)
     listen(new Evacuation(deps))
     const deleteHere = (topic: string) => deleteLocalTopic(deps, topic, BROKER_OWNER)
     return {
-      queueCopier,
       queueRouter: listen(new QueueRouter(deps)),
-      staticReconciler: listen(new Reconciler({ ...deps, queueCopier, deleteHere })),
+      staticReconciler: listen(new Reconciler({ ...deps, deleteHere })),
     }
   },
   handlers: (deps: DefinitionsDeps & ReceiverDeps & StatusDeps & InterceptorDeps) => ({
@@ -63,7 +63,7 @@ export const staticTopicFeature = defineFeature({
     ...receiverHandlers(deps),
     ...statusHandlers(deps),
   }),
-  interceptors: (deps) => staticTopicInterceptors(deps),
+  interceptors: (deps) => onlyWhile(deps.queueHomes.scope, staticTopicInterceptors(deps)),
   budgets: {
     staticTopics: {
       size: 1,
@@ -109,10 +109,10 @@ export const staticTopicFeature = defineFeature({
   ],
 })
 
-type Reports = 'listStaticTopics' | 'listQueueMoves' | 'getTopic' | 'syncStaticTopic' | 'checkStaticRetention'
+type Reports = 'listStaticTopics' | 'listQueueMoves' | 'syncStaticTopic' | 'checkStaticRetention'
 
 function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
-  const { staticTopics, queueHomes, topics, staticReconciler: reconciler, identity } = deps
+  const { staticTopics, queueHomes, topics, staticReconciler: reconciler } = deps
   return {
     listStaticTopics({ topic, after = '' }) {
       const keys = topic === undefined ? staticTopics.keys.after(after, ROWS_PER_LISTING) : [topic]
@@ -140,25 +140,12 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
           }
         }),
 
-    async getTopic({ topic }) {
-      await deps.leadership.readBarrier()
-      const config = topics.get(topic)
-      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
-      const { brokerName } = identity
-      const epoch = queueHomes.adoption(topic)?.id
-      // mqadmin refuses to work unless each queue is in exactly one group, so this is the view that all groups share.
-      const queueIds = staticTopics
-        .queuesOf(topic)
-        .flatMap((queue, queueId) => (queue?.home === brokerName ? queueId : []))
-      return { config, mapping: epoch === undefined ? undefined : { brokerName, epoch, queueIds } }
-    },
-
     async syncStaticTopic({ topic }) {
       await deps.cluster.sync()
       await reconciler.settle(topic)
       return {
         ordinary: queueHomes.isStatic(topic) ? undefined : topics.get(topic),
-        obstacle: obstacleOf(deps, topic),
+        obstacle: deps.topicDependents.ask('immovableState', topic),
       }
     },
 
@@ -166,11 +153,4 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
       problem: deps.retentionPolicy.ageProblem({ topicName: topic, attributes }),
     }),
   }
-}
-
-/** What an ordinary topic has here that could not move with a static queue. */
-function obstacleOf({ jmsTable, store, closedTopics }: StatusDeps, topic: string): string | undefined {
-  if (jmsTable.hasSubscriptionsTo(topic)) return 'JMS subscriptions'
-  if (store.logical.count(topic) > 0) return 'logical queues'
-  return closedTopics.get(topic) === undefined ? undefined : 'a mirror'
 }

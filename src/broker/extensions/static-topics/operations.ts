@@ -18,7 +18,7 @@ import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api
 import { noFields, none } from '../../foundation/api/shapes.ts'
 import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
-import { QueueRow } from './queue-state.ts'
+import { QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { STATIC_QUEUES_MAX } from './static-topics.ts'
 import { BROKER_GROUPS_MAX } from '../../foundation/cluster/broker-groups.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
@@ -117,17 +117,6 @@ export const staticTopicOperations = defineOperations({
     runsOn: 'leader',
     isPublic: true,
     permissions: onCluster('Get'),
-  }),
-  /** The topic in this group, and the queues that it holds if it is static. */
-  getTopic: operation({
-    request: ofTopic,
-    result: shape({
-      config: isTopicConfig,
-      mapping: maybe(shape({ brokerName: isString, epoch: isCount, queueIds: arrayOf(isCount) })),
-    }),
-    runsOn: 'leader',
-    staleReads: 'readOnlyLeader',
-    permissions: onNamed('Get'),
   }),
 
   /** These two execute `updateTopics` and `deleteTopic` for a static topic, after the receiving group has authorized the request. */

@@ -14,10 +14,16 @@ import { applyTo, command, commandHandlers, defineCommands, isAnyNumber } from '
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
 import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
-import { topicCommands, type Topics } from '../../foundation/metadata/topics.ts'
+import { topicCommands, type Topics, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { QueueRow, QueueState, type QueueStateDeps } from './queue-state.ts'
 import { keyOfQueue, StaticTopic, type StaticTopics } from './static-topics.ts'
+import { QueueRow, QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
+import { type Condition, whileEither, whileNotEmpty } from '../../foundation/common/scopes.ts'
+import type {
+  QueueMapping,
+  StaticQueueLocation,
+  StaticQueueLocator,
+} from '../../foundation/metadata/queue-locations.ts'
 
 export interface QueueHomesDeps extends QueueStateDeps {
   readonly topics: Topics
@@ -89,9 +95,10 @@ export const queueHomeCommands = defineCommands(QUEUE_HOMES_TABLE, {
   barrier: command(),
 })
 
-export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
+export class QueueHomes extends RowTable<Row> implements ReplicatedTable, StaticQueueLocator {
   readonly name = QUEUE_HOMES_TABLE
   readonly budget = exemption
+  readonly scope: Condition
   readonly state: QueueState
   readonly #deps: QueueHomesDeps
   readonly #byTopic = this.stored.indexBy(keyPart(0))
@@ -101,6 +108,7 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
   constructor(deps: QueueHomesDeps) {
     super(exemption, { decode })
     this.#deps = deps
+    this.scope = whileEither(deps.staticTopics.isUsed, whileNotEmpty(this.stored))
     this.state = new QueueState(deps)
   }
 
@@ -150,6 +158,18 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
     return typeof place === 'string' ? place : undefined
   }
 
+  configOf(topic: string): TopicConfig | undefined {
+    return this.#deps.staticTopics.live(topic)?.config
+  }
+
+  queuesOf(topic: string): readonly (StaticQueueLocation | undefined)[] {
+    return this.#deps.staticTopics.queuesOf(topic)
+  }
+
+  queueCountIn(brokerName: string): number {
+    return this.#deps.staticTopics.byHome.count(brokerName)
+  }
+
   closesQueue(topic: string, queueId: number): boolean {
     return this.placeOf(topic, queueId) !== HERE
   }
@@ -158,9 +178,7 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable {
    * The queues that routes list for this group; undefined for an ordinary topic. A queue that has left is listed until the cluster
    * knows its new home, because a stock client that finds it in no group cannot use it until its next refresh, 30 s later.
    */
-  mappingOf(
-    topic: string,
-  ): { readonly topic: string; readonly epoch: number; readonly queueIds: number[] } | undefined {
+  mappingOf(topic: string): QueueMapping | undefined {
     const adoption = this.adoption(topic)
     if (adoption === undefined) return undefined
     const queueIds = this.#deps.staticTopics

@@ -25,7 +25,6 @@ import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { IN_OTHER_LOG } from '../../messaging/deduplication/topic-windows.ts'
 import { drainOperations } from '../drain/operations.ts'
 import { Retrier } from '../../foundation/forwarding/retrier.ts'
-import { jmsOperations } from '../jms/operations.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
@@ -265,20 +264,6 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
       })
     })
 
-  /** What JMS keeps about a queue does not move with it, and its transactions need their topics in one log. */
-  const withoutStatic = <Request, Result>(
-    operation: Operation<Request, Result>,
-    named: (request: Request) => readonly { readonly topic: string }[],
-  ) =>
-    intercept(operation, (next) => (request, context, done) => {
-      const topic = named(request).find(isStatic)?.topic
-      if (topic === undefined) return next(request, context, done)
-      throw brokerError(
-        'BROKER_UNSUPPORTED',
-        `${topic} is a static topic, to which JMS can only send outside transactions; use an ordinary topic`,
-      )
-    })
-
   /** Adds the consumer's filter to a pull that is passed on, because the home may not have received that consumer's heartbeat yet. */
   function withSubscription(request: PullRequest): PullRequest {
     const { group, topic, filter } = request
@@ -422,10 +407,6 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
     }),
     inAnyLog(produceOperations.sendBack),
     inAnyLog(transactionOperations.endTransaction),
-
-    withoutStatic(jmsOperations.openConsumer, ({ definition }) => [definition]),
-    withoutStatic(jmsOperations.browseQueue, (request) => [request]),
-    withoutStatic(jmsOperations.commitTransaction, ({ sends }) => sends),
 
     intercept(adminOperations.resetOffsets, (next) => (request, context, done) => {
       const { topic, queueId = -1 } = request

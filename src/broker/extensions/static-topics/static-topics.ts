@@ -27,6 +27,7 @@ import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
 import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 
 export const STATIC_TOPICS_TABLE = 'staticTopics'
 export const STATIC_QUEUES_MAX = 4_096
@@ -106,6 +107,7 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
       },
     }),
   }
+  readonly isUsed = whileNotEmpty(this.stored)
   /** Topics and their queues, in order. */
   readonly keys = this.stored.indexKeys()
   /** The keys of queues by their home, by their home unless they are moving, and by their target. */

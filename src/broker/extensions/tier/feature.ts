@@ -2,9 +2,9 @@
 import type { MessageStore } from '../../../store/index.ts'
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import type { Backups } from '../../foundation/maintenance/backups.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Peers } from '../../foundation/peers/peers.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { manifestCommands, ManifestTable, TieredTopics } from './manifest.ts'
 import { tierOperations } from './operations.ts'
 import { PageCache } from './page-cache.ts'
@@ -18,7 +18,7 @@ export type TierDeps = Omit<TierServiceDeps & RemoteDeps, 'remote'> &
   Pick<BasicDeps, 'listen'> & {
     readonly store: Pick<MessageStore, 'addOlderMessages'>
     readonly backups: Pick<Backups, 'beforeOpen'>
-    readonly retention: Pick<RetentionService, 'addPin'>
+    readonly logHolds: Pick<LogHolds, 'addPin'>
     readonly retentionPolicy: Pick<RetentionPolicy, 'extend'>
     readonly peers: Pick<Peers, 'handle' | 'sendRequest' | 'ids'>
     readonly options: {
@@ -37,7 +37,7 @@ const MISCONFIGURED = new Set(['unconfigured', 'mismatch', 'unchecked'])
 const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0)
 
 function createTier(deps: TierDeps) {
-  const { manifest, tieredTopics, store, retention, retentionPolicy, peers, options } = deps
+  const { manifest, tieredTopics, store, logHolds, retentionPolicy, peers, options } = deps
   const remote = new Remote(deps)
   const cache = new PageCache({ ...deps, remote })
   const service = deps.listen(new TierService({ ...deps, remote }))
@@ -78,11 +78,11 @@ function createTier(deps: TierDeps) {
     name: 'tier',
     keeps: (topic) => tieredTopics.get(topic.topicName) !== undefined || service.wants(topic),
   })
-  retention.addPin({
+  logHolds.addPin({
     reason: 'a member cannot read tiered storage; give all members the same tierUrl (raftmq tier status)',
     offset: async () => (manifest.roots.length > 0 && (await isMisconfigured()) ? 0 : Infinity),
   })
-  retention.addPin({
+  logHolds.addPin({
     reason: 'they are not uploaded to tiered storage yet (raftmq tier status)',
     offset: () => service.pinnedOffset(),
   })
@@ -90,6 +90,7 @@ function createTier(deps: TierDeps) {
 }
 
 export const tierFeature = defineFeature({
+  directory: 'extensions/tier',
   featureLevel: 1,
   operations: tierOperations,
 
@@ -103,6 +104,8 @@ export const tierFeature = defineFeature({
   handlers: ({ tier }) => ({
     releaseTierWriter: ({ writer, force = false }) => tier.service.release(writer, force),
   }),
+
+  runtimeInfo: ({ tier }) => (tier.isUsed() ? { tier: JSON.stringify(tier.report()) } : {}),
 
   *remains({ tieredTopics, store, identity }) {
     for (const [topic] of tieredTopics.all()) {

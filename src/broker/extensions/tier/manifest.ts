@@ -23,6 +23,7 @@ import type { QueueStart } from '../../foundation/common/queue-commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { ObjectRef, type Series } from './objects.ts'
+import { keysOf } from '../../foundation/common/scopes.ts'
 
 const TABLE = 'tier'
 const KEY = 'manifest'
@@ -85,6 +86,7 @@ function checked<T>(guard: Guard<T>, value: unknown): T {
 export class TieredTopics extends RowTable<TieredTopic> implements ReplicatedTable {
   readonly name = 'tieredTopics'
   readonly budget = { exempt: 'it has at most one row for each topic and one entry for each queue' }
+  readonly has = keysOf(this.stored)
 
   constructor() {
     super({ exempt: 'see `budget`' }, { decode: (value) => checked(TieredTopic, value) })

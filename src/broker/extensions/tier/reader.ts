@@ -39,6 +39,7 @@ import {
 } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import { type Scope, within } from '../../foundation/common/scopes.ts'
 import { type ManifestTable, seriesOf, type TieredTopics } from './manifest.ts'
 import {
   bodyStart,
@@ -65,7 +66,7 @@ import {
 
 export interface TierReaderDeps {
   readonly manifest: Pick<ManifestTable, 'roots'>
-  readonly tieredTopics: Pick<TieredTopics, 'get'>
+  readonly tieredTopics: Pick<TieredTopics, 'get' | 'has'>
   readonly store: Pick<MessageStore, 'logStart'>
   readonly cache: PageCache
   readonly remote: Pick<Remote, 'failed'>
@@ -149,12 +150,12 @@ export class TierReader implements OlderMessages {
   /** An upper bound on the number of blocks in the extents of `#streams`. */
   #locatedBlocks = 0
 
+  readonly keeps: Scope
+
   constructor(deps: TierReaderDeps) {
     this.#deps = deps
-  }
-
-  keeps(topic: string): boolean {
-    return this.#deps.tieredTopics.get(topic)?.uploadedOffset !== undefined
+    const { tieredTopics } = deps
+    this.keeps = within(tieredTopics.has, (topic) => tieredTopics.get(topic)?.uploadedOffset !== undefined)
   }
 
   minQueueOffset(topic: string, queueId: number): number {

@@ -6,6 +6,9 @@ import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 import { Contents, type ContentsDeps } from './contents.ts'
 import { DeletionLog } from './deletion-log.ts'
 import { Cause, CAUSES, Deletions, Unconsumed } from './deletions.ts'
@@ -24,24 +27,33 @@ export type TopicLimitDeps = BasicDeps &
   Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps, 'contents' | 'gates' | 'logGuard'> & {
     readonly store: MessageStore
     readonly retention: RetentionService
+    readonly logHolds: Pick<LogHolds, 'addPin'>
+    readonly writeGuards: Pick<WriteGuards, 'room'>
+    readonly queueFloors: QueueFloors
   }
 
 const isLogDeletion = tupleOf<[Cause, Unconsumed]>(Cause, Unconsumed)
 
 export const topicLimitFeature = defineFeature({
+  directory: 'extensions/topic-limits',
+  requires: ['extensions/compaction', 'extensions/static-topics'],
   featureLevel: 1,
   operations: topicLimitOperations,
-  tables(deps: TableDeps & { readonly topics: Topics; readonly logStart: LogStartTable }) {
+  tables(
+    deps: TableDeps & { readonly topics: Topics; readonly logStart: LogStartTable; readonly queueFloors: QueueFloors },
+  ) {
     const deletions = new Deletions(deps.owners)
     deps.logStart.onMove = (deleted, at) => {
       assert(isLogDeletion(deleted), 'invalid counts of deleted messages')
       deletions.add(...deleted, at)
     }
-    return { deletions, floors: new Floors({ ...deps, deletions }) }
+    const floors = new Floors({ ...deps, deletions })
+    deps.queueFloors.provider = floors
+    return { deletions, floors }
   },
   services(deps: TopicLimitDeps) {
-    const { store, floors, deletions, retention, listen } = deps
-    store.setFloors((topic, queueId) => floors.get(topic, queueId))
+    const { store, deletions, retention, listen } = deps
+    store.setFloors(deps.queueFloors.get)
     guardRejectingLimits(deps)
     const deletionLog = listen(new DeletionLog(deps))
     deletions.onDeleted = (cause, unconsumed) => deletionLog.add(cause, unconsumed)
@@ -49,13 +61,14 @@ export const topicLimitFeature = defineFeature({
     const parts = { contents: listen(new Contents(deps)) }
     const logGuard = new LogGuard({ ...deps, ...parts })
     retention.guard = logGuard
-    retention.addPin({
+    deps.logHolds.addPin({
       reason: 'a topic that rejects sends at a limit has unconsumed messages in the oldest one; raftmq doctor names it',
       // An abandoned consumer group must not hold back the log, and so stop the whole broker group, for longer than the log's retention.
       offset: async (_wanted, expendable) =>
         Math.max(expendable, (await logGuard.firstProtected())?.offset ?? Infinity),
     })
     const gates = listen(new Gates({ ...deps, ...parts }))
+    deps.writeGuards.room = gates
     const remover = listen(new Remover({ ...deps, ...parts }))
     return { ...parts, logGuard, gates, remover, reports: new Reports({ ...deps, ...parts, gates, logGuard }) }
   },

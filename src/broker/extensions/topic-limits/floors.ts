@@ -14,6 +14,8 @@ import { type RowIndex, RowTable } from '../../foundation/metadata/table-rows.ts
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Cause, type Deletions, Unconsumed } from './deletions.ts'
+import { indexedUnder, keysOf, type Scope } from '../../foundation/common/scopes.ts'
+import type { FloorProvider } from '../../foundation/metadata/queue-floors.ts'
 
 const QueueFloors = arrayOf(tupleOf<[queueId: number, queueOffset: number]>(isCount, isCount))
 type QueueFloors = Guarded<typeof QueueFloors>
@@ -54,11 +56,12 @@ export const floorCommands = defineCommands(TABLE, {
   raise: command<[raises: readonly Raise[]], boolean[]>(arrayOf(Raise)),
 })
 
-export class Floors extends RowTable<Row> implements ReplicatedTable {
+export class Floors extends RowTable<Row> implements ReplicatedTable, FloorProvider {
   readonly name = TABLE
   readonly budget = exemption
   readonly #deps: FloorsDeps
   readonly #limited: Readonly<Record<'discards' | 'rejects', RowIndex>>
+  readonly scope = keysOf(this.stored)
 
   constructor(deps: FloorsDeps) {
     super(exemption, { encode, decode })
@@ -75,6 +78,10 @@ export class Floors extends RowTable<Row> implements ReplicatedTable {
 
   anyTopic(kind: 'discards' | 'rejects'): boolean {
     return this.#limited[kind].count(kind) > 0
+  }
+
+  scopeOf(kind: 'discards' | 'rejects'): Scope {
+    return indexedUnder(this.#limited[kind], kind)
   }
 
   get(topic: string, queueId: number): number {

@@ -13,15 +13,16 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { Claim } from '../../messaging/deduplication/deduplicator.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import type { Release, RoomGuard } from '../../messaging/produce/write-guards.ts'
+import { keysOf, type Scope } from '../../foundation/common/scopes.ts'
 import type { Contents } from './contents.ts'
 import type { Floors } from './floors.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { protectedGroups } from './unconsumed.ts'
-import type { Release, TopicGates } from '../../messaging/produce/write-path.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
 
 export interface GatesDeps {
-  readonly floors: Pick<Floors, 'anyTopic' | 'versionOf'>
+  readonly floors: Pick<Floors, 'scopeOf' | 'versionOf'>
   readonly topics: Pick<Topics, 'get'>
   readonly contents: Contents
   readonly progress: ConsumerProgress
@@ -79,20 +80,15 @@ const FRESH_MS_PER_POSITION = 0.1
 /** A measurement may be used to admit sends for this many times `freshMs`. */
 const ADMITTING_FACTOR = 10
 
-export class Gates implements Lifecycle, TopicGates {
+export class Gates implements Lifecycle, RoomGuard {
   readonly #deps: GatesDeps
   readonly #gates = new Map<string, Gate>()
+  readonly arrivalScope = keysOf(this.#gates)
+  readonly scope: Scope
 
   constructor(deps: GatesDeps) {
     this.#deps = deps
-  }
-
-  get isActive(): boolean {
-    return this.#deps.floors.anyTopic('rejects')
-  }
-
-  covers(topic: string | undefined): boolean {
-    return this.#topicOf(topic) !== undefined
+    this.scope = deps.floors.scopeOf('rejects')
   }
 
   /** A caller that cannot wait (`mayWait` is false) should await `whenMeasured` first. */
@@ -124,7 +120,7 @@ export class Gates implements Lifecycle, TopicGates {
   /** Resolves once `admit` would not have to wait for these topics. Undefined if that is now. */
   whenMeasured(topics: Iterable<string>): Promise<unknown> | undefined {
     const waits: Promise<void>[] = []
-    for (const name of this.isActive ? new Set(topics) : []) {
+    for (const name of new Set(topics)) {
       const topic = this.#topicOf(name)
       const claim = topic && this.#refresh(this.#gateOf(name), topic, true)
       if (claim !== undefined) waits.push(new Promise((wake) => (claim.waiters ??= new Set()).add(wake)))
@@ -146,7 +142,7 @@ export class Gates implements Lifecycle, TopicGates {
   }
 
   arrived(topic: string, queueId: number): void {
-    const gate = this.#gates.size === 0 ? undefined : this.#gates.get(topic)
+    const gate = this.#gates.get(topic)
     if (gate !== undefined) this.#noteEnd(gate, topic, queueId)
   }
 

@@ -5,31 +5,21 @@ import { parseRemoteProperties } from '../../../lib/properties.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, recordQueueId, recordQueueOffset, recordTopic } from '../../../message/record.ts'
-import { isSendForbidden, MQTT_TOPIC, SystemTopic } from '../../../message/topic-name.ts'
+import { isSendForbidden, SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { type BrokerApi, callAsync, promised } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
-import {
-  type Handlers,
-  intercept,
-  type Interceptor,
-  invoke,
-  type Operation,
-  type RequestOf,
-} from '../../foundation/api/operation.ts'
+import { type Handlers, intercept, type Interceptor, invoke, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { retriesOfTopic, type RetryTables } from '../../messaging/consume/retry-topics.ts'
-import { jmsOperations } from '../jms/operations.ts'
 import { hoursOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import { mqttOperations } from '../mqtt/operations.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import { type Contents, messagesIn } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
-import type { Gates } from './gates.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { topicLimitOperations, TopicStorage } from './operations.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
@@ -44,7 +34,6 @@ export interface TopicLimitHandlersDeps {
   readonly contents: Contents
   readonly progress: ConsumerProgress
   readonly remover: Remover
-  readonly gates: Gates
   readonly logGuard: LogGuard
   readonly reports: Reports
   readonly store: Pick<MessageStore, 'byKey' | 'isVisible' | 'queueBounds'>
@@ -126,18 +115,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
 }
 
 export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Interceptor[] {
-  const { gates, logGuard, store, options } = deps
-
-  /** These operations propose a command in the turn in which their messages are admitted, so they wait for the gates beforehand. */
-  const afterMeasuring = <Request, Result>(
-    operation: Operation<Request, Result>,
-    topicsOf: (request: Request) => string[],
-  ) =>
-    intercept(operation, (next) => (request, context, done) => {
-      const measured = gates.isActive ? gates.whenMeasured(topicsOf(request)) : undefined
-      if (measured === undefined) return next(request, context, done)
-      return measured.then(() => promised<Result>((settle) => invoke(next, request, context, settle)))
-    })
+  const { logGuard, store, options } = deps
 
   /**
    * The id of a delayed or transactional message refers to the record in which it waited, in a system topic without floors. This checks
@@ -164,11 +142,6 @@ export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Intercepto
   }
 
   return [
-    afterMeasuring(jmsOperations.commitTransaction, ({ sends }) => sends.map(({ topic }) => topic)),
-    afterMeasuring(mqttOperations.mqttUpdate, ({ actions }) =>
-      actions.some(({ kind }) => kind === 'publish') ? [MQTT_TOPIC] : [],
-    ),
-
     intercept(adminOperations.viewMessage, (next) => async (request, context) => {
       const record = await promised<Buffer>((done) => invoke(next, request, context, done))
       if ((await isDeliveredAndRemoved(record)) || (await isMovedAndRemoved(record, context)))

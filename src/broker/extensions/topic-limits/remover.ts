@@ -11,8 +11,9 @@ import type { Proposals } from '../../foundation/common/ports.ts'
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import { type Contents, type Tail } from './contents.ts'
+import type { Contents, Tail } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
+import type { Scope } from '../../foundation/common/scopes.ts'
 import type { Cause } from './deletions.ts'
 import { floorCommands, type Floors, type Raise } from './floors.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
@@ -57,6 +58,7 @@ const ROWS_PER_ENTRY = 2_000
 const PURGE_ATTEMPTS = 5
 
 export class Remover implements Lifecycle {
+  readonly arrivalScope: Scope
   readonly #deps: RemoverDeps
   readonly #alarm: Alarm
   #schedules = new Map<string, Schedule>()
@@ -68,6 +70,7 @@ export class Remover implements Lifecycle {
 
   constructor(deps: RemoverDeps) {
     this.#deps = deps
+    this.arrivalScope = deps.floors.scopeOf('discards')
     this.#alarm = new Alarm(deps.clock, () => void this.#run())
   }
 
@@ -86,7 +89,7 @@ export class Remover implements Lifecycle {
   }
 
   arrived(topic: string): void {
-    const schedule = this.#schedules.size === 0 ? undefined : this.#schedules.get(topic)
+    const schedule = this.#schedules.get(topic)
     if (schedule === undefined || schedule.isGrown || discardedAbove(schedule.topic) === undefined) return
     schedule.isGrown = true
     if (this.#isActive && !this.#isRunning) this.#alarm.fireBy(this.#nextPassMs)

@@ -1,13 +1,14 @@
 /**
- * The interface through which a feature joins the broker (docs/internals/adding-a-feature.md). A node builds all features in three
- * passes: tables, services and handlers. Each function declares what it needs in the type of its parameter, and the compiler checks
- * that against `NodeContext` and the other features.
+ * The interface through which a feature joins the broker (docs/internals/adding-a-feature.md). A node builds all features in four
+ * passes: extension points, tables, services and handlers. Each function declares what it needs in the type of its parameter, and the
+ * compiler checks that against `NodeContext`, the other features and the layer rule (`layers.ts`).
  */
 import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Metric, Sample } from '../../../net/metrics/exposition.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
+import type { Scope } from '../common/scopes.ts'
 import type { BrokerApi } from './broker-api.ts'
 import type { RequestContext } from './context.ts'
 import type { Handlers, OperationTable } from './operation.ts'
@@ -22,6 +23,7 @@ import type {
 } from '../common/ports.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 import type { Interceptor } from './operation.ts'
+import type { Directory, Extension, Located, Usable } from './layers.ts'
 
 /** The events of a node, in the order in which the listeners were registered. */
 export interface Lifecycle {
@@ -29,11 +31,13 @@ export interface Lifecycle {
   start?(): void
   /** Committed messages before the queue offset `next` have become readable. */
   arrived?(topic: string, queueId: number, next: number): void
+  /** The topics for which `arrived` is called. An extension must declare them; the default is all. */
+  readonly arrivalScope?: Scope
   /** The same for a logical queue, after `arrived`. `topic` is the parent of its last message. */
   listed?(name: string, next: number, topic: string): void
   /** An entry of `term` was applied. */
   entryApplied?(term: number): void
-  /** A command was applied to the tables. Commands that a snapshot covers are not reported. */
+  /** A command was applied to the tables. Not reported: commands that a snapshot covers and, to extensions, those of `routineTables`. */
   applied?(command: Command): void
   /** The entry that deletes a topic is being applied, and the topic's rows and queues still exist. */
   deletingTopic?(topic: TopicQueueCount): void
@@ -43,6 +47,10 @@ export interface Lifecycle {
   roleChanged?(): void
   /** A name server lists this node as the leader. */
   leaderRegistered?(): void
+  /** This node is about to give up its leadership. Resolves when what it has only in memory is in the log, or after `withinMs`. */
+  prepareTransfer?(withinMs: number): Promise<void>
+  /** That transfer has succeeded or failed. */
+  transferEnded?(): void
   /** A graceful shutdown begins. Raft still runs. */
   leave?(): Promise<void>
   /** Stops timers and background work. Listeners are closed in reverse order. */
@@ -113,9 +121,17 @@ export interface Declared {
   readonly budgetNames: readonly string[]
   metrics(): Iterable<Metric>
   remains(): Promise<Remainder[]>
+  runtimeInfo(): Record<string, string>
+  /** Passes these events to all listeners. */
+  readonly transfers: TransferListener
 }
 
+export type TransferListener = Required<Pick<Lifecycle, 'prepareTransfer' | 'transferEnded'>>
+
 export interface Feature<
+  Home extends Directory,
+  Requires extends readonly Extension[],
+  Points,
   Operations extends OperationTable,
   Needed,
   Tables,
@@ -123,18 +139,26 @@ export interface Feature<
   Services,
   HandlerDeps,
   Budget extends string,
-  Own = NoInfer<BasicDeps & Tables & ServiceDeps & Services>,
+  Own = NoInfer<BasicDeps & Points & Tables & ServiceDeps & Services>,
 > {
+  /** The directory of the feature in `src/broker`, which determines its layer. */
+  readonly directory: Home
+  /** For an extension: the other extensions that it imports, or whose tables and services it takes. */
+  readonly requires?: Requires
   /**
    * The feature's tables accept no commands, and its operations are refused, until the group has reached this level. A new feature
    * declares the level after that of the last release.
    */
   readonly featureLevel: number
   readonly operations?: Operations
+  /** Interfaces of the core that higher layers implement. They work while nothing is registered, and every later pass may use them. */
+  readonly extensionPoints?: () => Points
+  /** The names of its tables that plain sends, pulls and acknowledgements change. */
+  readonly routineTables?: readonly string[]
   /** May use the tables of earlier features. Every other function may use all tables, by these names. */
   readonly tables?: (deps: Needed) => Tables
   /** May use the services of earlier features. */
-  readonly services?: (deps: NoInfer<BasicDeps & Tables> & ServiceDeps) => Services
+  readonly services?: (deps: NoInfer<BasicDeps & Points & Tables> & ServiceDeps) => Services
   /** One for each operation. May use the services of all features. */
   readonly handlers?: (deps: Own & HandlerDeps) => NoInfer<Handlers<Operations>>
   /** For a feature that changes how the operations of others are served. May use the services of all features. */
@@ -144,12 +168,17 @@ export interface Feature<
   readonly metrics?: readonly MetricFamily<Own>[]
   /** What the feature keeps in this group. Called on the leader. A group cannot be removed until nothing remains. */
   readonly remains?: (own: Own) => Remainders
+  /** Entries for the runtime information of the node (GET_BROKER_RUNTIME_INFO), which `raftmq doctor` reads. */
+  readonly runtimeInfo?: (own: Own) => Readonly<Record<string, string>>
 }
 
 // oxlint-disable-next-line typescript/no-generated-empty-object-type -- a feature that declares nothing adds no keys
 type Empty = Readonly<Record<never, never>>
 
 export function defineFeature<
+  const Home extends Directory,
+  const Requires extends readonly Extension[] = readonly [],
+  Points extends object = Empty,
   Operations extends OperationTable = Empty,
   Needed = unknown,
   Tables extends Readonly<Record<string, ReplicatedTable>> = Empty,
@@ -157,14 +186,16 @@ export function defineFeature<
   Services extends object = Empty,
   HandlerDeps = unknown,
   Budget extends string = never,
->(feature: Feature<Operations, Needed, Tables, ServiceDeps, Services, HandlerDeps, Budget>) {
+>(feature: Feature<Home, Requires, Points, Operations, Needed, Tables, ServiceDeps, Services, HandlerDeps, Budget>) {
   return feature
 }
 
 /** Any feature, as the code that builds it sees it. `Wired` checks the arguments. */
-export interface AnyFeature {
+export interface AnyFeature extends Located {
   readonly featureLevel: number
   readonly operations?: OperationTable
+  readonly extensionPoints?: () => object
+  readonly routineTables?: readonly string[]
   readonly tables?: (deps: never) => Readonly<Record<string, ReplicatedTable>>
   readonly services?: (deps: never) => object
   readonly handlers?: (
@@ -174,6 +205,7 @@ export interface AnyFeature {
   readonly budgets?: Readonly<Record<string, FeatureBudget<never>>>
   readonly metrics?: readonly MetricFamily<never>[]
   readonly remains?: (own: never) => Remainders
+  readonly runtimeInfo?: (own: never) => Readonly<Record<string, string>>
 }
 
 type Made<Make> = NonNullable<Make> extends (deps: never) => infer Result ? Result : NonNullable<Make>
@@ -200,6 +232,21 @@ export type Wired<List, ForTables, ForServices, ForHandlers> = List extends read
       ...Wired<Rest, ForTables & Made<First['tables']>, ForServices & Made<First['services']>, ForHandlers>,
     ]
   : readonly []
+
+type Taken<Make> = NonNullable<Make> extends (deps: infer Deps) => unknown ? keyof Deps : never
+type TakenBy<One extends AnyFeature> = Taken<One['tables']> | Taken<One['services']> | Taken<One['handlers']>
+type ProvidedBy<One extends AnyFeature> = keyof (Made<One['extensionPoints']> &
+  Made<One['tables']> &
+  Made<One['services']>)
+
+/** Describes each name that one of the features `All` takes against the layer rule. Optional dependencies count too. */
+export type ForbiddenUses<All extends AnyFeature, User extends AnyFeature = All> = User extends unknown
+  ? All extends unknown
+    ? All['directory'] extends Usable<User>
+      ? never
+      : `${User['directory']} takes ${TakenBy<User> & ProvidedBy<All> & string} from ${All['directory']}`
+    : never
+  : never
 
 /** Adds `parts` to the context that later features receive. */
 export function provide(context: object, parts: object): void {

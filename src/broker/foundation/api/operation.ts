@@ -8,6 +8,7 @@ import { boundsCheck } from '../../../lib/bounds.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { describe, type Guard, type Guarded, invalidField } from '../../../lib/guards.ts'
 import { brokerError } from '../common/errors.ts'
+import type { Condition } from '../common/scopes.ts'
 import type { RequestContext } from './context.ts'
 import type { Permission } from './permissions.ts'
 
@@ -170,6 +171,17 @@ export const intercept = <Request, Result>(
   { name }: Operation<Request, Result>,
   wrap: (next: Handler<Request, Result>) => Handler<NoInfer<Request>, NoInfer<Result>>,
 ): Interceptor => ({ name, wrap })
+
+/** Bypasses the interceptors unless `condition` holds. */
+export const onlyWhile = (condition: Condition, interceptors: readonly Interceptor[]): Interceptor[] =>
+  interceptors.map(({ name, wrap }) => ({
+    name,
+    wrap(next: ReturnType<Interceptor['wrap']>) {
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- `intercept` has checked the types of both handlers
+      const wrapped = wrap(next as never)
+      return (request, context, done) => (condition() ? wrapped : next)(request, context, done)
+    },
+  }))
 
 export type Handlers<Table extends OperationTable> = {
   readonly [Name in keyof Table]: Handler<RequestOf<Table[Name]>, ResultOf<Table[Name]>>

@@ -15,6 +15,7 @@ export interface AuditHandlerDeps {
 }
 
 export const auditFeature = defineFeature({
+  directory: 'foundation/audit',
   featureLevel: 1,
   operations: auditOperations,
   tables: () => ({ auditEntries: new AuditTable() }),

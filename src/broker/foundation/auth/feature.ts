@@ -8,6 +8,7 @@ import { authOperations } from './operations.ts'
 import { Users } from './users.ts'
 
 export const authFeature = defineFeature({
+  directory: 'foundation/auth',
   featureLevel: 1,
   operations: authOperations,
   tables() {

@@ -11,6 +11,7 @@ import type { Lifecycle } from '../api/feature.ts'
 import type { Operation } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import type { Condition } from '../common/scopes.ts'
 import { ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
 import { NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
 import { comparePositions } from './metadata-copier.ts'
@@ -85,6 +86,12 @@ export class Cluster implements Lifecycle {
   /** Undefined until this group has the metadata. */
   get ownState(): BrokerGroupState | undefined {
     return this.#deps.clusterState.ownState
+  }
+
+  /** Whether this group is being drained, or has been removed. */
+  readonly isLeaving: Condition = () => {
+    const state = this.ownState
+    return state === 'draining' || state === 'removed'
   }
 
   /** Whether clients may be routed to this group. */

@@ -8,6 +8,7 @@ import type { Handlers } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
+import { QueueCopier, type QueueCopierDeps } from '../replication/queue-copier.ts'
 import { BROKER_GROUPS_MAX, brokerGroupCommands, BrokerGroups } from './broker-groups.ts'
 import { unavailable } from './cluster-membership.ts'
 import { clusterCommands, ClusterState } from './cluster-state.ts'
@@ -22,13 +23,17 @@ export interface ClusterFeatureDeps extends ClusterDeps, Pick<BasicDeps, 'listen
 const DIGEST_ROW_UNITS = 10
 
 export const clusterFeature = defineFeature({
+  directory: 'foundation/cluster',
   featureLevel: 1,
   operations: clusterOperations,
   tables(deps: TableDeps) {
     const brokerGroups = new BrokerGroups()
     return { brokerGroups, clusterState: new ClusterState(deps, brokerGroups) }
   },
-  services: (deps: ClusterFeatureDeps) => ({ cluster: deps.listen(new Cluster(deps)) }),
+  services: (deps: ClusterFeatureDeps & QueueCopierDeps) => ({
+    cluster: deps.listen(new Cluster(deps)),
+    queueCopier: new QueueCopier(deps),
+  }),
   handlers: (deps) => clusterHandlers(deps),
   metrics: [
     {

@@ -1,6 +1,7 @@
 /** Interfaces for proposing Raft entries and applying them to replicated tables. */
 import type { MessagesDraft } from '../../../message/batch-draft.ts'
 import type { Exemption, Growth, TableBudget } from './budgets.ts'
+import type { Scope } from './scopes.ts'
 
 /** The result of a successful send. */
 export interface Stored {
@@ -157,6 +158,8 @@ export interface ReplicatedTable extends TableListener {
   tablesCreated?(tables: readonly ReplicatedTable[], levelOf: (table: string) => number): void
   /** The feature level of a command whose level depends on its arguments (`commandReader`). */
   featureLevelOf?(op: string, args: readonly unknown[]): number
+  /** The topics for which the next three methods are called. */
+  readonly scope?: Scope
   /** Whether the table says that a queue is not served here, because it is moving between groups or lives in another. */
   closesQueue?(topic: string, queueId: number): boolean
   /** The error for any record of a topic that takes only copies from another cluster. */

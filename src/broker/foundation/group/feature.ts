@@ -7,6 +7,7 @@ import { groupHandlers } from './handlers.ts'
 import { groupOperations } from './operations.ts'
 
 export const groupFeature = defineFeature({
+  directory: 'foundation/group',
   featureLevel: 1,
   operations: groupOperations,
   tables({ applying }: TableDeps) {

@@ -5,7 +5,7 @@ import type { Replica } from '../../../raft/driver/replica.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
 import type { StableStore } from '../../../raft/protocol/ports.ts'
 import type { CommitLog } from '../../../store/index.ts'
-import type { Lifecycle } from '../api/feature.ts'
+import type { Lifecycle, Declared } from '../api/feature.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import type { LiveConfiguration } from '../config/live-configuration.ts'
 import type { BrokerOptions } from '../config/options.ts'
@@ -57,8 +57,7 @@ export interface GroupServicesDeps {
   readonly log: Log
   readonly leadership: Leadership
   readonly configuration: LiveConfiguration
-  /** Pending consumer offsets, which are committed before leadership is transferred. */
-  readonly commits: Parameters<typeof withOffsetFlush>[1]
+  readonly declared: Pick<Declared, 'transfers'>
   readonly fatal: (error: Error) => void
 }
 
@@ -81,7 +80,7 @@ export class GroupServices implements Lifecycle {
     this.#deps = deps
     const { options, state, losses, replica, members, peers, clock } = deps
     const common = { ...deps, ownId: options.nodeId }
-    this.#replica = withOffsetFlush(replica, deps.commits)
+    this.#replica = withOffsetFlush(replica, deps.declared.transfers)
     this.readiness = new Readiness(common)
     this.promotions = new PromotionCheck(deps)
     const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
@@ -164,9 +163,9 @@ export class GroupServices implements Lifecycle {
    * and reports to the group that no early-acknowledged message was lost.
    */
   async leave(): Promise<void> {
-    const { replica, commits, drain } = this.#deps
+    const { replica, declared, drain } = this.#deps
     this.close()
-    await commits.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
+    await declared.transfers.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
     await replica.tryTransferLeadership()
     await drain(DRAIN_TIMEOUT_MS)
     await this.#losses.waitUntilReported(LOSS_REPORT_TIMEOUT_MS)

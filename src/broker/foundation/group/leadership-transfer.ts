@@ -2,6 +2,7 @@
 import { type Clock, sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import type { TransferListener } from '../api/feature.ts'
 
 export interface LeadershipTransferDeps {
   readonly ownId: string
@@ -21,18 +22,15 @@ export interface TransferableReplica {
 export const OFFSET_FLUSH_TIMEOUT_MS = 200
 
 /** Wraps `replica` so that a leadership transfer first commits the consumer offsets buffered on this node. */
-export function withOffsetFlush(
-  replica: TransferableReplica,
-  commits: { prepareTransfer(withinMs: number): Promise<void>; resume(): void },
-): TransferableReplica {
+export function withOffsetFlush(replica: TransferableReplica, listener: TransferListener): TransferableReplica {
   return {
     status: () => replica.status(),
     async transferLeadership(to) {
-      await commits.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
+      await listener.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
       try {
         await replica.transferLeadership(to)
       } finally {
-        commits.resume()
+        listener.transferEnded()
       }
     },
   }

@@ -9,6 +9,7 @@ import { CorruptionRepair, type CorruptionRepairDeps } from './corruption-repair
 import { LostEntries, type LostEntriesDeps } from './lost-entries.ts'
 import { maintenanceOperations } from './operations.ts'
 import { RetentionService, type RetentionServiceDeps } from './retention-service.ts'
+import { LogHolds } from './log-holds.ts'
 
 export type MaintenanceDeps = BasicDeps &
   Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal'> &
@@ -20,15 +21,15 @@ export type MaintenanceDeps = BasicDeps &
       'setHealth'
     >
     readonly logStart: LogStartTable
-    readonly schedule: RetentionServiceDeps['scheduleServices']
-    readonly popRetention: Pick<RetentionServiceDeps, 'pinnedOffset'>
-    readonly outbox: { pinnedOffset(): Promise<number> }
+    readonly logHolds: LogHolds
     readonly options: BrokerOptions
   }
 
 export const maintenanceFeature = defineFeature({
+  directory: 'foundation/maintenance',
   featureLevel: 1,
   operations: maintenanceOperations,
+  extensionPoints: () => ({ logHolds: new LogHolds() }),
   tables: () => ({ logStart: new LogStartTable() }),
   services(deps: MaintenanceDeps) {
     const { state, replica, options, logStart: table, listen, log: logger } = deps
@@ -36,9 +37,6 @@ export const maintenanceFeature = defineFeature({
       ...deps,
       table,
       logger,
-      scheduleServices: deps.schedule,
-      pinnedOffset: async (needsSpace) =>
-        Math.min(await deps.popRetention.pinnedOffset(needsSpace), await deps.outbox.pinnedOffset()),
       status: () => replica.status(),
       startMoved: () => replica.logCompacted(),
       options: () => ({

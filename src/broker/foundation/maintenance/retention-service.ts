@@ -43,6 +43,7 @@ import { LogStartMover } from './log-start-mover.ts'
 import { PinnedSegments } from './pinned-segments.ts'
 import { ReplicaProgress } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
+import type { LogHolds } from './log-holds.ts'
 
 export interface RetentionServiceDeps {
   readonly state: {
@@ -57,10 +58,7 @@ export interface RetentionServiceDeps {
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices
-  /** Pending delayed, timer and half messages. */
-  readonly scheduleServices: RewrittenMessages
-  /** The first message that cannot be rewritten: a popped one that is not acknowledged, or one for another group. */
-  readonly pinnedOffset: (needsSpace: boolean) => Promise<number>
+  readonly logHolds: LogHolds
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** Notifies Raft that a prefix of the log was deleted. */
@@ -69,26 +67,6 @@ export interface RetentionServiceDeps {
   readonly logger: Log
   readonly fatal: (error: Error) => void
   readonly options: () => RetentionOptions
-}
-
-/** Messages that must outlive their segment, and are written to the end of the log before it is deleted. */
-export interface RewrittenMessages {
-  /** Total bytes written by `rewriteBefore`. */
-  readonly rewrittenBytes: number
-  hasPendingBefore(offset: number): Promise<boolean>
-  /** Rewrites as many messages before `offset` as possible. Resolves with the offset of the oldest one that remains. */
-  rewriteBefore(offset: number): Promise<number>
-}
-
-/** Holds back the log start until a feature has taken over a range, also under disk pressure. Sends are then rejected. */
-export interface RetentionPin {
-  /** Completes "no segment can be deleted: " in the log. */
-  readonly reason: string
-  /**
-   * On the leader: the lowest CommitLog offset that must be kept, or Infinity. `wanted` is the log start that is due. `expendable`
-   * is the end of the expired segments if a disk is nearly full, and otherwise 0.
-   */
-  offset(wanted: number, expendable: number): number | Promise<number>
 }
 
 /** A move of the log start between two CommitLog offsets. `isForced`: some of the segments have not expired. */
@@ -135,8 +113,6 @@ export class RetentionService {
   readonly #forcedDeletion = new ForcedDeletion()
   readonly #pinned: PinnedSegments
   readonly #headroom: DiskHeadroom
-  readonly #pins: RetentionPin[] = []
-  #rewritten: RewrittenMessages
   /** The group's disk usage at the leader's last check. */
   #knownDisks: KnownDisks | undefined
   #dueOffset = 0
@@ -158,7 +134,6 @@ export class RetentionService {
     }
     this.#deps = { ...deps, options }
     const { clock, peers, state } = deps
-    this.#rewritten = deps.scheduleServices
     this.#pinned = new PinnedSegments({ clock, log: deps.logger })
     this.#headroom = new DiskHeadroom(() => state.log.end.offset)
     this.#time = RetentionClock.atStart(timesOf(clock), state.log.end.timestampMs, deps.options().reservedMs)
@@ -225,21 +200,6 @@ export class RetentionService {
     }
   }
 
-  addRewritten(added: RewrittenMessages): void {
-    const earlier = this.#rewritten
-    this.#rewritten = {
-      get rewrittenBytes() {
-        return earlier.rewrittenBytes + added.rewrittenBytes
-      },
-      hasPendingBefore: async (offset) => (await earlier.hasPendingBefore(offset)) || added.hasPendingBefore(offset),
-      async rewriteBefore(offset) {
-        const kept = await earlier.rewriteBefore(offset)
-        // Rewriting gains nothing while other messages pin the segment.
-        return kept < offset ? kept : Math.min(kept, await added.rewriteBefore(offset))
-      },
-    }
-  }
-
   /** On the leader: the log start that was due at the last check, whether or not something held it back. */
   get dueOffset(): number {
     return this.#dueOffset
@@ -253,10 +213,6 @@ export class RetentionService {
     if (forceUsedRatio >= 1 || usedRatio < forceUsedRatio - THREATENED_RATIO) return 0
     const finished = state.log.segments().slice(0, -1)
     return finished[Math.floor(finished.length * THREATENED_FRACTION)]?.endOffset ?? 0
-  }
-
-  addPin(pin: RetentionPin): void {
-    this.#pins.push(pin)
   }
 
   /** Deletes the segments before the group's log start. Called when it moves, and at start-up in case of a crash. */
@@ -351,7 +307,11 @@ export class RetentionService {
     }
     const { freeBytes } = (await state.directory.space()).log
     const forcedOffset = isForced
-      ? this.#forcedDeletion.deletableOffset({ segments, rewrittenBytes: this.#rewritten.rewrittenBytes, freeBytes })
+      ? this.#forcedDeletion.deletableOffset({
+          segments,
+          rewrittenBytes: this.#deps.logHolds.rewrittenBytes,
+          freeBytes,
+        })
       : undefined
     await this.#updateHeadroom(disks, forcedOffset)
     // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
@@ -364,7 +324,8 @@ export class RetentionService {
     this.#dueOffset = offset
     const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
     // Last, so that little can change between a pin's answer and the proposal.
-    const pin = offset > table.offset ? await this.#lowestPin(offset, isFull ? this.#expiredOffset : 0) : undefined
+    const pin =
+      offset > table.offset ? await this.#deps.logHolds.lowestPin(offset, isFull ? this.#expiredOffset : 0) : undefined
     const coveredOffset = Math.min(pending, pin?.offset ?? Infinity)
     const kept =
       coveredOffset >= offset ? offset : retentionOffset({ ...input, replicatedOffset, coveredOffset }, chosen)
@@ -380,15 +341,6 @@ export class RetentionService {
     return kept
   }
 
-  async #lowestPin(wanted: number, expendable: number): Promise<{ offset: number; reason: string } | undefined> {
-    let lowest: { offset: number; reason: string } | undefined
-    for (const pin of this.#pins) {
-      const offset = await pin.offset(wanted, expendable)
-      if (offset < (lowest?.offset ?? Infinity)) lowest = { offset, reason: pin.reason }
-    }
-    return lowest
-  }
-
   /**
    * Updates the space available to sends. It excludes the space for rewriting the pending messages of the oldest
    * segment, unless that segment ends after `forcedOffset` and so will not be deleted.
@@ -399,7 +351,9 @@ export class RetentionService {
     const first = state.log.segments().slice(0, -1)[0]
     const isDeletable = isNear && first !== undefined && first.endOffset <= forcedOffset
     const pendingBytes =
-      isDeletable && (await this.#rewritten.hasPendingBefore(first.endOffset)) ? first.endOffset - first.startOffset : 0
+      isDeletable && (await this.#deps.logHolds.hasPendingBefore(first.endOffset))
+        ? first.endOffset - first.startOffset
+        : 0
     this.#knownDisks = disks
     this.#headroom.update(availableForLog(disks, reservedHeadroom(pendingBytes, options())))
   }
@@ -409,13 +363,13 @@ export class RetentionService {
    * frees any. Resolves with the offset before which no message is pending.
    */
   async #rewriteBefore(offset: number, freeBytes: number): Promise<number> {
-    const { pinnedOffset, state } = this.#deps
+    const { logHolds, state } = this.#deps
     const needsSpace = this.#isUnderPressure || this.#headroom.isExhausted
-    const before = this.#rewritten.rewrittenBytes
+    const before = logHolds.rewrittenBytes
     for (const { endOffset } of state.log.segments()) {
-      const kept = Math.min(await this.#rewritten.rewriteBefore(endOffset), await pinnedOffset(needsSpace))
+      const kept = Math.min(await logHolds.rewriteBefore(endOffset), await logHolds.pinnedOffset(needsSpace))
       if (kept < endOffset || endOffset >= offset) return kept
-      if (this.#rewritten.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
+      if (logHolds.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
     }
     return offset
   }

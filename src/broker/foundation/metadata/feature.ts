@@ -12,12 +12,22 @@ import { createSubscriptionGroups } from './subscription-groups.ts'
 import { keyParts } from './table-rows.ts'
 import { createTopics } from './topics.ts'
 import { RetentionPolicy, type RetentionPolicyDeps } from './topic-limits.ts'
+import { QueueFloors } from './queue-floors.ts'
+import { QueueLocations } from './queue-locations.ts'
+import { TopicDependents } from './topic-dependents.ts'
 
 /** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime. */
 const LOCK_LEASE_MS = 60_000
 
 export const metadataFeature = defineFeature({
+  directory: 'foundation/metadata',
   featureLevel: 1,
+  extensionPoints: () => ({
+    queueLocations: new QueueLocations(),
+    queueFloors: new QueueFloors(),
+    topicDependents: new TopicDependents(),
+  }),
+  routineTables: ['offsets'],
   tables({ cascades, applying, proposals, clock }: TableDeps & Pick<QueueLocksDeps, 'proposals' | 'clock'>) {
     const topics = createTopics({
       changed: cascades.topicChanged,

@@ -16,7 +16,7 @@ import { SortedKeys } from '../../../lib/sorted-keys.ts'
 import type { ReplicatedTable, SharedRows } from '../common/ports.ts'
 
 /** The keys of a table's rows by some other value. Their order differs between replicas. */
-export type RowIndex = Pick<SetMap, 'count' | 'get' | 'values'>
+export type RowIndex = Pick<SetMap, 'count' | 'get' | 'has' | 'values'>
 
 /** The entries of a row in its table and in `RowOwners`. */
 const ROW_BYTES = 120

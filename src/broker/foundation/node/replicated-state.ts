@@ -4,7 +4,7 @@ import { assert, present } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
-import { type AnyFeature, type Cascades, provide, type TableDeps, wired } from '../api/feature.ts'
+import { type AnyFeature, type Cascades, type TableDeps, wired } from '../api/feature.ts'
 import { type BudgetedRows, NO_GROWTH, totalGrowth } from '../common/budgets.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, IsQueueClosed, ReplicatedTable, TopicQueueCount } from '../common/ports.ts'
@@ -12,6 +12,7 @@ import { Ledger, type LedgerDeps } from '../limits/ledger.ts'
 import { RowOwners } from '../limits/row-owners.ts'
 import { FEATURE_LEVEL } from '../metadata/feature-level.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
+import { FeatureContext, type Provisions } from './feature-context.ts'
 
 export interface ReplicatedStateHooks {
   /** Called when an existing topic is deleted, before its rows in other tables are removed. */
@@ -37,8 +38,10 @@ export const supportedLevelOf = (features: readonly AnyFeature[]): number =>
   Math.max(FEATURE_LEVEL, ...features.map(({ featureLevel }) => featureLevel))
 
 export class ReplicatedState<Tables = unknown> {
-  /** By the names that their features gave them. */
+  /** The tables and the extension points, by the names that their features gave them. */
   readonly tables: Tables
+  /** The same, by feature. */
+  readonly provisions: Provisions
   /** By the names that commands and snapshots use. */
   readonly byName: ReadonlyMap<string, ReplicatedTable>
   /** The budgets of the tables, and of the node's registries in memory. */
@@ -64,17 +67,19 @@ export class ReplicatedState<Tables = unknown> {
       cascades: this.#cascades(),
       owners,
       isQueueClosed: this.isQueueClosed,
-      isFenced: (topic) => this.#recordRefusers.some((table) => table.isFenced?.(topic) === true),
+      isFenced: this.isFenced,
       applying: () => this.#applying,
       supportedLevel,
     }
-    const named = {}
-    for (const { tables, featureLevel } of features) {
-      const created = tables?.(wired({ ...deps, ...shared, ...named })) ?? {}
-      provide(named, created)
-      for (const table of Object.values(created)) this.#levels.set(table, featureLevel)
+    const context = new FeatureContext(features, { ...deps, ...shared })
+    for (const feature of features) context.add(feature, feature.extensionPoints?.())
+    for (const feature of features) {
+      const created = feature.tables?.(context.of(feature)) ?? {}
+      context.add(feature, created)
+      for (const table of Object.values(created)) this.#levels.set(table, feature.featureLevel)
     }
-    this.tables = wired(named)
+    this.provisions = context.provisions
+    this.tables = wired(Object.fromEntries(context.provisions.flatMap(([, parts]) => Object.entries(parts))))
     const tables = [...this.#levels.keys()]
     const levels = new Map([...this.#levels].map(([{ name }, level]) => [name, level]))
     for (const table of tables) table.tablesCreated?.(tables, (name) => levels.get(name) ?? 1)
@@ -89,14 +94,19 @@ export class ReplicatedState<Tables = unknown> {
   }
 
   readonly isQueueClosed: IsQueueClosed = (topic, queueId) => {
-    for (const table of this.#queueClosers) if (table.closesQueue?.(topic, queueId) === true) return true
+    for (const table of this.#queueClosers)
+      if (table.scope?.(topic) !== false && table.closesQueue?.(topic, queueId) === true) return true
     return false
   }
+
+  /** See `ReplicatedTable.isFenced`. */
+  readonly isFenced = (topic: string): boolean =>
+    this.#recordRefusers.some((table) => table.scope?.(topic) !== false && table.isFenced?.(topic) === true)
 
   /** See `ReplicatedTable.refusesRecords`. */
   readonly recordRefusal = (topic: string): Error | undefined => {
     for (const table of this.#recordRefusers) {
-      const refusal = table.refusesRecords?.(topic)
+      const refusal = table.scope?.(topic) === false ? undefined : table.refusesRecords?.(topic)
       if (refusal !== undefined) return refusal
     }
     return undefined

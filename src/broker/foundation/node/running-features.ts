@@ -2,14 +2,14 @@
 import { assert } from '../../../lib/assert.ts'
 import type { BrokerApi } from '../api/broker-api.ts'
 import { type AnyFeature, type BasicDeps, type Declared, type Lifecycle, provide, wired } from '../api/feature.ts'
-import type { Handler, LevelGate, Operation } from '../api/operation.ts'
+import type { Handler, Operation } from '../api/operation.ts'
 import type { Command, TopicQueueCount } from '../common/ports.ts'
 import { deletedTopic } from '../replication/deleted-topic.ts'
+import { isExtension } from '../api/layers.ts'
 import { LocalBroker, type LocalBrokerDeps } from './local-broker.ts'
+import { FeatureContext, type Provisions } from './feature-context.ts'
 
-export interface RunningFeaturesDeps extends Pick<BasicDeps, 'log'> {
-  readonly featureLevel: LevelGate
-}
+export type RunningFeaturesDeps = Pick<BasicDeps, 'log'>
 
 /** Every operation of `features` by name, with the feature level that it needs. */
 export function operationsOf(features: readonly AnyFeature[]): ReadonlyMap<string, Operation> {
@@ -23,59 +23,85 @@ export function operationsOf(features: readonly AnyFeature[]): ReadonlyMap<strin
   return all
 }
 
-export class RunningFeatures<Provided extends Pick<LocalBrokerDeps, 'auditor' | 'authorizer' | 'cluster' | 'stats'>> {
+export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' | 'operations'>> {
   /** The context, with the services of all features. */
   readonly provided: Provided
   /** Executes operations on this node. */
   readonly broker: BrokerApi
   readonly #listeners: Lifecycle[] = []
+  readonly #coreListeners: Lifecycle[] = []
+  readonly #routineTables: ReadonlySet<string>
   /** These events occur for every entry, so they skip the listeners that ignore them. */
   readonly #arrivalListeners: readonly Lifecycle[]
   readonly #listingListeners: readonly Lifecycle[]
   readonly #entryListeners: readonly Lifecycle[]
 
-  /** `context` has the tables, and whatever else the features need from the node. */
-  constructor(features: readonly AnyFeature[], context: RunningFeaturesDeps) {
-    const budgets = new Map(features.flatMap((feature) => Object.entries(feature.budgets ?? {})))
+  /** `node` has what the features need from the node. `tables` are those of `ReplicatedState.provisions`. */
+  constructor(features: readonly AnyFeature[], node: RunningFeaturesDeps, tables: Provisions) {
+    const budgets = new Map(
+      features.flatMap((feature) =>
+        Object.entries(feature.budgets ?? {}).map(([name, { deleteRow }]) => [name, { feature, deleteRow }] as const),
+      ),
+    )
     const declared: Declared = {
       budgetNames: [...budgets.keys()].sort(),
       rowDeletion(budget) {
-        const deleteRow = budgets.get(budget)?.deleteRow
-        return typeof deleteRow === 'function' ? (key, requester) => deleteRow(key, wired(all), requester) : deleteRow
+        const found = budgets.get(budget)
+        if (found === undefined) return undefined
+        const { feature, deleteRow } = found
+        return typeof deleteRow === 'function'
+          ? (key, caller) => deleteRow(key, context.of(feature), caller)
+          : deleteRow
       },
       *metrics() {
-        for (const family of features.flatMap(({ metrics = [] }) => metrics))
-          yield { ...family, samples: family.samples(wired(all)) }
+        for (const feature of features)
+          for (const family of feature.metrics ?? []) yield { ...family, samples: family.samples(context.of(feature)) }
       },
       async remains() {
-        const lists = await Promise.all(features.map(async ({ remains }) => [...((await remains?.(wired(all))) ?? [])]))
+        const lists = await Promise.all(
+          features.map(async (one) => [...((await one.remains?.(context.of(one))) ?? [])]),
+        )
         return lists.flat().filter(({ count }) => count > 0)
       },
+      runtimeInfo: () =>
+        Object.fromEntries(features.flatMap((one) => Object.entries(one.runtimeInfo?.(context.of(one)) ?? {}))),
+      transfers: {
+        prepareTransfer: async (withinMs) => {
+          await Promise.all(this.#listeners.flatMap((listener) => listener.prepareTransfer?.(withinMs) ?? []))
+        },
+        transferEnded: () => this.emit('transferEnded'),
+      },
     }
-    const listen: BasicDeps['listen'] = (listener) => {
-      this.#listeners.push(listener)
-      return listener
-    }
+    const listenerOf = (feature: AnyFeature): Pick<BasicDeps, 'listen'> => ({
+      listen: (listener) => {
+        this.#listeners.push(listener)
+        if (!isExtension(feature)) this.#coreListeners.push(listener)
+        return listener
+      },
+    })
     const broker: BrokerApi = { call: (...call) => this.broker.call(...call) }
-    const all: object = { ...context, listen, broker, declared }
-    for (const feature of features) provide(all, feature.services?.(wired(all)) ?? {})
-    this.provided = wired(all)
+    const context: FeatureContext = new FeatureContext(features, { ...node, broker, declared }, listenerOf)
+    for (const [feature, parts] of tables) context.add(feature, parts)
+    for (const feature of features) context.add(feature, feature.services?.(context.of(feature)))
+    this.provided = wired(context.all)
     const handlers: Record<string, Handler<unknown, unknown>> = {}
-    for (const feature of features) provide(handlers, feature.handlers?.(wired(all)) ?? {})
-    for (const { name, wrap } of features.flatMap((feature) => feature.interceptors?.(wired(all)) ?? []))
+    for (const feature of features) provide(handlers, feature.handlers?.(context.of(feature)) ?? {})
+    for (const { name, wrap } of features.flatMap((feature) => feature.interceptors?.(context.of(feature)) ?? []))
       handlers[name] = wired(wrap(wired(handlers[name])))
-    this.broker = new LocalBroker({ ...context, ...this.provided, handlers, operations: operationsOf(features) })
+    this.#routineTables = new Set(features.flatMap(({ routineTables = [] }) => routineTables))
+    this.broker = new LocalBroker({ ...this.provided, handlers, operations: operationsOf(features) })
     this.#arrivalListeners = this.#listeners.filter((listener) => 'arrived' in listener)
     this.#listingListeners = this.#listeners.filter((listener) => 'listed' in listener)
     this.#entryListeners = this.#listeners.filter((listener) => 'entryApplied' in listener)
   }
 
-  emit(event: 'start' | 'roleChanged' | 'leaderRegistered'): void {
+  emit(event: 'start' | 'roleChanged' | 'leaderRegistered' | 'transferEnded'): void {
     for (const listener of this.#listeners) listener[event]?.()
   }
 
   arrived(topic: string, queueId: number, next: number): void {
-    for (const listener of this.#arrivalListeners) listener.arrived?.(topic, queueId, next)
+    for (const listener of this.#arrivalListeners)
+      if (listener.arrivalScope?.(topic) !== false) listener.arrived?.(topic, queueId, next)
   }
 
   listed(name: string, next: number, topic: string): void {
@@ -86,7 +112,8 @@ export class RunningFeatures<Provided extends Pick<LocalBrokerDeps, 'auditor' | 
   applied(term: number, command: Command | undefined): void {
     for (const listener of this.#entryListeners) listener.entryApplied?.(term)
     if (command === undefined) return
-    for (const listener of this.#listeners) listener.applied?.(command)
+    const listeners = this.#routineTables.has(command.table) ? this.#coreListeners : this.#listeners
+    for (const listener of listeners) listener.applied?.(command)
     const topic = deletedTopic(command)
     if (topic !== undefined) for (const listener of this.#listeners) listener.topicDeleted?.(topic)
   }

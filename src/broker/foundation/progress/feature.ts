@@ -6,6 +6,7 @@ import { SubscriptionMatches, type SubscriptionMatchesDeps } from './subscriptio
 type ProgressDeps = Pick<BasicDeps, 'listen'> & SubscriptionMatchesDeps & Omit<ConsumerProgressDeps, 'matches'>
 
 export const progressFeature = defineFeature({
+  directory: 'foundation/progress',
   featureLevel: 1,
   services: (deps: ProgressDeps) => ({
     progress: new ConsumerProgress({ ...deps, matches: deps.listen(new SubscriptionMatches(deps)) }),

@@ -16,6 +16,7 @@ export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrot
 }
 
 export const quotaFeature = defineFeature({
+  directory: 'foundation/quotas',
   featureLevel: 1,
   operations: quotaOperations,
   tables: () => ({ quotas: new QuotaTable() }),

@@ -30,7 +30,7 @@ export interface QueueSpan {
   readonly next: number
 }
 
-/** What a copy needs from `broker/extensions/compaction`. */
+/** What a copy needs from the feature that compacts topics. */
 export interface CompactedCopies {
   /** Throws `BROKER_LIMIT_EXCEEDED` if the topic is compacted and its owner has no room. */
   admitCopy(topic: string, bytes: number): void
@@ -54,7 +54,6 @@ export interface QueueCopierDeps {
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly proposals: Pick<Proposals, 'records'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
-  readonly compactedCopies: CompactedCopies
 }
 
 /** A page is one log entry of the target, so clients' sends there wait for at most this much. */
@@ -62,7 +61,14 @@ const PAGE = { maxCount: 4_096, maxBytes: 512 * 1024 }
 /** The target shares its log between owners. With an owner of their own, copies cannot crowd out clients. */
 const COPY_OWNER = 'queue copy'
 
+const WITHOUT_COMPACTION: CompactedCopies = {
+  admitCopy() {},
+  appendSurvivors: () => Promise.reject(brokerError('BROKER_UNSUPPORTED', 'this node cannot store compacted queues')),
+  markersFrom: () => 0,
+}
+
 export class QueueCopier {
+  compactedCopies = WITHOUT_COMPACTION
   readonly #deps: QueueCopierDeps
   readonly #busy = new Set<string>()
 
@@ -95,7 +101,7 @@ export class QueueCopier {
    * have keys whose markers it will never get.
    */
   markersFrom(queue: Queue): number {
-    return this.#deps.compactedCopies.markersFrom(queue)
+    return this.compactedCopies.markersFrom(queue)
   }
 
   /** Target: the position of the applied part of the queue. */
@@ -123,7 +129,8 @@ export class QueueCopier {
    * at `span.next`. Nothing else may write to the queue meanwhile.
    */
   append({ topic, queueId }: Queue, messages: readonly StoredMessage[], span?: QueueSpan): Promise<boolean> {
-    const { counters, identity, compactedCopies } = this.#deps
+    const { counters, identity } = this.#deps
+    const { compactedCopies } = this
     const end = counters.peek(topic, queueId)
     if ((span?.from ?? messages[0]?.queueOffset) !== end) return Promise.resolve(false)
     const next = span?.next ?? end + messages.length

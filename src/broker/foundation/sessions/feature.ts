@@ -5,6 +5,7 @@ import { sessionHandlers } from './handlers.ts'
 import { sessionOperations } from './operations.ts'
 
 export const sessionFeature = defineFeature({
+  directory: 'foundation/sessions',
   featureLevel: 1,
   operations: sessionOperations,
   services: (deps: BasicDeps & ClientSessionsDeps) => ({ sessions: deps.listen(new ClientSessions(deps)) }),

@@ -25,6 +25,7 @@ const METHOD = 'supportedLevel'
 const TIMEOUT_MS = 1_000
 
 export const upgradeFeature = defineFeature({
+  directory: 'foundation/upgrade',
   featureLevel: 1,
   operations: upgradeOperations,
   tables: ({ supportedLevel }: TableDeps) => ({ featureLevel: new FeatureLevel(supportedLevel) }),

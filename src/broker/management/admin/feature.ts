@@ -20,6 +20,7 @@ type AdminDeps = ClientAdminDeps &
   NodeAdminDeps
 
 export const adminFeature = defineFeature({
+  directory: 'management/admin',
   featureLevel: 1,
   operations: adminOperations,
   handlers: (deps: AdminDeps) => ({

@@ -145,6 +145,17 @@ export const adminOperations = defineOperations({
     permissions: onNamed('Delete'),
     audit: ({ topic }) => ['topic deleted', { topic }],
   }),
+  /** The topic in this group, and the queues that it holds if it is static. */
+  getTopic: operation({
+    request: ofTopic,
+    result: shape({
+      config: isTopicConfig,
+      mapping: maybe(shape({ brokerName: isString, epoch: isCount, queueIds: arrayOf(isCount) })),
+    }),
+    runsOn: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: onNamed('Get'),
+  }),
   /** The `message.type` of a topic, for any client that may use the topic or, with `toSend`, send to it. */
   getTopicType: operation({
     request: shape({ topic: field.name, toSend: isBoolean }),

@@ -4,7 +4,6 @@ import { workMeter } from '../../../lib/pacing.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import {
   isBuiltInTopic,
-  MQTT_TOPIC,
   SYSTEM_TOPIC_PREFIX,
   SystemTopic,
   topicNameError,
@@ -28,8 +27,9 @@ import { type DependentsDeps, dropExcessDependents } from '../../foundation/limi
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import type { AdminHandlers } from './operations.ts'
-import type { Placements } from '../../extensions/protocol-state/placements.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 
 export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly topics: Topics
@@ -41,10 +41,10 @@ export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
   readonly stats: Pick<BrokerStats, 'tps'>
   readonly identity: BrokerIdentity
-  readonly mqttTable: { readonly isInUse: boolean }
+  readonly topicDependents: Pick<TopicDependents, 'ask'>
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly clock: Clock
-  readonly placements: Pick<Placements, 'holdingOf' | 'ownShard'>
+  readonly queueLocations: Pick<QueueLocations, 'mappingOf' | 'staticQueuesOf'>
   readonly options: DeletionDeps['options'] & { readonly enableMixedMessageType: boolean }
 }
 
@@ -72,17 +72,9 @@ export async function deleteLocalTopic(
 
 export function topicAdminHandlers(deps: TopicAdminDeps) {
   const { topics, offsets, clients, proposals, leadership, store, stats, identity, options } = deps
-  const protectMqttTopic = (topic: string, rule: string): void => {
-    if (topic !== MQTT_TOPIC) return
-    if (deps.placements.ownShard !== undefined) {
-      const message = `topic ${topic} ${rule} while it is a shard; first run raftmq cluster place mqtt --no-spread`
-      throw brokerError('BROKER_ILLEGAL_OPERATION', message)
-    }
-    if (!deps.mqttTable.isInUse || deps.placements.holdingOf('mqtt').state === 'vacant') return
-    throw brokerError(
-      'BROKER_ILLEGAL_OPERATION',
-      `topic ${topic} ${rule} while MQTT sessions or retained messages exist`,
-    )
+  function requireUnneeded(topic: string, rule: string): void {
+    const reason = deps.topicDependents.ask('whyNeeded', topic)
+    if (reason !== undefined) throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${rule} ${reason}`)
   }
 
   return {
@@ -91,7 +83,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       if (updates.some(addsQueues)) await deps.commits.flushed()
       for (const update of updates) validate(update)
       for (const { topicName, readQueueNums, writeQueueNums } of updates)
-        if (readQueueNums !== 1 || writeQueueNums !== 1) protectMqttTopic(topicName, 'must keep its single queue')
+        if (readQueueNums !== 1 || writeQueueNums !== 1) requireUnneeded(topicName, 'must keep its single queue')
       if (updates.length === 0) return
       const rows = updates.map((update) => ({ ...update, attributes: {} }))
       await proposals.command(
@@ -108,7 +100,20 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     async deleteTopic({ topic }, context) {
       if (topic.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
       rejectSystemTopic(topic)
-      await deleteLocalTopic(deps, topic, ownerOf(context), () => protectMqttTopic(topic, 'cannot be deleted'))
+      await deleteLocalTopic(deps, topic, ownerOf(context), () => requireUnneeded(topic, 'cannot be deleted'))
+    },
+
+    async getTopic({ topic }) {
+      await leadership.readBarrier()
+      const config = topics.get(topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
+      const { brokerName } = identity
+      const epoch = deps.queueLocations.mappingOf(topic)?.epoch
+      // mqadmin refuses to work unless each queue is in exactly one group, so this is the view that all groups share.
+      const queueIds = deps.queueLocations
+        .staticQueuesOf(topic)
+        .flatMap((queue, queueId) => (queue?.home === brokerName ? queueId : []))
+      return { config, mapping: epoch === undefined ? undefined : { brokerName, epoch, queueIds } }
     },
 
     getTopicType({ topic }) {

@@ -24,6 +24,7 @@ import { type Applied, type AppliedChange, appliedCommands, type AppliedDefiniti
 import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } from './definitions-table.ts'
 import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
 import { definitionOperations, type Outcome } from './operations.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 
 export interface ApplierDeps extends LocalChangesDeps {
   readonly definitions: Definitions
@@ -31,7 +32,7 @@ export interface ApplierDeps extends LocalChangesDeps {
   readonly cluster: Cluster
   readonly clusterState: Pick<ClusterState, 'position' | 'generation'>
   readonly brokerGroups: BrokerGroups
-  readonly staticTopics: { live(topic: string): unknown }
+  readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
   readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly identity: { readonly brokerName: string }
@@ -184,7 +185,7 @@ export class DefinitionApplier implements Lifecycle {
     if (step === 'forget' || change === undefined) return [key, null]
     const [name, owner] = [nameOf(key), owners.ownerOf('definitions', key)]
     // A static topic has taken the name since. Changing or deleting it here would do so in the whole cluster.
-    if (kindOf(key) === 'topic' && this.#deps.staticTopics.live(name) !== undefined)
+    if (kindOf(key) === 'topic' && this.#deps.queueLocations.staticConfigOf(name) !== undefined)
       return [key, { ...applied, [step]: change.revision }]
     try {
       await ('config' in change ? local.define(name, change, owner) : local.delete(name, owner))

@@ -18,6 +18,7 @@ import { definitionOperations } from './operations.ts'
 export interface DefinitionDeps extends DefinerDeps, Pick<BasicDeps, 'listen'> {}
 
 export const definitionFeature = defineFeature({
+  directory: 'management/definitions',
   featureLevel: 1,
   operations: definitionOperations,
   tables: () => ({ definitions: new Definitions(), appliedDefinitions: new AppliedDefinitions() }),
@@ -46,7 +47,7 @@ function definitionHandlers(
 ): Handlers<typeof definitionOperations> {
   const { definer, definitionApplier: applier, definitions, topics, proposals, broker, cluster } = deps
   // A static topic has its own cluster-wide rows, which the per-broker operations change.
-  const { staticTopics } = deps
+  const { queueLocations } = deps
 
   function groupsOf(key: string, names: readonly string[] | undefined): BrokerGroupRow[] {
     const { members } = definer
@@ -67,7 +68,7 @@ function definitionHandlers(
         'topic',
         checked(topicName, (name) => topicNameError(name) ?? reservedNameError(name)),
       )
-      if (staticTopics.live(topicName) === undefined)
+      if (queueLocations.staticConfigOf(topicName) === undefined)
         return definer.define(key, { config, changes, groups: groupsOf(key, brokers) }, context)
       await callAsync(broker, unaudited(adminOperations.updateTopics), context, { topics: [topic] })
       return { refused: [], ...(await cluster.propagation(context)) }
@@ -75,7 +76,7 @@ function definitionHandlers(
 
     async deleteTopicEverywhere({ topic }, context) {
       const key = keyOf('topic', topic)
-      if (staticTopics.live(topic) === undefined) return definer.delete(key, context)
+      if (queueLocations.staticConfigOf(topic) === undefined) return definer.delete(key, context)
       await definer.withDependents(key, () =>
         callAsync(broker, unaudited(adminOperations.deleteTopic), context, { topic }),
       )

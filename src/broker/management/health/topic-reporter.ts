@@ -4,21 +4,21 @@ import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import { topicKind } from '../../../message/topic-name.ts'
+import { topicKind, isDlqTopic, isRetryTopic, isSystemTopic, replyTopic } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { StaticTopics } from '../../extensions/static-topics/static-topics.ts'
 import { type GroupTopics, LISTED_TOPICS_MAX, type TopicList } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 
 export interface TopicReporterDeps {
   readonly topics: Pick<Topics, 'all' | 'version'>
   readonly groupTopics: Pick<GroupTopics, 'get'>
-  readonly staticTopics: Pick<StaticTopics, 'live' | 'queuesOf'>
+  readonly queueLocations: Pick<QueueLocations, 'staticConfigOf' | 'staticQueuesOf'>
   readonly brokerGroups: Pick<BrokerGroups, 'size'>
   readonly cluster: Pick<Cluster, 'call' | 'isServing' | 'watch' | 'onServingChange'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -95,12 +95,12 @@ export class TopicReporter implements Lifecycle {
   }
 
   async #list(): Promise<TopicList> {
-    const { topics, staticTopics, identity, clock } = this.#deps
+    const { topics, queueLocations, identity, clock } = this.#deps
     const isInternal = (name: string): boolean => topicKind(name, [identity]) !== 'user'
     // Every group has a row for a static topic, even if it holds none of its queues.
     const isElsewhere = (name: string): boolean =>
-      staticTopics.live(name) !== undefined &&
-      !staticTopics.queuesOf(name).some((queue) => queue?.home === identity.brokerName)
+      queueLocations.staticConfigOf(name) !== undefined &&
+      !queueLocations.staticQueuesOf(name).some((queue) => queue?.home === identity.brokerName)
     const names = await collectPaced(clock, topics.all(), ({ topicName: name }) =>
       isInternal(name) || isElsewhere(name) ? undefined : name,
     )

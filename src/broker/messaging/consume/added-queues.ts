@@ -21,7 +21,7 @@ import {
 import type { ReplicatedTable, TopicQueueCount } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { RowTable } from '../../foundation/metadata/table-rows.ts'
+import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import {
   dataBytes,
@@ -31,12 +31,13 @@ import {
   type TableBudget,
   totalGrowth,
 } from '../../foundation/common/budgets.ts'
+import type { GroupSubscriptions } from './group-subscriptions.ts'
 
 export interface AddedQueuesDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'apply' | 'budget'>
   readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning' | 'growth'>
-  readonly jmsTable: { adopt(subscription: unknown): boolean }
+  readonly groupSubscriptions: GroupSubscriptions
 }
 
 const TABLE = 'addedQueues'
@@ -120,11 +121,11 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
 
   readonly apply = commandHandlers(addedQueueCommands, {
     inherit: ([topic, consumers], at) => {
-      const { topics, groups, offsets, jmsTable } = this.#deps
+      const { topics, groups, offsets, groupSubscriptions } = this.#deps
       const first = this.stored.get(topic)
       if (first === undefined) return
       for (const { group, settings, subscription } of consumers) {
-        if (subscription !== undefined && !jmsTable.adopt(subscription)) continue
+        if (subscription !== undefined && groupSubscriptions.provider?.adopt(subscription) !== true) continue
         if (settings !== undefined) applyTo(groups, groupCommands.create(settings), at)
         offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
       }

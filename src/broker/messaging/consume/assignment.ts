@@ -7,9 +7,10 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { type RequestModes, type RequestMode, requestModeCommands } from '../../foundation/metadata/request-modes.ts'
-import { isReadable, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import { isReadable, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { ConsumeHandlers, consumeOperations } from './operations.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TopicQueues } from './topic-queues.ts'
@@ -21,7 +22,7 @@ export interface AssignmentDeps {
   readonly requestModes: RequestModes
   readonly resets: Pick<PullResets, 'forget'>
   readonly topicQueues: Pick<TopicQueues, 'of'>
-  readonly staticTopics: { live(topic: string): { readonly config: TopicConfig } | undefined }
+  readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
   readonly brokerGroups: { namesIn(...states: readonly ('active' | 'draining')[]): string[] }
   readonly clients: Pick<Clients, 'clientIds'>
   readonly proposals: Pick<Proposals, 'command'>
@@ -61,7 +62,7 @@ export function assignmentHandlers(deps: AssignmentDeps) {
       const mode =
         requestModes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode)
       const { topic } = request
-      const config = deps.staticTopics.live(topic)?.config
+      const config = deps.queueLocations.staticConfigOf(topic)
       if (config === undefined)
         return { mode: mode.mode, queues: assign(request, mode, await deps.topicQueues.of(topic)) }
       if (!isReadable(config)) return { mode: mode.mode }

@@ -28,6 +28,7 @@ import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import { GroupSubscriptions } from './group-subscriptions.ts'
 
 type ConsumeDeps = Pick<BasicDeps, 'listen'> &
   RecreatedTopicNotifierDeps &
@@ -90,8 +91,10 @@ function consumeServices(deps: ConsumeDeps) {
 }
 
 export const consumeFeature = defineFeature({
+  directory: 'messaging/consume',
   featureLevel: 1,
   operations: consumeOperations,
+  extensionPoints: () => ({ groupSubscriptions: new GroupSubscriptions() }),
   tables: (deps: AddedQueuesDeps) => ({ addedQueues: new AddedQueues(deps) }),
   services: consumeServices,
   handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps) => ({

@@ -159,7 +159,7 @@ export class OffsetCommits {
   }
 
   /** Accepts commits again after a leadership transfer has succeeded or failed. */
-  resume(): void {
+  transferEnded(): void {
     this.#isTransferring = false
     if (this.#pending.size > 0 || this.#waiting.length > 0) this.#schedule()
   }

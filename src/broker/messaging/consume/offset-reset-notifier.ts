@@ -5,18 +5,19 @@ import type { OffsetTable } from '../../foundation/api/shapes.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 
 export interface OffsetResetNotifierDeps {
   readonly clients: Pick<Clients, 'consumers'>
   readonly relay: Pick<ClientRelay, 'notify'>
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
 }
 
 export type QueueOffsets = ReadonlyMap<number, number>
 
 export function notifyOffsetReset(
-  { clients, relay, identity, queueHomes }: OffsetResetNotifierDeps,
+  { clients, relay, identity, queueLocations }: OffsetResetNotifierDeps,
   {
     topic,
     group,
@@ -25,7 +26,7 @@ export function notifyOffsetReset(
   }: Pick<Extract<ClientEvent, { kind: 'offsetReset' }>, 'topic' | 'group' | 'timestampMs' | 'force'>,
   offsets: QueueOffsets,
 ): void {
-  const brokerName = queueHomes.isStatic(topic) ? STATIC_BROKER_NAME : identity.brokerName
+  const brokerName = queueLocations.isStatic(topic) ? STATIC_BROKER_NAME : identity.brokerName
   const offsetTable = offsetTableOf({ brokerName }, topic, offsets)
   for (const member of clients.consumers(group)) {
     relay.notify(member, {

@@ -20,6 +20,7 @@ import type { StalePositions } from './stale-positions.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { GroupSubscriptions } from './group-subscriptions.ts'
 
 /** Keeps a response well below the frame limit and the timeout of a relayed call. */
 const CONSUMERS_PER_PAGE = 2_000
@@ -31,7 +32,7 @@ export interface OffsetHandlersDeps {
   readonly commits: OffsetCommits
   readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
-  readonly jmsTable: { readonly subscriptions: { get(group: string): { readonly kind: string } | undefined } }
+  readonly groupSubscriptions: GroupSubscriptions
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly stalePositions: Pick<StalePositions, 'addReader' | 'isStaleCommit'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
@@ -68,9 +69,8 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       const remaining = offsets.groupsOfTopic(topic).filter((group) => group > after)
       const page = remaining.sort().slice(0, CONSUMERS_PER_PAGE)
       const consumers = page.flatMap((group) => {
-        const subscription = deps.jmsTable.subscriptions.get(group)
-        // A copy of a volatile subscription would outlive its consumers, so their gateways create it in the other broker group.
-        if (subscription?.kind === 'volatile') return []
+        const { subscription, isTransient } = deps.groupSubscriptions.provider?.describe(group) ?? {}
+        if (isTransient === true) return []
         const retries = topics.get(retryTopic(group))
         const retryFlags = retries && { sysFlag: retries.topicSysFlag, order: retries.order }
         return [

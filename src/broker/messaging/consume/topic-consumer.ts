@@ -9,7 +9,7 @@ export const TopicConsumer = shape({
   settings: maybe(isSubscriptionGroup),
   /** Present if the group has a retry topic. */
   retryTopic: maybe(shape({ sysFlag: isInteger, order: isBoolean })),
-  /** Present for the group of a JMS queue or a durable subscription. Only the `jms` table interprets it. */
+  /** Only its provider interprets it (`GroupSubscriptions`). */
   subscription: maybe(jsonOf(Infinity)),
 })
 export type TopicConsumer = Guarded<typeof TopicConsumer>

@@ -5,7 +5,9 @@ import { Deduplicator, type DeduplicatorDeps } from './deduplicator.ts'
 import { sendsCommands, SendsTable } from './sends-table.ts'
 
 export const deduplicationFeature = defineFeature({
+  directory: 'messaging/deduplication',
   featureLevel: 1,
+  routineTables: ['sends'],
   tables: ({ topics, owners }: TableDeps & { readonly topics: Topics }) => ({
     sends: new SendsTable((topic) => topics.has(topic), undefined, {
       chargeTo: (owner) => owners.chargeTo(owner),

@@ -4,6 +4,7 @@ import { CorruptMessages, type CorruptMessagesDeps } from '../../foundation/main
 import { LongPolls, type LongPollsDeps } from './long-polls.ts'
 
 export const deliveryFeature = defineFeature({
+  directory: 'messaging/delivery',
   featureLevel: 1,
   services: (deps: BasicDeps & LongPollsDeps & CorruptMessagesDeps) => ({
     polls: deps.listen(new LongPolls(deps)),

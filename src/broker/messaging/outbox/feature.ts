@@ -1,5 +1,6 @@
 /** Hands messages that the broker writes itself to another broker group, exactly once and in order. */
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { MessageHomes, type MessageHomesDeps } from './homes.ts'
 import { Inbox, type InboxDeps } from './inbox.ts'
 import { outboxOperations } from './operations.ts'
@@ -7,15 +8,17 @@ import { Outbox, type OutboxDeps } from './outbox.ts'
 import { OutboxTable } from './table.ts'
 
 export type OutboxFeatureDeps = Pick<BasicDeps, 'listen'> &
-  Omit<MessageHomesDeps & OutboxDeps & InboxDeps, 'messageHomes'>
+  Omit<MessageHomesDeps & OutboxDeps & InboxDeps, 'messageHomes'> & { readonly logHolds: Pick<LogHolds, 'addInFlight'> }
 
 export const outboxFeature = defineFeature({
+  directory: 'messaging/outbox',
   featureLevel: 1,
   operations: outboxOperations,
   tables: () => ({ outboxTable: new OutboxTable() }),
   services(deps: OutboxFeatureDeps) {
     const messageHomes = new MessageHomes(deps)
     const outbox = deps.listen(new Outbox({ ...deps, messageHomes }))
+    deps.logHolds.addInFlight(outbox)
     return { messageHomes, outbox, inbox: new Inbox({ ...deps, messageHomes }) }
   },
   handlers: ({ inbox }) => ({ receiveHandOver: (request) => inbox.receive(request) }),

@@ -5,22 +5,17 @@ import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
 import { type Topics, toReadableQueue } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { enclosed } from './envelope.ts'
 
 export interface MessageHomesDeps {
-  readonly queueHomes: {
-    /** The other group that must store the messages of this static queue. */
-    homeOf(topic: string, queueId: number): string | undefined
-  }
-  readonly placements: { homeOf(topic: string): string | undefined }
+  readonly queueLocations: Pick<QueueLocations, 'homeOf' | 'activeSuccession'>
   readonly topics: Pick<Topics, 'get'>
   readonly leadership: Pick<Leadership, 'term'>
 }
 
 export class MessageHomes {
-  /** Set by the drain feature: the group that takes over an ordinary topic while this one is draining. */
-  successorOf: (topic: string) => string | undefined = () => undefined
-  /** Set by the mirror feature: the timer as which a message waits while its topic is closed. */
+  /** Set by a feature that closes topics (`ReplicatedTable.refusesRecords`): the timer as which a message waits meanwhile. */
   holdOf: (message: RecordDraft) => RecordDraft | undefined = () => undefined
   readonly #deps: MessageHomesDeps
 
@@ -49,20 +44,21 @@ export class MessageHomes {
   /** The other group that must store `message`, if any. */
   homeOf(message: RecordDraft): string | undefined {
     const { topic, queueId } = message
-    if (!isRetryTopic(topic)) return this.#deps.queueHomes.homeOf(topic, queueId) ?? this.#deps.placements.homeOf(topic)
+    if (!isRetryTopic(topic)) return this.#deps.queueLocations.homeOf(topic, queueId)
     const popped = poppedTopic(message)
     return popped === undefined ? undefined : this.homeOfRetries(popped)
   }
 
   /** The other group that must store the POP retries of `topic`: consumers pop them only where the topic has a queue. */
   homeOfRetries(topic: string): string | undefined {
-    const { queueHomes, placements, topics } = this.#deps
-    const successor = this.successorOf(topic)
+    const { queueLocations, topics } = this.#deps
+    const succession = queueLocations.activeSuccession
+    const successor = succession?.covers(topic) === true ? succession.successorOf(topic) : undefined
     if (successor !== undefined) return successor
     const queues = topics.get(topic)?.readQueueNums ?? 0
     for (let queueId = 1; queueId < queues; queueId++)
-      if (queueHomes.homeOf(topic, queueId) === undefined) return undefined
-    return queueHomes.homeOf(topic, 0) ?? placements.homeOf(topic)
+      if (queueLocations.homeOf(topic, queueId) === undefined) return undefined
+    return queueLocations.homeOf(topic, 0)
   }
 }
 

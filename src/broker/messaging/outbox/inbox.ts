@@ -14,6 +14,7 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { SlaveAcks } from '../../foundation/replication/slave-acks.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
 import { type MessageHomes, poppedTopic } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
@@ -23,8 +24,7 @@ import { outboxCommands, type OutboxTable } from './table.ts'
 export interface InboxDeps {
   readonly outboxTable: OutboxTable
   readonly messageHomes: MessageHomes
-  /** A closed group is about to be removed. */
-  readonly drainTable: { readonly isClosed: boolean }
+  readonly queueLocations: Pick<QueueLocations, 'succession'>
   readonly topics: Pick<Topics, 'has'>
   readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
@@ -61,7 +61,7 @@ export class Inbox {
     // During a move, the source and the target may each consider the other to be the home of the queue. The message then waits in the
     // sender's outbox, because handing it back would let later messages overtake it.
     const mustWait = ({ message, position }: Envelope): boolean =>
-      this.#deps.drainTable.isClosed ||
+      this.#deps.queueLocations.succession?.isClosed() === true ||
       (messageHomes.homeOf(message) === request.brokerName && !rerouted.has(position[1]))
     const waiting = envelopes.findIndex((one) => isNew(one) && mustWait(one))
     const accepted = waiting < 0 ? envelopes : envelopes.slice(0, waiting)

@@ -3,6 +3,7 @@ import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { type AckDeps, ackHandlers } from './ack.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
 import { BlockedQueues, type BlockedQueuesDeps } from './blocked-queues.ts'
@@ -26,7 +27,8 @@ type PopDeps = BasicDeps &
     readonly progress: Pick<ConsumerProgress, 'register'>
     readonly polls: PopHandlersDeps['polls']
     readonly leadership: Pick<Leadership, 'term'>
-    readonly closedTopics: Pick<TableDeps, 'isFenced'>
+    readonly isFenced: TableDeps['isFenced']
+    readonly logHolds: Pick<LogHolds, 'addInFlight'>
   }
 
 const PENDING_CHANGES_MAX = 100_000
@@ -35,10 +37,11 @@ const CHANGES_PER_ENTRY = 1_000
 /** A standby takes over the checkpoints of a fenced topic, so waiting pops get nothing from it, and nothing is redelivered. */
 const closingFenced = (deps: PopDeps): PopDeps => ({
   ...deps,
-  isQueueClosed: (topic, queueId) => deps.isQueueClosed(topic, queueId) || deps.closedTopics.isFenced(topic),
+  isQueueClosed: (topic, queueId) => deps.isQueueClosed(topic, queueId) || deps.isFenced(topic),
 })
 
 export const popFeature = defineFeature({
+  directory: 'messaging/pop',
   featureLevel: 1,
   operations: popOperations,
   tables: ({ offsets, isQueueClosed, isFenced }: TableDeps & { readonly offsets: ConsumerOffsets }) => ({
@@ -67,7 +70,9 @@ export const popFeature = defineFeature({
     const popRecipients: Keeper[] = [
       listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls))),
     ]
-    return { acks, proposer, pops, popRecipients, popRetention: new PopRetention(given) }
+    const popRetention = new PopRetention(given)
+    deps.logHolds.addInFlight(popRetention)
+    return { acks, proposer, pops, popRecipients, popRetention }
   },
   handlers: (deps: PopHandlersDeps & AckDeps & { readonly popRecipients: readonly Keeper[] }) => ({
     ...popHandlers(deps),

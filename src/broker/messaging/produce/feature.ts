@@ -8,6 +8,7 @@ import { type SendBackDeps, sendBackHandlers } from './send-back.ts'
 import { sendManyHandlers } from './send-many.ts'
 import { type SendDeps, sendHandlers } from './send.ts'
 import { WritePath, type WritePathDeps } from './write-path.ts'
+import { WriteGuards } from './write-guards.ts'
 
 type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
   readonly retention: { readonly rejectsSends: boolean }
@@ -16,8 +17,10 @@ type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
 }
 
 export const produceFeature = defineFeature({
+  directory: 'messaging/produce',
   featureLevel: 1,
   operations: produceOperations,
+  extensionPoints: () => ({ writeGuards: new WriteGuards() }),
   services(deps: ProduceDeps) {
     const { options, retention, machine } = deps
     const isClosed = (): boolean => retention.rejectsSends

@@ -14,6 +14,7 @@ import { PropertyName } from '../../../message/properties.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { isCompacted, isLiteTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 
 /**
  * Returns the names, and makes `properties` say the same, with room for the queue offsets. Throws `BROKER_MESSAGE_ILLEGAL`. A message
@@ -22,7 +23,7 @@ import { isCompacted, isLiteTopic, type TopicConfig } from '../../foundation/met
 export function acceptListings(
   topic: TopicConfig,
   properties: Map<string, string>,
-  queueHomes: { isStatic(topic: string): boolean },
+  queueLocations: Pick<QueueLocations, 'isStatic'>,
 ): string[] {
   const { topicName } = topic
   if (!isListable(topicName)) return []
@@ -49,7 +50,7 @@ export function acceptListings(
     throw illegal(`the message names ${listed.length} queues; the maximum is ${LISTINGS_MAX}`)
   if (isCompacted(topic))
     throw illegal(`topic ${topicName} is compacted, so its messages cannot be listed in other queues`)
-  if (topicName === MQTT_TOPIC || queueHomes.isStatic(topicName))
+  if (topicName === MQTT_TOPIC || queueLocations.isStatic(topicName))
     throw illegal(
       `the queues of topic ${topicName} can move to another broker group, so use another parent topic for light message queues`,
     )

@@ -21,6 +21,7 @@ import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata
 import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
@@ -33,7 +34,7 @@ export interface SendBackDeps {
   }
   readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
   readonly writePath: Pick<WritePath, 'writeCopy'>
-  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   readonly delayLevels: DelayLevels
   readonly stats: Pick<BrokerStats, 'sentBack'>
   readonly identity: BrokerIdentity
@@ -60,7 +61,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       if (!isWritable(planned))
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
       const record = await deps.store.anyRecordAt(request.offset, owner)
-      const mustMatch = request.messageId !== undefined && deps.queueHomes.isStatic(request.topic ?? '')
+      const mustMatch = request.messageId !== undefined && deps.queueLocations.isStatic(request.topic ?? '')
       if (record === undefined || (mustMatch && !hasMessageId(decodeRecord(record, 0), request.messageId)))
         throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
       deps.authorizer.checkMessage(produceOperations.sendBack, context, record, (stored) =>

@@ -89,13 +89,11 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
     failRequest?: (error: Error) => void,
   ): void {
     if (sends.length === 0) return
-    // A refusal by a draining group says that no earlier attempt was stored either, which may hold for only some of the parts.
-    if (sends.length > 1 && deps.drainGuard.isActive)
-      return sends.forEach((send) => store(requester, [send], id, results))
-    // A full topic or a refused logical queue must not fail the parts for other topics, nor those that are already stored.
+    // A guard's refusal says that no earlier attempt was stored either, which may hold for only some of the parts. And a full topic or
+    // a refused logical queue must not fail the parts for other topics.
     const hasTopics = hasSeveralTopics(sends)
-    const isLimited = ({ topic, names }: PreparedSend): boolean =>
-      (hasTopics && names !== undefined) || (deps.gates.isActive && deps.gates.covers(topic?.topicName))
+    const isLimited = (send: PreparedSend): boolean =>
+      (hasTopics && send.names !== undefined) || deps.writeGuards.mayRefuseNew(send)
     if (sends.length > 1 && sends.some(isLimited)) {
       for (const send of sends.filter(isLimited)) store(requester, [send], id, results)
       return store(

@@ -62,8 +62,9 @@ import {
 } from '../../foundation/metadata/topics.ts'
 import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
 import { halfDraft } from '../transaction/half-messages.ts'
-import type { Placements } from '../../extensions/protocol-state/placements.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { acceptListings, countListings } from './listings.ts'
+import type { WriteGuards } from './write-guards.ts'
 
 /** A validated send, ready to be stored. */
 export interface PreparedSend extends CandidateSend {
@@ -80,11 +81,8 @@ export interface SendValidatorDeps {
   readonly groups: SubscriptionGroups
   readonly autoCreate: AutoCreate
   readonly locks: Pick<QueueLocks, 'isGroupLocked'>
-  readonly drainGuard: { refusal(topic: string): Error | undefined }
-  readonly placements: Pick<Placements, 'writeRefusal'>
-  readonly closedTopics: { refusal(topic: string): Error | undefined }
-  readonly mirrors: { creationRefusal(topic: string): Error | undefined }
-  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly writeGuards: Pick<WriteGuards, 'refusal'>
+  readonly queueLocations: Pick<QueueLocations, 'isStatic' | 'writeRefusal'>
   readonly identity: BrokerIdentity
   readonly scheduledMessages: Pick<ScheduledMessages, 'schedule'>
   readonly random: Random
@@ -154,7 +152,7 @@ export class SendValidator {
 
   /** The synchronous fast path. Undefined if the send needs `resolveTopic`. */
   existingTopic(request: SendRequest): TopicConfig | undefined {
-    const refusal = this.#deps.placements.writeRefusal(request.topic)
+    const refusal = this.#deps.queueLocations.writeRefusal(request.topic)
     if (refusal !== undefined) throw refusal
     return this.localTopic(request)
   }
@@ -172,12 +170,9 @@ export class SendValidator {
    * dead-letter or POP retry topic.
    */
   async resolveTopic(request: SendRequest, owner: string, range?: BatchRange): Promise<TopicConfig> {
-    const { topics, drainGuard, mirrors } = this.#deps
+    const { topics, writeGuards } = this.#deps
     await this.preview(request, range)
-    // A topic that only a draining group has would be in the routes without a writable queue, and never be created elsewhere.
-    const refusal = topics.has(request.topic)
-      ? undefined
-      : (drainGuard.refusal(request.topic) ?? mirrors.creationRefusal(request.topic))
+    const refusal = topics.has(request.topic) ? undefined : writeGuards.refusal('creationRefusal', request.topic)
     if (refusal !== undefined) throw refusal
     return this.#resolve(request, this.#deps.autoCreate, owner)
   }
@@ -301,7 +296,7 @@ export class SendValidator {
     if ((options.brokerPermission & Perm.write) === 0 && topic.order) {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
     }
-    const refusal = this.#deps.closedTopics.refusal(topic.topicName)
+    const refusal = this.#deps.writeGuards.refusal('refusal', topic.topicName)
     if (refusal !== undefined) throw refusal
     if (isSendForbidden(topic.topicName)) {
       throw brokerError('BROKER_NO_PERMISSION', `Sending message to topic[${topic.topicName}] is forbidden.`)
@@ -334,7 +329,7 @@ export class SendValidator {
     let names: string[] | undefined
     if (isSpecial) {
       const sanitized = this.#sanitize(properties, head.topic, request.topic)
-      const listed = acceptListings(topic, sanitized, this.#deps.queueHomes)
+      const listed = acceptListings(topic, sanitized, this.#deps.queueLocations)
       if (listed.length > 0) names = listed
       properties = propertyText(sanitized)
     }
@@ -476,7 +471,7 @@ export class SendValidator {
       if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
       if (this.#checksType(topic)) checkMessageType(topic, member.properties)
       const { size } = properties
-      const listed = acceptListings(topic, properties, this.#deps.queueHomes)
+      const listed = acceptListings(topic, properties, this.#deps.queueLocations)
       listings = countListings(listings, listed)
       names.push(...listed)
       properties.delete(PropertyName.POP_CK)

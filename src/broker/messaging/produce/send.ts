@@ -14,24 +14,19 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { isBatchQueue, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
+import type { QueueLocations, Succession } from '../../foundation/metadata/queue-locations.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { withReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
-import type { TopicGates, WritePath } from './write-path.ts'
+import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { Placements } from '../../extensions/protocol-state/placements.ts'
+import type { WriteGuards } from './write-guards.ts'
 
 export interface SendDeps {
   readonly writePath: WritePath
-  readonly drainGuard: { readonly isActive: boolean }
-  readonly gates: TopicGates
-  /** The groups that take over the topics of a draining one. */
-  readonly successors: {
-    lookUp(topics: string[]): Promise<void>
-    of(topic: string, queueId: number): string | undefined
-  }
-  readonly placements: Pick<Placements, 'homeOf'>
+  readonly writeGuards: Pick<WriteGuards, 'mayRefuseNew'>
+  readonly queueLocations: Pick<QueueLocations, 'homeOfTopic' | 'activeSuccession'>
   readonly otherGroups: Pick<OtherGroups, 'onBehalf'>
   readonly identity: BrokerIdentity
   readonly clock: Clock
@@ -47,7 +42,7 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
   return {
     send(received, context, done) {
       const request = withReplyAddress(received, context)
-      const holder = request.topic === MQTT_TOPIC ? deps.placements.homeOf(request.topic) : undefined
+      const holder = request.topic === MQTT_TOPIC ? deps.queueLocations.homeOfTopic(request.topic) : undefined
       if (holder !== undefined && context.principal.isPassedOn !== true) {
         // A stock producer keeps its route for 30 s, even after an error.
         const copy = { ...request, queueId: 0, body: Buffer.from(request.body) }
@@ -82,8 +77,8 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
   ): void {
     const { topic: name, properties = '' } = request
     // Only this closure may keep the request, and with it the body, in memory.
-    const onDraining =
-      requester.isOneway === true && deps.drainGuard.isActive ? passOn(request, requester, done) : undefined
+    const succession = requester.isOneway === true ? deps.queueLocations.activeSuccession : undefined
+    const onDraining = succession && passOn(succession, request, requester, done)
     const onError = (error: Error): void => {
       if (onDraining !== undefined && errorCode(error) === 'BROKER_DRAINING') void onDraining(error)
       else done(unknownOutcomes.errorFor(name, properties, error))
@@ -118,14 +113,13 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
   }
 
   /** The producer of a one-way send learns of no refusal, so the message goes to another group that has its topic. */
-  function passOn(request: SendRequest, requester: RequestContext, done: Callback<SendResult>) {
-    const { successors, otherGroups } = deps
+  function passOn(succession: Succession, request: SendRequest, requester: RequestContext, done: Callback<SendResult>) {
     const copy = { ...request, queueId: -1, body: Buffer.from(request.body) }
     return async (refusal: Error): Promise<void> => {
-      await successors.lookUp([copy.topic])
-      const target = successors.of(copy.topic, request.queueId)
+      await succession.lookUp([copy.topic])
+      const target = succession.successorOf(copy.topic, request.queueId)
       if (target === undefined) done(refusal)
-      else otherGroups.onBehalf(target).call(produceOperations.send, requester, copy, done)
+      else deps.otherGroups.onBehalf(target).call(produceOperations.send, requester, copy, done)
     }
   }
 

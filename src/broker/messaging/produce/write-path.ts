@@ -3,7 +3,7 @@
  *
  * 1. `validator` checks it against its topic and turns it into a draft.
  * 2. It waits for the quotas of its user and topic, and admission control decides whether the log can take it.
- * 3. The deduplicator drops the messages that are already stored, and a draining group or a full topic refuses the others.
+ * 3. The deduplicator drops the messages that are already stored, and a write guard may refuse the others (`write-guards.ts`).
  * 4. The rest is proposed in one entry, together with a table command if the protocol has one.
  * 5. On a SYNC_MASTER, the result waits for a slave. Only the status `stored` is success.
  *
@@ -18,7 +18,6 @@ import { FRAME_RECORDS_MAX } from '../../../message/entry-frame.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import type { SendId } from '../../../message/send-id.ts'
-import { OUTBOX_TOPIC_PREFIX } from '../../../message/topic-name.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { toSend } from '../../foundation/api/permissions.ts'
@@ -37,16 +36,14 @@ import { type BrokerStats, putCountsOf } from '../../foundation/stats/broker-sta
 import { countListings } from './listings.ts'
 import { produceOperations } from './operations.ts'
 import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send-validator.ts'
+import type { Release, WriteGuards } from './write-guards.ts'
 
 export type WritePathDeps = SendValidatorDeps & {
   readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
   readonly admission: Admission
   readonly throttle: WriteThrottle
-  readonly drainGuard: { readonly isActive: boolean; refusal(topic: string | undefined): Error | undefined }
-  readonly compactionBudget: { admit(sends: readonly PreparedSend[]): Error | undefined }
-  readonly nameBudget: { admit(sends: readonly PreparedSend[]): Error | undefined }
+  readonly writeGuards: WriteGuards
   readonly authorizer: Pick<Authorizer, 'require'>
-  readonly gates: TopicGates
   readonly deduplicator: Pick<Deduplicator, 'begin'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   /** Present on a SYNC_MASTER. */
@@ -58,21 +55,6 @@ export type WritePathDeps = SendValidatorDeps & {
   /** After `proposalTimeoutMs`, writes that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
   readonly options: { readonly proposalTimeoutMs: number }
 }
-
-/** The limits of topics that reject sends. */
-export interface TopicGates {
-  /** Whether any topic has such a limit. */
-  readonly isActive: boolean
-  covers(topic: string | undefined): boolean
-  /**
-   * Holds room for a write, or returns `BROKER_TOPIC_FULL`. With `mayWait`, it may instead return a claim: the write must then be
-   * repeated as soon as the claim wakes it.
-   */
-  admit(usage: readonly TopicUsage[], mayWait: boolean): Release | Claim | Error | undefined
-}
-
-/** Ends the room that was held for a write, given the index of its entry or its error. Without either, it stored nothing. */
-export type Release = (outcome?: number | Error) => void
 
 export interface Write {
   readonly requester: RequestContext
@@ -236,7 +218,7 @@ export class WritePath {
     return {
       size: planner.records,
       admit: (send) => {
-        const verdict = this.#deps.gates.isActive ? this.#deps.gates.admit(usageOf([send]), false) : undefined
+        const verdict = this.#deps.writeGuards.roomFor([send])?.admit(usageOf([send]), false)
         if (typeof verdict === 'function') releases.push(verdict)
         if (verdict instanceof Error) this.#deps.warnings.warn({ reason: verdict.message }, TOPIC_FULL_WARNING)
         return !(verdict instanceof Error)
@@ -325,37 +307,30 @@ export class WritePath {
       return fail(pending.onFailure, error)
     }
     if (claim === undefined) {
-      // The retry of a send that was stored before the drain must succeed, or its producer would store it again elsewhere.
-      const refusal = this.#deps.drainGuard.isActive && planner.records() > 0 ? this.#drainRefusal(sends) : undefined
-      if (refusal !== undefined) return pending.onFailure(refusal)
-      // Likewise, the retry of a stored send succeeds although its topic is full now.
-      if (this.#deps.gates.isActive && planner.records() > 0) {
-        const verdict = this.#deps.gates.admit(usageOf(sends), command === undefined)
-        if (verdict instanceof Error) return pending.onFailure(verdict)
-        if (typeof verdict === 'object') return this.#submitAfter(verdict, write, pending, true)
-        pending.release = verdict
-      }
-      const excess =
-        planner.records() > 0
-          ? (this.#deps.nameBudget.admit(sends) ?? this.#deps.compactionBudget.admit(sends))
-          : undefined
-      if (excess !== undefined) {
-        pending.release?.()
-        return pending.onFailure(excess)
-      }
+      // The retry of a stored send must succeed whatever the guards say now, or its producer would store it again elsewhere.
+      if (planner.records() > 0 && !this.#passesGuards(write, pending)) return
       const when = strictest(sends)
       this.#complete(planner.finish(), command, when, when !== 'written' && skipsSlaves !== true, pending)
     } else if (command === undefined) this.#submitAfter(claim, write, pending)
     else pending.onFailure(busy('an earlier copy of a message is waiting for the log'))
   }
 
-  #drainRefusal(sends: readonly PreparedSend[]): Error | undefined {
-    for (const { topic, draft } of sends) {
-      const isHandedOver = draft.topic.startsWith(OUTBOX_TOPIC_PREFIX)
-      const refusal = this.#deps.drainGuard.refusal(isHandedOver ? undefined : topic?.topicName)
-      if (refusal !== undefined) return refusal
+  /** Returns false if the write has failed, or will be submitted again. */
+  #passesGuards(write: Write, pending: Pending): boolean {
+    const { writeGuards } = this.#deps
+    const { sends, command } = write
+    const verdict =
+      writeGuards.refusalOfNew(sends) ?? writeGuards.roomFor(sends)?.admit(usageOf(sends), command === undefined)
+    if (verdict instanceof Error) pending.onFailure(verdict)
+    else if (typeof verdict === 'object') this.#submitAfter(verdict, write, pending, true)
+    else {
+      pending.release = verdict
+      const excess = writeGuards.charge(sends)
+      if (excess === undefined) return true
+      verdict?.()
+      pending.onFailure(excess)
     }
-    return undefined
+    return false
   }
 
   /** The callbacks must not capture the drafts, which would stay in memory until the entry commits. */

@@ -1,19 +1,22 @@
 /** Delay levels, timers and the checks of pending transactions. All have pending messages that retention must rewrite. */
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { delayQueueId, highestLevel } from './delay-levels.ts'
 import { DelayOffsets } from './delay-offsets.ts'
 import { ScheduleServices, type ScheduleServicesDeps } from './schedule-services.ts'
 import { TimerRemovals } from './timer-removals.ts'
 
 export const scheduleFeature = defineFeature({
+  directory: 'messaging/schedule',
   featureLevel: 1,
   tables: ({ timerIndex }: { readonly timerIndex: ConstructorParameters<typeof TimerRemovals>[0] }) => ({
     delayOffsets: new DelayOffsets(),
     timerRemovals: new TimerRemovals(timerIndex),
   }),
-  services(deps: BasicDeps & ScheduleServicesDeps) {
+  services(deps: BasicDeps & ScheduleServicesDeps & { readonly logHolds: Pick<LogHolds, 'addRewritten'> }) {
     const schedule = deps.listen(new ScheduleServices(deps))
+    deps.logHolds.addRewritten(schedule)
     const { levels: delayLevels, scheduled: scheduledMessages, timers, transactions } = schedule
     return { schedule, delayLevels, scheduledMessages, timers, transactions }
   },

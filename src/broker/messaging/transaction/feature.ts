@@ -5,6 +5,7 @@ import { transactionOperations } from './operations.ts'
 import { PendingHalfMessages } from './pending-half-messages.ts'
 
 export const transactionFeature = defineFeature({
+  directory: 'messaging/transaction',
   featureLevel: 1,
   operations: transactionOperations,
   tables: () => ({ halfMessages: new PendingHalfMessages() }),

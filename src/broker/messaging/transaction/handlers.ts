@@ -12,6 +12,7 @@ import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { type TransactionHandlers, transactionOperations } from './operations.ts'
 import type { Transactions } from './transactions.ts'
 
@@ -20,7 +21,7 @@ export interface TransactionHandlersDeps {
   readonly transactions: Pick<Transactions, 'end'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
-  readonly queueHomes: { isStatic(topic: string): boolean }
+  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   readonly deduplicator: Pick<Deduplicator, 'whileEnding'>
   readonly writePath: { writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void> }
 }
@@ -78,7 +79,7 @@ export function transactionHandlers(
   ): Promise<ResultOf<typeof transactionOperations.endTransaction>> {
     // A send is acknowledged when it commits, which can be before it is applied.
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
-    const mustMatch = messageId !== undefined && deps.queueHomes.isStatic(topic)
+    const mustMatch = messageId !== undefined && deps.queueLocations.isStatic(topic)
     const half = authorizer.isEnforced || mustMatch ? await store.recordAt(offset) : undefined
     // A missing record is rejected here, because one that appeared later would be ended without authorization.
     if (half === undefined ? authorizer.isEnforced : mustMatch && !hasMessageId(decodeRecord(half, 0), messageId))

@@ -178,7 +178,7 @@ const topicBindings: readonly Binding[] = [
     invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
     decode: (header) => header,
   }),
-  bind(staticTopicOperations.getTopic, {
+  bind(adminOperations.getTopic, {
     code: RequestCode.GET_TOPIC_CONFIG,
     header: GetTopicConfigRequestHeader,
     decode: (header) => header,
@@ -533,7 +533,7 @@ export const adminBindings: readonly Binding[] = [
 /** Each queue is one range, from offset 0 of the physical queue with its own id. */
 function mappingDetailOf(
   { topicName: topic, readQueueNums: totalQueues }: { readonly topicName: string; readonly readQueueNums: number },
-  { brokerName: bname, epoch, queueIds }: NonNullable<ResultOf<typeof staticTopicOperations.getTopic>['mapping']>,
+  { brokerName: bname, epoch, queueIds }: NonNullable<ResultOf<typeof adminOperations.getTopic>['mapping']>,
 ): TopicQueueMappingDetail {
   const range = { bname, gen: 0, logicOffset: 0, startOffset: 0, endOffset: -1, timeOfStart: -1, timeOfEnd: -1 }
   const hostedQueues = new Map(queueIds.map((queueId) => [queueId, [{ queueId, ...range }]]))

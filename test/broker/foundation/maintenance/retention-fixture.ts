@@ -5,6 +5,7 @@ import type { DiskSpace } from '../../../../src/store/fs/file-system.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../../../src/store/commitlog/retention.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
+import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
 
 const PERIOD_MS = 10_000
 const position = (offset: number) => ({ offset, index: offset / 10, term: 1, crc: 0, timestampMs: 0 })
@@ -97,6 +98,14 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
   }
   grow(4)
   const end = (): number => segments.at(-1)?.endOffset ?? 0
+  const logHolds = new LogHolds()
+  logHolds.addRewritten({
+    rewriteBefore: (offset) => Promise.resolve(state.rewrite(offset)),
+    hasPendingBefore: () => Promise.resolve(state.hasPending),
+    get rewrittenBytes() {
+      return state.rewrittenBytes
+    },
+  })
   const service = new RetentionService({
     state: {
       log: {
@@ -165,14 +174,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         return Promise.resolve({ meta, payload: Buffer.alloc(0) })
       },
     },
-    pinnedOffset: () => Promise.resolve(Infinity),
-    scheduleServices: {
-      rewriteBefore: (offset) => Promise.resolve(state.rewrite(offset)),
-      hasPendingBefore: () => Promise.resolve(state.hasPending),
-      get rewrittenBytes() {
-        return state.rewrittenBytes
-      },
-    },
+    logHolds,
     status: () => ({
       leader: leadership.isReady ? 'n0' : 'n1',
       members: { voters, outgoing: [], learners: [] },

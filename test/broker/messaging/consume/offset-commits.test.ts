@@ -113,7 +113,7 @@ describe('before a leadership transfer', () => {
     await settle()
     proposed[0]?.reject(brokerError('BROKER_BUSY', 'busy'))
     await prepared
-    commits.resume()
+    commits.transferEnded()
     clock.advance(200)
     expect(proposed).toHaveLength(2)
     expect(commits.pending('t', 'g', 0)).toBe(5)

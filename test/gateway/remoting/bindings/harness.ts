@@ -218,10 +218,11 @@ export function createHarness(
   const shared = { clock, identity, leadership, options, log: overrides.log ?? silentLog }
   /** Stand-ins for the features that need Raft or log files. */
   const standIns = defineFeature({
+    directory: 'foundation/maintenance',
     featureLevel: 1,
     operations: { ...groupOperations, ...maintenanceOperations },
     services: () => ({
-      retention: { rejectsSends: false, addRewritten() {}, addPin() {} },
+      retention: { rejectsSends: false },
       backups: {},
       group: { changeMode: () => Promise.resolve() },
     }),
@@ -248,8 +249,8 @@ export function createHarness(
   }
   const context = {
     ...shared,
-    ...tables,
     isQueueClosed: replicated.isQueueClosed,
+    isFenced: replicated.isFenced,
     random,
     proposals,
     store,
@@ -287,6 +288,7 @@ export function createHarness(
   const services = new RunningFeatures<Tables & Services>(
     [standIns, ...features.filter((one) => !replaced.includes(one))],
     context,
+    replicated.provisions,
   )
   const { broker, provided } = services
   log.onStored = (draft, { queueOffset, offset }) => {

@@ -231,7 +231,7 @@ describe('a pull', () => {
       pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }),
     )
     expect([reply.code, bodies(reply)]).toEqual([0, ['m2']])
-    harness.commits.resume()
+    harness.commits.transferEnded()
     await harness.sendRequest(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 3, queueOffset: 2 }))
     harness.clock.advance(200)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(3)

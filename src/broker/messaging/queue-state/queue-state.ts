@@ -19,9 +19,9 @@ import * as field from '../../foundation/api/fields.ts'
 import { DEDUPLICATION_WINDOW } from '../../../lib/topic-flags.ts'
 import { applyTo } from '../../foundation/common/commands.ts'
 import type { AppliedAt } from '../../foundation/common/ports.ts'
-import { recallDigest } from '../../messaging/deduplication/message-key.ts'
-import type { SendsTable } from '../../messaging/deduplication/sends-table.ts'
-import { IN_OTHER_LOG } from '../../messaging/deduplication/topic-windows.ts'
+import { recallDigest } from '../deduplication/message-key.ts'
+import type { SendsTable } from '../deduplication/sends-table.ts'
+import { IN_OTHER_LOG } from '../deduplication/topic-windows.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
@@ -32,17 +32,15 @@ import {
   type SubscriptionGroups,
 } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
+import type { PopCheckpoints } from '../pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 
 export interface QueueStateDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'get' | 'apply'>
   readonly offsets: ConsumerOffsets
-  readonly floors: {
-    get(topic: string, queueId: number): number
-    restore(start: Queue & { readonly queueOffset: number }): void
-  }
+  readonly queueFloors: QueueFloors
   readonly locks: QueueLocks
   readonly checkpoints: PopCheckpoints
   readonly sends: Pick<SendsTable, 'sessions' | 'windows'>
@@ -124,7 +122,7 @@ export class QueueState {
   *rows({ topic, queueId }: Queue, nowMs: number, keysFromMs = -Infinity): Generator<QueueRow> {
     const { locks, sends, owners } = this.#deps
     yield* this.offsetRows({ topic, queueId })
-    const queueOffset = this.#deps.floors.get(topic, queueId)
+    const queueOffset = this.#deps.queueFloors.get(topic, queueId)
     if (queueOffset > 0) yield { kind: 'removed', owner: owners.ownerOf('topics', topic), queueOffset }
     for (const { key, ...lock } of locks.ofQueue({ topic, queueId }))
       yield { kind: 'lock', owner: owners.ownerOf('queueLocks', key), ...lock }
@@ -221,7 +219,7 @@ export class QueueState {
           at,
         )
       case 'removed':
-        return this.#deps.floors.restore({ topic, queueId, queueOffset: row.queueOffset })
+        return this.#deps.queueFloors.restore({ topic, queueId, queueOffset: row.queueOffset })
       case 'lock':
         return applyTo(locks, lockCommands.lock(row.group, row.clientId, [{ topic, queueId }]), at)
       case 'pop':

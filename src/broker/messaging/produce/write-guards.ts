@@ -1,0 +1,114 @@
+/**
+ * Lets a feature refuse the messages of clients, whatever their protocol. The write path calls the methods in the order in which they
+ * are declared here, so that no guard has charged anything when a later method refuses. All of them are synchronous, and the entry is
+ * proposed in the same turn as the last.
+ */
+import { OUTBOX_TOPIC_PREFIX } from '../../../message/topic-name.ts'
+import { promised } from '../../foundation/api/broker-api.ts'
+import { type Interceptor, intercept, invoke, type Operation } from '../../foundation/api/operation.ts'
+import type { Scope } from '../../foundation/common/scopes.ts'
+import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
+import type { Claim } from '../deduplication/deduplicator.ts'
+import type { PreparedSend } from './send-validator.ts'
+
+/** Ends the room that was held for a write, given the index of its entry or its error. Without either, it stored nothing. */
+export type Release = (outcome?: number | Error) => void
+
+export interface WriteGuard {
+  /** The guard is called only for writes that have a message of one of these topics. */
+  readonly scope: Scope
+  /** During validation: the error for a message that would create its topic. */
+  creationRefusal?(topic: string): Error | undefined
+  /** During validation: the error for any message, even the retry of one that is already stored. */
+  refusal?(topic: string): Error | undefined
+  /** After deduplication, so that the retry of a stored send succeeds. `topic` is undefined for a message that the group already had. */
+  refusalOfNew?(topic: string | undefined): Error | undefined
+  /** After deduplication: charges a budget, or returns its error. The charge lapses by itself if the write fails. */
+  charge?(sends: readonly PreparedSend[]): Error | undefined
+}
+
+/** Holds room for a write, between `refusalOfNew` and `charge`. */
+export interface RoomGuard {
+  readonly scope: Scope
+  /**
+   * Returns `BROKER_TOPIC_FULL` if there is no room. With `mayWait`, it may instead return a claim: the write must then be repeated as
+   * soon as the claim wakes it.
+   */
+  admit(usage: readonly TopicUsage[], mayWait: boolean): Release | Claim | Error | undefined
+  /** Resolves once `admit` would not have to wait for these topics. Undefined if that is now. */
+  whenMeasured(topics: Iterable<string>): Promise<unknown> | undefined
+}
+
+const topicOf = ({ topic, draft }: PreparedSend): string => topic?.topicName ?? draft.topic
+
+export class WriteGuards {
+  room: RoomGuard | undefined
+  /** Like `WriteGuard.charge`, and before it, for a write of any topic that lists a message in a logical queue. */
+  chargeListings: WriteGuard['charge']
+  readonly #guards: WriteGuard[] = []
+
+  add(guard: WriteGuard): void {
+    this.#guards.push(guard)
+  }
+
+  /** The first error that a guard returns for a topic during validation. */
+  refusal(question: 'creationRefusal' | 'refusal', topic: string): Error | undefined {
+    for (const guard of this.#guards) {
+      const refusal = guard[question] !== undefined && guard.scope(topic) ? guard[question](topic) : undefined
+      if (refusal !== undefined) return refusal
+    }
+    return undefined
+  }
+
+  refusalOfNew(sends: readonly PreparedSend[]): Error | undefined {
+    for (const guard of this.#guards) {
+      if (guard.refusalOfNew === undefined) continue
+      for (const send of sends) {
+        if (!guard.scope(topicOf(send))) continue
+        const isHandedOver = send.draft.topic.startsWith(OUTBOX_TOPIC_PREFIX)
+        const refusal = guard.refusalOfNew(isHandedOver ? undefined : send.topic?.topicName)
+        if (refusal !== undefined) return refusal
+      }
+    }
+    return undefined
+  }
+
+  /** The room guard, if it concerns one of the sends. */
+  roomFor(sends: readonly PreparedSend[]): RoomGuard | undefined {
+    return this.room !== undefined && concerns(this.room.scope, sends) ? this.room : undefined
+  }
+
+  charge(sends: readonly PreparedSend[]): Error | undefined {
+    let excess = sends.some(isListed) ? this.chargeListings?.(sends) : undefined
+    for (const guard of this.#guards)
+      if (guard.charge !== undefined && concerns(guard.scope, sends)) excess ??= guard.charge(sends)
+    return excess
+  }
+
+  /** Whether the send may be refused only if it is new. It must then not share a write, whose other sends may be stored already. */
+  mayRefuseNew(send: PreparedSend): boolean {
+    const topic = topicOf(send)
+    for (const guard of this.#guards) if (guard.refusalOfNew !== undefined && guard.scope(topic)) return true
+    return this.room?.scope(topic) === true
+  }
+
+  /** For an operation that proposes a command in the turn in which its messages are admitted, and so must wait for room beforehand. */
+  afterMeasuring<Request, Result>(
+    operation: Operation<Request, Result>,
+    topicsOf: (request: Request) => readonly string[],
+  ): Interceptor {
+    return intercept(operation, (next) => (request, context, done) => {
+      const topics = topicsOf(request).filter((topic) => this.room?.scope(topic))
+      const measured = topics.length > 0 ? this.room?.whenMeasured(topics) : undefined
+      if (measured === undefined) return next(request, context, done)
+      return measured.then(() => promised<Result>((settle) => invoke(next, request, context, settle)))
+    })
+  }
+}
+
+const isListed = ({ names }: PreparedSend): boolean => names !== undefined
+
+function concerns(scope: Scope, sends: readonly PreparedSend[]): boolean {
+  for (const send of sends) if (scope(topicOf(send))) return true
+  return false
+}
