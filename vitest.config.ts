@@ -19,6 +19,8 @@ const integration = [
   'test/server/cluster-access.test.ts',
 ]
 const interop = 'test/interop/**'
+/** It starts and stops V8's coverage itself, which would end the measurement for the test files after it. */
+const withoutCoverage = process.argv.includes('--coverage') ? ['**/unused-extensions.test.ts'] : []
 
 export default defineConfig({
   // The examples import the packages by name; resolve them to the sources.
@@ -31,7 +33,7 @@ export default defineConfig({
   test: {
     projects: [
       { extends: true, test: { name: 'unit', include: ['test/**/*.test.ts'], exclude: [...integration, interop] } },
-      { extends: true, test: { name: 'integration', include: integration, exclude: [interop] } },
+      { extends: true, test: { name: 'integration', include: integration, exclude: [interop, ...withoutCoverage] } },
     ],
     pool: 'forks',
     // Test files share a process: reloading the sources for each file doubles the run time.

@@ -3,6 +3,8 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { posix } from 'node:path'
 import { parseSync } from 'oxc-parser'
 import { describe, expect, test } from 'vitest'
+import { features } from '../src/broker/features.ts'
+import { type Directory, type Located, mayUse } from '../src/broker/foundation/api/layers.ts'
 
 interface Import {
   readonly from: string
@@ -129,6 +131,23 @@ function breaksLayers({ from, to }: Import): boolean {
   return !to.startsWith('src/') || ![moduleOf(from), ...(layers[moduleOf(from)] ?? [])].includes(moduleOf(to))
 }
 
+const isBrokerDirectory = (path: string): path is Directory =>
+  /^(foundation|messaging|management|extensions)\/[^/]+$/.test(path)
+
+/** What a file of the broker may use. Undefined for `features.ts`, which joins all layers, and for files of other modules. */
+function placeInBroker(path: string): Located | undefined {
+  if (moduleOf(path) !== 'broker' || path === 'src/broker/features.ts') return undefined
+  const directory = path.split('/').slice(2, 4).join('/')
+  if (!isBrokerDirectory(directory)) throw new Error(`${path} is not in a directory of a layer`)
+  return features.find((feature) => feature.directory === directory) ?? { directory }
+}
+
+function breaksBrokerLayers({ from, to }: Import): boolean {
+  const [user, used] = [placeInBroker(from), placeInBroker(to)]
+  if (user === undefined || moduleOf(to) !== 'broker') return false
+  return used === undefined || !mayUse(user, used.directory)
+}
+
 /** Cycles between directories. A file at the top of a module with submodules, such as `index.ts`, is its own node. */
 function directoryCycles(imports: readonly Import[]): string[] {
   const edges = new Map<string, Map<string, Import>>()
@@ -156,6 +175,24 @@ const violations = (isViolation: (edge: Import) => boolean): string[] => imports
 describe('src', () => {
   test('imports only lower layers, and no test code', () => {
     expect(violations(breaksLayers)).toEqual([])
+  })
+
+  test('imports only lower layers of the broker, and the extensions that an extension requires', () => {
+    expect(violations(breaksBrokerLayers)).toEqual([])
+  })
+
+  test('has no cycle of extensions that require each other', () => {
+    const edges = features.flatMap(({ directory, requires = [] }) =>
+      requires.map((other) => ({ from: `src/broker/${directory}/feature.ts`, to: `src/broker/${other}/feature.ts` })),
+    )
+    expect(edges.filter(({ to }) => !sources.includes(to)).map(format)).toEqual([])
+    expect(directoryCycles(edges)).toEqual([])
+  })
+
+  test('defines each feature in the directory that it names', () => {
+    const defined = sources.filter((path) => /= defineFeature\(/.test(read(path)))
+    expect(defined.toSorted()).toEqual(features.map(({ directory }) => `src/broker/${directory}/feature.ts`).sort())
+    for (const path of defined) expect(path).toBe(`src/broker/${/directory: '(.+)'/.exec(read(path))?.[1]}/feature.ts`)
   })
 
   test('has no import cycles between directories', () => {
@@ -217,6 +254,16 @@ describe('the import checks', () => {
     'await sockets.listen({',
     'grpc.bindAsync(a)',
   ])('detect the port opened by %s', (text) => expect(text).toMatch(opensPort))
+
+  test.each([
+    ['foundation/group', 'messaging/consume'],
+    ['messaging/produce', 'management/admin'],
+    ['management/admin', 'extensions/mqtt'],
+    ['extensions/mqtt', 'extensions/jms'],
+    ['extensions/protocol-state', 'extensions/mqtt'],
+  ])('detect that %s imports %s', (from, to) => {
+    expect(breaksBrokerLayers({ from: `src/broker/${from}/a.ts`, to: `src/broker/${to}/b.ts` })).toBe(true)
+  })
 
   test('detect a directory cycle that is not a file cycle', () => {
     const edges = [

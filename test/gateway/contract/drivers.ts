@@ -190,7 +190,7 @@ const of = ({ topic, group }: Queue) => ({ topic, consumerGroup: group, queueId:
 
 const extraInfo = ({ start, popTimeMs }: Receipt): string => `${start} ${popTimeMs} 0 0 0 ${BROKER_NAME} 0`
 
-function remotingDriver({ listenAddress }: RunningBroker, accessKey: string): Driver {
+export function remotingDriver({ listenAddress }: RunningBroker, accessKey: string): Driver {
   const rebalances: string[] = []
   const onRebalance = route({
     code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED,

@@ -1,0 +1,106 @@
+/** Uses V8's coverage to find the files that run for a send and a pull on a node that has all features. */
+import { Session } from 'node:inspector/promises'
+import { expect, onTestFinished, test } from 'vitest'
+import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
+import { Admin, Producer } from '../../../src/client/index.ts'
+import { type Clock, systemClock, type Timer } from '../../../src/lib/clock.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { systemRandom } from '../../../src/lib/prng.ts'
+import { propertiesOf } from '../../../src/lib/properties.ts'
+import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
+import { thisMachine } from '../../../src/process/machine.ts'
+import { startNamesrv } from '../../../src/process/start-namesrv.ts'
+import { startBroker } from '../../../src/server/main.ts'
+import { freePorts } from '../../../testkit/ports.ts'
+import { remotingDriver } from '../../gateway/contract/drivers.ts'
+import { opened } from '../../support/open.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { until } from '../../support/until.ts'
+
+/** During a measurement, it holds back the timers that were set before: their background work is not part of a send or a pull. */
+class MeasuringClock {
+  #held: Set<() => void> | undefined
+  readonly clock: Clock = {
+    ...systemClock,
+    after: (delayMs, run) => this.#set((guarded) => systemClock.after(delayMs, guarded), run),
+    every: (periodMs, run) => this.#set((guarded) => systemClock.every(periodMs, guarded), run),
+  }
+
+  #set(start: (run: () => void) => Timer, run: () => void): Timer {
+    const measurement = this.#held
+    const timer = start(() => (this.#held === undefined || this.#held === measurement ? run() : this.#held.add(run)))
+    return {
+      cancel: () => {
+        timer.cancel()
+        this.#held?.delete(run)
+      },
+    }
+  }
+
+  /** The files under `src/broker` in which a function runs during `work`. */
+  async filesRunBy(work: () => Promise<void>): Promise<string[]> {
+    const session = new Session()
+    session.connect()
+    const held = (this.#held = new Set<() => void>())
+    try {
+      await session.post('Profiler.enable')
+      await session.post('Profiler.startPreciseCoverage', { callCount: true })
+      await session.post('Profiler.takePreciseCoverage')
+      await work()
+      const { result } = await session.post('Profiler.takePreciseCoverage')
+      return result
+        .filter(({ functions }) => functions.some(({ ranges }) => ranges.some(({ count }) => count > 0)))
+        .flatMap(({ url }) => /\/src\/broker\/(.+)/.exec(url)?.[1] ?? [])
+    } finally {
+      session.disconnect()
+      for (const run of held) run()
+      this.#held = undefined
+    }
+  }
+}
+
+const extensionsIn = (files: readonly string[]): string[] => files.filter((file) => file.startsWith('extensions/'))
+
+test('a plain send and pull run no file of an extension that their topic does not use', async () => {
+  const directory = temporaryDirectory()
+  const names = opened(await startNamesrv(localNamesrvOptions(directory, 0), silentLog))
+  const namesrv = `127.0.0.1:${names.port}`
+  const port = await freePorts(2)
+  const properties = {
+    brokerName: 'broker-a',
+    storePathRootDir: `${directory}/broker`,
+    namesrvAddr: namesrv,
+    brokerIP1: '127.0.0.1',
+    bindAddress: '127.0.0.1',
+    listenPort: port,
+    haListenPort: port + 1,
+    vipChannel: false,
+  }
+  const measuring = new MeasuringClock()
+  const parts = { log: silentLog, clock: measuring.clock, random: systemRandom, pid: process.pid }
+  const node = await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts)
+  onTestFinished(() => node.close())
+  await until('the node is ready', () => node.status.isReady)
+  const admin = opened(new Admin({ namesrv }))
+  await admin.createTopic({ topic: 'orders', queues: 1 })
+  await admin.createTopic({ topic: 'orders-limited', queues: 1, limits: { backlogMessages: 1_000 } })
+  const producer = opened(new Producer({ namesrv }))
+  const stock = opened(remotingDriver(node, ''))
+  await stock.createGroup('billing')
+
+  const sendAndPull = (topic: string) => async (): Promise<void> => {
+    const queue = { topic, group: 'billing' }
+    const { queueOffset } = await stock.send(topic, 'single')
+    await Promise.all(['a', 'b'].map((body) => producer.send({ topic, body })))
+    await until('the messages are readable', async () => (await stock.pull(queue, queueOffset)).length === 3)
+    await stock.commitOffset(queue, queueOffset + 3)
+  }
+  // The first round also looks up routes and connects.
+  await sendAndPull('orders')()
+  const files = await measuring.filesRunBy(sendAndPull('orders'))
+  expect(files).toEqual(expect.arrayContaining(['messaging/produce/write-path.ts', 'messaging/consume/pull.ts']))
+  expect(extensionsIn(files)).toEqual([])
+  expect(extensionsIn(await measuring.filesRunBy(sendAndPull('orders-limited')))).toContain(
+    'extensions/topic-limits/gates.ts',
+  )
+})
