@@ -85,6 +85,7 @@ test('a plain send and pull run no file of an extension that their topic does no
   await admin.createTopic({ topic: 'orders', queues: 1 })
   await admin.createTopic({ topic: 'orders-limited', queues: 1, limits: { backlogMessages: 1_000 } })
   const producer = opened(new Producer({ namesrv }))
+  await producer.start()
   const stock = opened(remotingDriver(node, ''))
   await stock.createGroup('billing')
 

@@ -207,6 +207,7 @@ describe.each([
     test('hides popped messages, and redelivers only those that are not acknowledged', async () => {
       const { client, queue } = await setUp()
       for (const body of ['a', 'b']) await client.send(queue.topic, body)
+      await pullAll(client, queue, 2)
       const { bodies: popped, receipt } = await client.pop(queue, 600_000)
       expect(popped).toEqual(['a', 'b'])
       expect((await client.pop(queue, 600_000)).bodies).toEqual([])

@@ -16,7 +16,7 @@ import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
 export type DrainDeps = Pick<BasicDeps, 'listen'> &
   Omit<DrainGuardDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'> & {
     readonly writeGuards: Pick<WriteGuards, 'add'>
-    readonly queueLocations: Pick<QueueLocations, 'succession'>
+    readonly queueLocations: Pick<QueueLocations, 'succession' | 'movedTimers'>
     readonly drainTable: DrainTable
   }
 
@@ -43,7 +43,9 @@ export const drainFeature = defineFeature({
     const mover = deps.listen(new Mover({ ...deps, drainGuard, successors }))
     const arrivals = { count: 0 }
     deps.listen({ arrivalScope: whileEither(scope, drainTable.isUsed), arrived: () => void arrivals.count++ })
-    return { drainGuard, successors, mover, arrivals, movedTimers: new MovedTimers(deps) }
+    const movedTimers = new MovedTimers(deps)
+    deps.queueLocations.movedTimers = movedTimers
+    return { drainGuard, successors, mover, arrivals, movedTimers }
   },
   handlers: (deps: GroupHandlersDeps & StateHandlersDeps) => ({ ...groupHandlers(deps), ...stateHandlers(deps) }),
   remains: async (deps) => [

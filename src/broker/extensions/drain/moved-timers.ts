@@ -6,6 +6,7 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { RecallTarget, TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
+import type { TimerLocator } from '../../foundation/metadata/queue-locations.ts'
 import { drainOperations } from './operations.ts'
 import type { DrainTable } from './table.ts'
 
@@ -23,7 +24,7 @@ export interface MovedTimersDeps {
 const ASK_TIMEOUT_MS = 1_000
 const POLL_MS = 20
 
-export class MovedTimers {
+export class MovedTimers implements TimerLocator {
   readonly #deps: MovedTimersDeps
 
   constructor(deps: MovedTimersDeps) {

@@ -1,6 +1,6 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
 import * as field from '../../foundation/api/fields.ts'
-import { assert, present } from '../../../lib/assert.ts'
+import { assert } from '../../../lib/assert.ts'
 import { withoutStack } from '../../../lib/errors.ts'
 import {
   arrayOf,
@@ -25,12 +25,11 @@ import {
 import { brokerError } from '../../foundation/common/errors.ts'
 import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
-import type { ReplicatedTable, AppliedAt } from '../../foundation/common/ports.ts'
-import { keyPart, RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
+import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import { QueueRow, type QueueState } from '../../messaging/queue-state/queue-state.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 

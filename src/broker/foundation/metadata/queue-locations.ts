@@ -58,10 +58,26 @@ export interface Succession {
   successorOf(topic: string, queueId?: number): string | undefined
 }
 
+interface TimerMessage {
+  readonly topic: string
+  readonly uniqueKey: string
+  readonly dueMs: number
+}
+
+/** Finds the timer messages that a group has passed on to its successors. `brokerName` is the group that accepted a message. */
+export interface TimerLocator {
+  /** Whether this group answers for the timer messages of `brokerName`. */
+  standsIn(brokerName: string): boolean
+  mayBeElsewhere(brokerName: string, message: TimerMessage): boolean
+  /** Recalls the message wherever it is, and resolves with whether it was found there or, with `wasFound`, here. */
+  recall(message: TimerMessage, wasFound: boolean): Promise<boolean>
+}
+
 export class QueueLocations {
   staticQueues: StaticQueueLocator | undefined
   singleTopics: TopicLocator | undefined
   succession: Succession | undefined
+  movedTimers: TimerLocator | undefined
 
   /** The other group that must store the messages of a queue, if any. */
   homeOf(topic: string, queueId: number): string | undefined {

@@ -21,7 +21,7 @@ import {
 import type { ReplicatedTable, TopicQueueCount } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { RowTable, unknownOperation } from '../../foundation/metadata/table-rows.ts'
+import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import {
   dataBytes,

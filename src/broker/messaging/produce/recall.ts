@@ -6,7 +6,8 @@ import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
-import type { RecallTarget, TimerSchedule } from '../schedule/timer-schedule.ts'
+import type { TimerSchedule } from '../schedule/timer-schedule.ts'
+import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { ProduceHandlers } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 
@@ -14,12 +15,7 @@ export interface RecallDeps {
   readonly topics: Topics
   readonly writePath: Pick<WritePath, 'throttle'>
   readonly timers: Pick<TimerSchedule, 'recall'>
-  /** The timer messages that a drain has moved to other groups. */
-  readonly movedTimers: {
-    standsIn(brokerName: string): boolean
-    mayBeElsewhere(brokerName: string, target: RecallTarget): boolean
-    recall(target: RecallTarget, wasFound: boolean): Promise<boolean>
-  }
+  readonly queueLocations: Pick<QueueLocations, 'movedTimers'>
   readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
   readonly identity: BrokerIdentity
   readonly clock: Clock
@@ -29,7 +25,7 @@ export interface RecallDeps {
 const RECALL_USAGE = { topic: undefined, messages: 1, bytes: 0 }
 
 export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'> {
-  const { topics, timers, movedTimers, deduplicator, identity, clock, options } = deps
+  const { topics, timers, deduplicator, identity, clock, options } = deps
   return {
     async recall(request, requester) {
       if (!options.recallMessageEnable)
@@ -40,7 +36,8 @@ export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'
       if (deps.writePath.throttle.isActive) await deps.writePath.throttle.awaitTurn(requester, [RECALL_USAGE])
       const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
       if (topic !== request.topic) throw recallFailed('topic not match')
-      if (brokerName !== identity.brokerName && !movedTimers.standsIn(brokerName))
+      const { movedTimers } = deps.queueLocations
+      if (brokerName !== identity.brokerName && movedTimers?.standsIn(brokerName) !== true)
         throw recallFailed('broker service not available')
       const leftMs = timestampMs - clock.nowMs()
       if (leftMs <= 0) throw recallFailed('timestamp invalid')
@@ -48,7 +45,8 @@ export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'
       const target = { topic, uniqueKey, dueMs }
       const receipt = (isFound: boolean) => (isFound ? deduplicator.recallReceipt(target) : undefined)
       let isRecalled = await timers.recall(target, receipt, ownerOf(requester))
-      if (movedTimers.mayBeElsewhere(brokerName, target)) isRecalled = await movedTimers.recall(target, isRecalled)
+      if (movedTimers?.mayBeElsewhere(brokerName, target) === true)
+        isRecalled = await movedTimers.recall(target, isRecalled)
       // A message that is not found but could still be pending counts as recalled earlier; RocketMQ does not check at all.
       const couldBePending = dueMs > clock.nowMs() && leftMs <= options.timerMaxDelaySec * 1_000 + 1
       if (!isRecalled && !couldBePending) throw recallFailed('timestamp invalid')
