@@ -63,5 +63,5 @@ export const nextLevelFeature = defineFeature({
     listen({ close: () => timer.cancel() })
     return {}
   },
-  handlers: ({ proposals }) => ({ stamp: async () => Number(await proposals.command(stampCommands.add())) }),
+  handlers: ({ proposals }) => ({ stamp: () => proposals.command(stampCommands.add()) }),
 })

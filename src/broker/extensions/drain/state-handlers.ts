@@ -55,7 +55,7 @@ export function stateHandlers(deps: StateHandlersDeps) {
   }
 
   async function setState(name: string, state: BrokerGroupState, from: BrokerGroupState[]): Promise<void> {
-    if ((await proposals.command(brokerGroupCommands.setState(name, state, from))) !== true)
+    if (!(await proposals.command(brokerGroupCommands.setState(name, state, from))))
       throw refused(`${name} is ${stateOf(name)}, not ${from.join(' or ')}`)
   }
 

@@ -1,6 +1,6 @@
 /** Selects messages for JMS consumers and browsers on the leader. One take at a time runs for a group. */
 import { compileSelector, type Selector } from '../../../filter/jms-selector.ts'
-import { assert } from '../../../lib/assert.ts'
+import { present } from '../../../lib/assert.ts'
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { isExpired, JmsProperty } from '../../../message/jms-properties.ts'
@@ -8,13 +8,7 @@ import { decodeProperties, type Properties } from '../../../message/properties.t
 import { recordBornTimestampMs, recordProperties, recordQueueOffset, recordSize } from '../../../message/record.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
-import {
-  type Deliveries as Result,
-  History,
-  type QueuePosition,
-  type SubscriptionDefinition,
-  type TakeRequest,
-} from './shapes.ts'
+import type { Deliveries as Result, QueuePosition, SubscriptionDefinition, TakeRequest } from './shapes.ts'
 import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
@@ -239,13 +233,11 @@ export class Deliveries {
       const taken = isEmpty
         ? []
         : await proposals.command(chargedTo(owner, destinationCommands.take({ queues, ...attempt })))
-      if (!Array.isArray(taken)) return { messages: [], hasMore: true }
-      const histories: readonly unknown[] = taken
-      const messages = records.map((record, at) => {
-        const history = histories[at]
-        assert(History(history), 'a take returns the history of each message')
-        return { record, ...history }
-      })
+      if (taken === false) return { messages: [], hasMore: true }
+      const messages = records.map((record, at) => ({
+        record,
+        ...present(taken[at], 'the history of a taken message'),
+      }))
       const hasMore = limits.isSpent && !left
       this.#competitionOf(consumer).served(consumer, { share, left, hasMore })
       return (result = { messages, hasMore })

@@ -115,7 +115,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         else throw inUse(`the client id ${JSON.stringify(requested)}`, other.id, waitedMs)
       }
       const lease = { id, username, clientId, durationMs, commits: {} }
-      if ((await proposals.command(chargedTo(ownerOf(context), destinationCommands.openLease(lease)))) !== true)
+      if (!(await proposals.command(chargedTo(ownerOf(context), destinationCommands.openLease(lease)))))
         throw brokerError('BROKER_BUSY', 'another connection has just taken the client id')
     },
 

@@ -97,24 +97,24 @@ export type SessionChange =
   | { readonly kind: 'subscribe'; readonly subscription: MqttSubscription }
 
 export type Change =
-  | readonly [op: 'attach', clientId: string, attachment: Attachment, revokedFilters: readonly string[]]
+  | readonly [kind: 'attach', clientId: string, attachment: Attachment, revokedFilters: readonly string[]]
   | readonly [
-      op: 'update',
+      kind: 'update',
       clientId: string,
       sequence: number,
       changes: readonly SessionChange[],
       rejections: Rejections,
     ]
-  | readonly [op: 'detach', clientId: string, expirySeconds: number, cursors: Positions]
+  | readonly [kind: 'detach', clientId: string, expirySeconds: number, cursors: Positions]
   /** Names the owner that is charged for the following changes. */
-  | readonly [op: 'charge', owner: string]
-  | readonly [op: 'dropWill' | 'end', clientId: string]
-  | readonly [op: 'advance', gateway: string, tokens: readonly number[], cursor: number]
-  | readonly [op: 'assign', share: string, from: number, to: number, messages: readonly (readonly [string, number])[]]
+  | readonly [kind: 'charge', owner: string]
+  | readonly [kind: 'dropWill' | 'end', clientId: string]
+  | readonly [kind: 'advance', gateway: string, tokens: readonly number[], cursor: number]
+  | readonly [kind: 'assign', share: string, from: number, to: number, messages: readonly (readonly [string, number])[]]
   /** `record` counts from the first record of the entry. */
-  | readonly [op: 'retain', record: number]
-  | readonly [op: 'unretain', topic: string]
-  | readonly [op: 'expire', queueOffsets: readonly number[]]
+  | readonly [kind: 'retain', record: number]
+  | readonly [kind: 'unretain', topic: string]
+  | readonly [kind: 'expire', queueOffsets: readonly number[]]
 
 /** Shared subscriptions are scoped by user, because another user could otherwise join one and take its messages. */
 export const shareKey = ({ username }: Pick<Session, 'username'>, filter: string): string =>

@@ -146,7 +146,7 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
   }
 
   /** The command that replaces the current row. Its result is false if another change is applied first. */
-  commandToChange(name: PlacementName, to: Holding | undefined): Command {
+  commandToChange(name: PlacementName, to: Holding | undefined): Command<boolean> {
     const row = this.stored.get(name)
     return holdingCommands.change({ name, from: row && { state: row.state, epoch: row.epoch }, to })
   }

@@ -81,7 +81,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
 
     async copyPlacedRows(part) {
       receiving(part)
-      return (await proposals.command(holdingCommands.import(part))) === true
+      return proposals.command(holdingCommands.import(part))
     },
 
     async completePlacementMove(move) {
@@ -144,7 +144,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
       origin: placements.listed(name).origin,
       target: brokerName,
     })
-    if ((await proposals.command(command)) !== true) throw busy(`the placement ${name} changed in the meantime`)
+    if (!(await proposals.command(command))) throw busy(`the placement ${name} changed in the meantime`)
   }
 
   function inTheWay(topic: string): Error {

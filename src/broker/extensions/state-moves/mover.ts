@@ -261,7 +261,7 @@ export class Mover implements Lifecycle {
   async #change(name: PlacementName, to: Holding): Promise<void> {
     const { holdings, proposals, log } = this.#deps
     const { state, epoch, origin, target } = to
-    if ((await proposals.command(holdings.commandToChange(name, { state, epoch, origin, target }))) === true)
+    if (await proposals.command(holdings.commandToChange(name, { state, epoch, origin, target })))
       log.info({ placement: name, state, epoch, target }, 'the state of a placement changed')
   }
 

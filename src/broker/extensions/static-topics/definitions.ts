@@ -199,7 +199,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
           }
         : { ...live, version: live.version + 1, config }
     const command = commands.define(row, previous, homes)
-    if ((await proposals.command(owner === undefined ? command : chargedTo(owner, command))) !== true)
+    if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command))))
       throw busy(`topic ${topic} was changed at the same time; retry`)
     await syncGroups(topic)
   }

@@ -37,7 +37,7 @@ const randomId = (random: Random): string =>
   [0, 1].map(() => random.integer(0, 0xffff_ffff).toString(16).padStart(8, '0')).join('')
 
 /** Starts an epoch, and creates the manifest if the group has none. */
-export function beginCommand({ replica, identity, random }: Omit<SessionDeps, 'remote'>): Command {
+export function beginCommand({ replica, identity, random }: Omit<SessionDeps, 'remote'>): Command<number> {
   const prefix = `tier/${identity.brokerName.replaceAll(/[^\w-]/g, '_').slice(0, 127)}-${randomId(random)}`
   return manifestCommands.begin(replica.clusterId ?? '', prefix, randomId(random))
 }
@@ -104,7 +104,7 @@ export class Session {
   async #commit(change: Change): Promise<void> {
     const command = manifestCommands.change(this.manifest, change)
     try {
-      if ((await this.#deps.proposals.command(command)) !== true) throw superseded()
+      if (!(await this.#deps.proposals.command(command))) throw superseded()
     } catch (error) {
       this.#isEnded = true
       throw error

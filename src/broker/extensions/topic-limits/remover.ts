@@ -292,8 +292,7 @@ export class Remover implements Lifecycle {
   }
 
   async #propose(raises: readonly Raise[]): Promise<readonly unknown[]> {
-    const results = raises.length === 0 ? [] : await this.#deps.proposals.command(floorCommands.raise(raises))
-    return Array.isArray(results) ? results : []
+    return raises.length === 0 ? [] : await this.#deps.proposals.command(floorCommands.raise(raises))
   }
 }
 

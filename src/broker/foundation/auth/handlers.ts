@@ -148,7 +148,7 @@ function checkedName(username: string): string {
   return username
 }
 
-function checkOutcome(outcome: unknown): void {
+function checkOutcome(outcome: UserOutcome): void {
   if (outcome === 'exists' || outcome === 'missing' || outcome === 'onlyBySuper') throw denied(USER_ERRORS[outcome])
 }
 

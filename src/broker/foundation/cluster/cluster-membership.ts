@@ -246,7 +246,7 @@ export class ClusterMembership {
 
   async #claim({ stamp }: Position): Promise<void> {
     const { proposals, log } = this.#deps
-    if ((await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#logId))) !== true)
+    if (!(await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#logId))))
       throw unavailable('the metadata changed during the takeover; retry')
     log.info({}, 'this group has taken over as the metadata group')
   }

@@ -70,7 +70,7 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
     const status = (await contacts.survey([to])).get(to)
     if (status === undefined || (await cluster.propagate(deadlineMs)).includes(to))
       throw brokerError('BROKER_ILLEGAL_OPERATION', `cannot move the metadata to ${to}, which is unreachable or behind`)
-    if ((await proposals.command(clusterCommands.handOver(to, status.logId))) !== true)
+    if (!(await proposals.command(clusterCommands.handOver(to, status.logId))))
       throw unavailable('the metadata group has changed; retry')
     if ((await cluster.propagate(deadlineMs)).includes(to))
       throw brokerError('BROKER_OUTCOME_UNKNOWN', `${to} becomes the metadata group once it responds; repeat the move`)
@@ -142,7 +142,7 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
 
     async registerBrokerGroup(request) {
       requireSource(request.clusterId)
-      if ((await proposals.command(brokerGroupCommands.register(request))) === true) return
+      if (await proposals.command(brokerGroupCommands.register(request))) return
       const reason = brokerGroups.get(request.name) ? 'it was removed' : `the cluster has ${BROKER_GROUPS_MAX} groups`
       throw brokerError('BROKER_ILLEGAL_OPERATION', `${request.name} cannot join: ${reason}`)
     },

@@ -123,8 +123,8 @@ export class MetadataCopier {
     else log.info(fields, 'copied the cluster-wide metadata')
   }
 
-  async #propose(command: Command): Promise<void> {
-    if ((await this.#deps.proposals.command(command)) !== true)
+  async #propose(command: Command<boolean>): Promise<void> {
+    if (!(await this.#deps.proposals.command(command)))
       throw brokerError('BROKER_BUSY', 'the cluster-wide metadata of this group changed during the copy')
   }
 }

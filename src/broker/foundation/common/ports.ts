@@ -58,7 +58,7 @@ export interface Proposals {
     owner?: string,
   ): void
   /** Appends a table command and resolves with its result after it is committed and applied, in every mode. Also rejects with `BROKER_LIMIT_EXCEEDED`. */
-  command(command: Command): Promise<unknown>
+  command<Result>(command: Command<Result>): Promise<Result>
   /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
   commandWithRecords(
     command: Command,

@@ -6,6 +6,7 @@ import { operationOf } from '../api/operation.ts'
 import { noPermissions } from '../api/permissions.ts'
 import { bytes } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
+import { trusted } from '../common/commands.ts'
 import type { Proposals } from '../common/ports.ts'
 import { encodeCommand, readCommand } from '../metadata/command-codec.ts'
 import { META_VALUES_MAX } from '../peers/peer-wire.ts'
@@ -47,7 +48,9 @@ export function forwardCommands({ local, leadership, forwarder }: ForwardedComma
     commandWithRecords: (command, drafts, receipt, owner) => local.commandWithRecords(command, drafts, receipt, owner),
     command(command) {
       if (leadership.isReady || !isForwardable(command)) return local.command(command)
-      return promised((done) => forwarder.forward(proposeCommand, OWN_CONTEXT, { body: encodeCommand(command) }, done))
+      return trusted(
+        promised((done) => forwarder.forward(proposeCommand, OWN_CONTEXT, { body: encodeCommand(command) }, done)),
+      )
     },
   }
 }

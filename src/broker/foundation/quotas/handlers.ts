@@ -29,7 +29,7 @@ export function quotaHandlers({ quotas, cluster, proposals, leadership }: QuotaH
     },
 
     async deleteQuota(entity, context) {
-      const existed = (await proposals.command(quotaCommands.delete(entity))) === true
+      const existed = await proposals.command(quotaCommands.delete(entity))
       return { existed, ...(await cluster.propagation(context)) }
     },
 

@@ -25,6 +25,7 @@ import { draftLength, draftMessages, type MessagesDraft } from '../../../message
 import type { ProposalRejection } from '../../../raft/core/core.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
 import { queueMoved } from '../common/errors.ts'
+import { trusted } from '../common/commands.ts'
 import type { AckWhen, Command, IsQueueClosed, Proposals, SendReceipt, Stored } from '../common/ports.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
 import { encodeCommand } from '../metadata/command-codec.ts'
@@ -152,12 +153,12 @@ export class LocalProposals implements Proposals {
     this.#admit(drafts, undefined, done, when, receipt, owner)
   }
 
-  command(command: Command): Promise<unknown> {
+  command<Result>(command: Command<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
       this.#admit([], command, (error, _stored, result) => {
         const failure = error ?? result
         if (failure instanceof Error) reject(failure)
-        else resolve(result)
+        else resolve(trusted(result))
       })
     })
   }

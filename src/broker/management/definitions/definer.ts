@@ -12,7 +12,7 @@ import { errorOf } from '../../foundation/forwarding/call-codec.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
 import type { ApplierDeps, DefinitionApplier } from './applier.ts'
-import { Definition, definitionCommands, memberOf } from './definitions-table.ts'
+import { type Definition, definitionCommands, memberOf } from './definitions-table.ts'
 import { definitionOperations, type DefinitionResult, type Outcome } from './operations.ts'
 
 export interface DefinerDeps extends ApplierDeps {
@@ -100,7 +100,7 @@ export class Definer implements Lifecycle {
   async #change(
     key: string,
     revision: number,
-    command: Command,
+    command: Command<Definition | undefined>,
     groups: readonly BrokerGroupRow[],
     context: RequestContext,
   ): Promise<DefinitionResult> {
@@ -112,7 +112,7 @@ export class Definer implements Lifecycle {
     const [applied, refused] = [having('applied').map(([name]) => name), having('refused')]
     const [first] = refused
     if (first !== undefined && applied.length === 0) {
-      await proposals.command(definitionCommands.revert(key, revision, Definition(previous) ? previous : undefined))
+      await proposals.command(definitionCommands.revert(key, revision, previous))
       throw errorOf({ code: first[1].code ?? 'BROKER_REJECTED', message: first[1].message ?? '' })
     }
     return {

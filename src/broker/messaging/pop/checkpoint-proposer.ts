@@ -3,7 +3,6 @@ import type { Clock } from '../../../lib/clock.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Change } from '../../foundation/common/commands.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import { listOf } from './lists.ts'
 import { errorCode } from '../../../lib/errors.ts'
 
 interface Pending {
@@ -18,7 +17,7 @@ export interface PopProposerDeps {
   /** Maximum number of pending changes; further changes are rejected with `BROKER_BUSY`. */
   readonly maxPending: number
   /** The command that applies a list of changes and returns their results. */
-  readonly command: (changes: readonly Change[]) => Command
+  readonly command: (changes: readonly Change[]) => Command<readonly unknown[]>
   readonly changesPerEntry: number
 }
 
@@ -62,13 +61,13 @@ export class PopProposer {
   }
 
   async #alone(change: Change, owner: string | undefined): Promise<unknown> {
-    return listOf(await this.#deps.proposals.command({ owner, ...this.#deps.command([change]) }))[0]
+    return (await this.#deps.proposals.command({ owner, ...this.#deps.command([change]) }))[0]
   }
 
   async #send(pending: readonly Pending[], owner: string | undefined): Promise<void> {
     try {
       const command = { owner, ...this.#deps.command(pending.map(({ change }) => change)) }
-      const results = listOf(await this.#deps.proposals.command(command))
+      const results = await this.#deps.proposals.command(command)
       pending.forEach(({ resolve }, at) => resolve(results[at]))
     } catch (error) {
       if (errorCode(error) === 'BROKER_LIMIT_EXCEEDED' && pending.length > 1) {

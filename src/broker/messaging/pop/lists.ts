@@ -1,4 +1,4 @@
-/** Type assertions for snapshot rows. The broker wrote them, so a wrong shape is a bug. */
+/** Type assertions for snapshot rows and the results of changes. The broker wrote them, so a wrong shape is a bug. */
 import { assert } from '../../../lib/assert.ts'
 
 export function listOf(value: unknown): readonly unknown[] {

@@ -49,8 +49,8 @@ export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
         throw brokerError('BROKER_REJECTED', `the limit of ${SCRIPT_FILTERS_MAX} script filters is reached; delete one`)
     },
 
-    deleteScriptFilter: async ({ group }, context) =>
-      (await proposals.command(chargedTo(ownerOf(context), scriptFilterCommands.delete(group)))) === true,
+    deleteScriptFilter: ({ group }, context) =>
+      proposals.command(chargedTo(ownerOf(context), scriptFilterCommands.delete(group))),
 
     async listScriptFilters({ group: only }) {
       await deps.leadership.readBarrier()

@@ -11,6 +11,7 @@ import { Session } from '../../../../src/broker/extensions/tier/session.ts'
 import { childrenWithKey, locate, type Read } from '../../../../src/broker/extensions/tier/tree.ts'
 import { dataBytes } from '../../../../src/broker/foundation/common/budgets.ts'
 import { COMMAND_BYTES_MAX } from '../../../../src/broker/foundation/limits/row-owners.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
@@ -43,9 +44,9 @@ function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopic
     options: { tierUrl: '/' },
     openObjectStore: async () => store,
   })
-  const command = async ({ op, args }: Command) => {
+  const command = async <Result>({ op, args }: Command<Result>): Promise<Result> => {
     expect(dataBytes(args)).toBeLessThanOrEqual(COMMAND_BYTES_MAX)
-    return manifest.apply(op, args, { timestampMs: time.nowMs })
+    return trusted(manifest.apply(op, args, { timestampMs: time.nowMs }))
   }
   const replica = { clusterId: from === undefined ? 'original' : 'restored' }
   const deps = { manifest, remote, clock, replica, random: systemRandom, proposals: { command } }

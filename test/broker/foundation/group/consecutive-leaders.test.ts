@@ -2,6 +2,7 @@
 import { assert, expect, test } from 'vitest'
 import { exposureOf, LossReport } from '../../../../src/broker/foundation/group/loss-report.ts'
 import { EarlyGate } from '../../../../src/broker/foundation/replication/early-gate.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { lossCommands, Losses } from '../../../../src/broker/foundation/metadata/losses.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
@@ -42,7 +43,7 @@ async function lead(term: number, committed: Command[], commits: number): Promis
   const report = new LossReport({
     ownId: `n${term}`,
     leadership: { isReady: true, term },
-    proposals: { command: propose },
+    proposals: { command: (command) => trusted(propose(command)) },
     early,
     lost: { resolvePending: () => Promise.resolve(), count: () => Promise.resolve({ messages: 0, bytes: 0 }) },
     flushLog: () => Promise.resolve(),

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { exposureOf, LossReport } from '../../../../src/broker/foundation/group/loss-report.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
@@ -49,7 +50,7 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
       command: (command) => {
         if (fixture.failures-- > 0) return Promise.reject(new Error('no leader'))
         proposed.push(command)
-        return Promise.resolve(undefined)
+        return Promise.resolve(trusted(undefined))
       },
     },
     early,

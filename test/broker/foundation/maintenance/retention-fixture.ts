@@ -1,4 +1,5 @@
 import { RetentionService } from '../../../../src/broker/foundation/maintenance/retention-service.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import type { SegmentInfo } from '../../../../src/store/commitlog/commit-log.ts'
 import type { DiskSpace } from '../../../../src/store/fs/file-system.ts'
@@ -161,7 +162,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     proposals: {
       command(command) {
         proposed.push(command)
-        return Promise.resolve()
+        return Promise.resolve(trusted(undefined))
       },
     },
     leadership,

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { requiresSyncFlush, changesFlush } from '../../../../src/broker/foundation/replication/flush-changes.ts'
 import { GroupMode, modeCommands } from '../../../../src/broker/foundation/metadata/group-mode.ts'
 import { ModeSwitch } from '../../../../src/broker/foundation/group/mode-switch.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { lossCommands } from '../../../../src/broker/foundation/metadata/losses.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
@@ -81,7 +82,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
       command: (command) => {
         if (rejections.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
         apply(table, command)
-        return Promise.resolve(undefined)
+        return Promise.resolve(trusted(undefined))
       },
     },
     initialMode: { flush: 'async', replication: 'async' },

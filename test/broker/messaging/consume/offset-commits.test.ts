@@ -4,6 +4,7 @@ import { withOffsetFlush } from '../../../../src/broker/foundation/group/leaders
 import { OffsetCommits } from '../../../../src/broker/messaging/consume/offset-commits.ts'
 import { deferred, type Deferred } from '../../../../src/lib/deferred.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 
 let clock: ManualClock
 let commits: OffsetCommits
@@ -25,7 +26,7 @@ beforeEach(() => {
         events.push(`proposed ${JSON.stringify(command.args)}`)
         const outcome = deferred<unknown>()
         proposed.push(outcome)
-        return outcome.promise
+        return trusted(outcome.promise)
       },
     },
     leadership,

@@ -3,6 +3,7 @@
  * visible or waits: a read, a proposal, a commit, notifying the proposer, a request to a client, or a response.
  */
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command, Proposals, Stored } from '../../../../src/broker/foundation/common/ports.ts'
 import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
 import { timerCommands } from '../../../../src/broker/messaging/schedule/timer-removals.ts'
@@ -148,9 +149,11 @@ export class Leader implements Proposals {
     this.#propose(undefined, drafts, (error, stored) => done(error, error === undefined ? stored : undefined))
   }
 
-  command(command: Command): Promise<unknown> {
+  command<Result>(command: Command<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.#propose(command, [], (error, _stored, result) => (error === undefined ? resolve(result) : reject(error)))
+      this.#propose(command, [], (error, _stored, result) =>
+        error === undefined ? resolve(trusted(result)) : reject(error),
+      )
     })
   }
 

@@ -4,6 +4,7 @@ import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../../src/message/record.ts'
 import { recordLength, writeRecord } from '../../../../src/message/record-writer.ts'
 import { takesQueueOffset } from '../../../../src/message/sys-flag.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type {
   AckWhen,
   Command,
@@ -63,8 +64,8 @@ export class MemoryLog implements Proposals {
     )
   }
 
-  command(command: Command): Promise<unknown> {
-    return this.#propose(() => this.#applyNow(command, []).result)
+  command<Result>(command: Command<Result>): Promise<Result> {
+    return trusted(this.#propose(() => this.#applyNow(command, []).result))
   }
 
   commandWithRecords(command: Command, drafts: readonly MessagesDraft[]): Promise<readonly Stored[]> {

@@ -1,0 +1,78 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, expectTypeOf, test } from 'vitest'
+import {
+  command,
+  commandHandlers,
+  commandReader,
+  defineCommands,
+} from '../../../src/broker/foundation/common/commands.ts'
+import type { Command } from '../../../src/broker/foundation/common/ports.ts'
+import { isCount, isString, maybe } from '../../../src/lib/guards.ts'
+
+const commands = defineCommands('notes', {
+  set: command<[name: string, count?: number], string>(isString, maybe(isCount)),
+  remove: command<[name: string]>(isString)
+    .from((id: number) => [`note-${id}`])
+    .storedAs('delete')
+    .since(2),
+})
+const apply = commandHandlers(commands, { set: ([name, count = 1]) => name.repeat(count), remove() {} })
+
+describe('a declared command', () => {
+  test('stores exactly the arguments that it was given', () => {
+    expect(commands.set('a')).toStrictEqual({ table: 'notes', op: 'set', args: ['a'] })
+    expect(commands.remove(7)).toStrictEqual({ table: 'notes', op: 'delete', args: ['note-7'] })
+    expect(['a'].map(commands.set)).toStrictEqual([commands.set('a', 0)])
+    expectTypeOf(commands.set('a')).toEqualTypeOf<Command<string>>()
+  })
+
+  test('is applied without its optional arguments, and with further ones', () => {
+    expect([apply('set', ['a']), apply('set', ['a', 2, 'further'])]).toEqual(['a', 'aa'])
+  })
+
+  test('is not applied with an invalid argument or an unknown name', () => {
+    expect(() => apply('set', ['a', -1])).toThrow('invalid arguments for the command set')
+    expect(() => apply('remove', ['a'])).toThrow('unknown operation remove')
+  })
+
+  test('is recognized by its table and its name', () => {
+    const others = [commands.remove(1), { ...commands.set('a'), table: 'other' }, undefined]
+    expect(others.filter((other) => commands.set.is(other) || commands.set.argsOf(other))).toEqual([])
+    expect(commands.set.argsOf(commands.set('a', 2))).toEqual(['a', 2])
+    const lengthOf = commandReader(commands, { remove: ([name]) => name.length }, 0)
+    expect([lengthOf('delete', ['abc']), lengthOf('set', ['abc'])]).toEqual([3, 0])
+  })
+
+  test('tells its table the feature level that it needs', () => {
+    expect(['set', 'delete'].map((op) => apply.commands.get(op)?.featureLevel)).toEqual([1, 2])
+  })
+})
+
+describe('the broker', () => {
+  const byHand =
+    /\bop(: | [!=]== )'|switch \([\w.?]*\bop\)|\.args\[|\] = [\w.?]+\.args\b|\bargs: \[|(\.apply|budget\.growth)\('/
+  const root = join(import.meta.dirname, '../../../src')
+  /** The state machine applies the receipts that a command carries, which have no `op` in the log. */
+  const exception = join('broker', 'foundation', 'replication', 'state-machine.ts')
+
+  test('builds and reads commands only through their declarations', () => {
+    const found = readdirSync(root, { recursive: true, encoding: 'utf8' })
+      .filter((path) => /^(broker|server|tools)\b.*\.ts$/.test(path) && path !== exception)
+      .flatMap((path) => {
+        const lines = readFileSync(join(root, path), 'utf8').split('\n')
+        return lines.filter((line) => byHand.test(line)).map((line) => `${path}: ${line.trim()}`)
+      })
+    expect(found, 'use defineCommands; see docs/internals/adding-a-feature.md').toEqual([])
+  })
+
+  test.each([
+    "{ table: TABLE, op: 'set', args }",
+    "if (command.op !== 'set') return",
+    'switch (op) {',
+    'const topic = command.args[0]',
+    'const [topic] = command.args',
+    'applied({ args: [name] }: Command)',
+    "groups.apply('create', rows, at)",
+  ])('may not contain %s', (line) => expect(line).toMatch(byHand))
+})
