@@ -6,13 +6,14 @@
  *
  * A node that has just started counts as lagging until it has caught up once, since its backlog is still unknown.
  */
-import type { Timer } from '../../../lib/clock.ts'
 import type { NodeHealth } from '../../../raft/protocol/types.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface ApplyLagStepDownDeps extends StepDownDeps {
   readonly machine: { readonly appliedIndex: number; readonly committedIndex: number }
   readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'hasApplyLag'>): void }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 500
@@ -24,7 +25,7 @@ const STARTUP_CHECKS = 2
 export class ApplyLagStepDown {
   readonly #deps: ApplyLagStepDownDeps
   readonly #stepDown: StepDown
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   /** The commit index at each recent check, oldest first. */
   #committed: number[] = []
   #isStarting = true
@@ -35,11 +36,11 @@ export class ApplyLagStepDown {
     this.#deps = deps
     this.#stepDown = new StepDown(deps)
     deps.replica.setHealth({ hasApplyLag: true })
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
+    this.#task = deps.tasks.every({ name: 'apply-lag-check', periodMs: PERIOD_MS }, () => this.#check())
   }
 
-  /** Runs one periodic check. Never rejects. */
-  async check(): Promise<void> {
+  /** Does not wait for a leadership transfer, because the checks must go on during it. */
+  #check(): void {
     const { machine, replica } = this.#deps
     // The commit index is unknown until shortly after a leader is elected.
     if (this.#isStarting && replica.status().leader === null) return
@@ -51,10 +52,10 @@ export class ApplyLagStepDown {
     const reportLate = isLate || this.#isStarting
     if (reportLate !== this.#reportedLate) replica.setHealth({ hasApplyLag: reportLate })
     this.#reportedLate = reportLate
-    if (isLate) await this.#stepDown.attempt('this leader is slow to apply committed entries')
+    if (isLate) void this.#stepDown.attempt('this leader is slow to apply committed entries')
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
   }
 }

@@ -2,11 +2,11 @@
  * Detects configuration drift. Some settings must match on all nodes of a group, but each node reads them from its own
  * file, so a mismatch would silently change behaviour at the next failover. The leader compares them periodically.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
 import { isString, recordOf } from '../../../lib/guards.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 type Settings = Readonly<Record<string, string>>
 
@@ -14,8 +14,8 @@ export interface ConfigDriftDeps {
   readonly configuration: { readonly groupSettings: Settings }
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices & Pick<Peers, 'ids'>
-  readonly clock: Pick<Clock, 'every'>
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const isSettings = recordOf(isString)
@@ -27,18 +27,18 @@ const PERIOD_MS = 120_000
 
 export class ConfigDrift {
   readonly #deps: ConfigDriftDeps
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   /** By member: the differences found at the last check, and whether they were logged. */
   #previous: ReadonlyMap<string, { readonly differs: string; readonly isLogged: boolean }> = new Map()
 
   constructor(deps: ConfigDriftDeps) {
     this.#deps = deps
     deps.peers.handle(METHOD, () => Promise.resolve({ meta: deps.configuration.groupSettings }))
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
+    this.#task = deps.tasks.every({ name: 'configuration-check', periodMs: PERIOD_MS }, () => this.#check())
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   async #check(): Promise<void> {

@@ -36,6 +36,7 @@ import { ConfigDrift } from './config-drift.ts'
 import { SlaveJoins } from './slave-joins.ts'
 import { SlowDiskStepDown, type SlowDiskStepDownDeps } from './slow-disk-step-down.ts'
 import { flushDiskTypeOf, type Mode, modeOf } from '../config/mode.ts'
+import type { Tasks } from '../tasks/tasks.ts'
 
 export interface GroupServicesDeps {
   readonly options: BrokerOptions
@@ -59,6 +60,7 @@ export interface GroupServicesDeps {
   readonly configuration: LiveConfiguration
   readonly declared: Pick<Declared, 'transfers'>
   readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 /** How long a shutdown waits for in-flight proposals, and then for the loss report on early acknowledgements. */

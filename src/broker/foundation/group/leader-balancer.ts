@@ -2,7 +2,7 @@
  * Spreads the leaders of groups that share hosts (`raftBalanceLeaders`). There is no coordinator: every leader reads the
  * same table from a name server, and on each host only one of them finds that it should move.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 /** By group name: broker id → host. Id 0 is the leader, and id N is node `n<N-1>`. */
 export type GroupHosts = ReadonlyMap<string, ReadonlyMap<number, string>>
@@ -10,11 +10,10 @@ export type GroupHosts = ReadonlyMap<string, ReadonlyMap<number, string>>
 export interface LeaderBalancerDeps {
   /** Undefined if no name server responds. Never rejects. */
   readonly groupHosts: () => Promise<GroupHosts | undefined>
-  /** Transfers leadership to the first of these nodes that is caught up. Never rejects. */
+  /** Transfers leadership to the first of these nodes that is caught up. */
   readonly prefer: (nodeIds: readonly string[]) => Promise<void>
-  readonly leadership: { readonly isReady: boolean }
-  readonly clock: Clock
   readonly options: { readonly brokerName: string; readonly raftBalanceLeaders: boolean }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 5_000
@@ -22,24 +21,22 @@ const LEADER_ID = 0
 
 export class LeaderBalancer {
   readonly #deps: LeaderBalancerDeps
-  readonly #timer: Timer
-  #isClosed = false
+  readonly #task: PeriodicTask
 
   constructor(deps: LeaderBalancerDeps) {
     this.#deps = deps
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
+    this.#task = deps.tasks.every({ name: 'leader-balancing', periodMs: PERIOD_MS, isLeaderOnly: true }, () => this.#check())
   }
 
   close(): void {
-    this.#isClosed = true
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   async #check(): Promise<void> {
-    const { options, leadership, groupHosts, prefer } = this.#deps
-    if (!options.raftBalanceLeaders || !leadership.isReady) return
+    const { options, groupHosts, prefer } = this.#deps
+    if (!options.raftBalanceLeaders) return
     const groups = await groupHosts()
-    if (groups !== undefined && !this.#isClosed) await prefer(betterLeaders(options.brokerName, groups))
+    if (groups !== undefined && this.#task.isActive) await prefer(betterLeaders(options.brokerName, groups))
   }
 }
 

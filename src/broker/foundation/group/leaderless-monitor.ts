@@ -2,17 +2,19 @@
  * Warns once per outage when the group has no leader, a state in which nodes look healthy but serve no requests. Also
  * drives the leader-side monitors `UnreachableMembers` and `LogRegressionDetector`.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { UnreachableMembers } from './unreachable-members.ts'
 import { LogRegressionDetector } from './log-regression-detector.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface LeaderlessMonitorDeps {
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'term' | 'leader' | 'members' | 'progress'> }
   readonly peers: { isConnected(peer: string): boolean }
   readonly clock: Clock
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 1_000
@@ -21,7 +23,7 @@ const WARN_AFTER_CHECKS = 10
 
 export class LeaderlessMonitor {
   readonly #deps: LeaderlessMonitorDeps
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   readonly #unreachable: UnreachableMembers
   readonly #regressions: LogRegressionDetector
   /**
@@ -33,11 +35,11 @@ export class LeaderlessMonitor {
     this.#deps = deps
     this.#unreachable = new UnreachableMembers(deps)
     this.#regressions = new LogRegressionDetector(deps)
-    this.#timer = deps.clock.every(PERIOD_MS, () => this.#check())
+    this.#task = deps.tasks.every({ name: 'member-check', periodMs: PERIOD_MS }, () => this.#check())
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   #check(): void {

@@ -2,11 +2,13 @@
  * Preferred leaders (DLedger preferredLeaderIds). The leader transfers leadership to the first caught-up member that
  * ranks above it in the list.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { isFitToLead } from './step-down.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { rethrowBug } from '../tasks/failures.ts'
 
 export interface PreferredLeaderDeps {
   readonly ownId: string
@@ -16,6 +18,7 @@ export interface PreferredLeaderDeps {
   readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
   readonly clock: Clock
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 1_000
@@ -29,7 +32,7 @@ const LAG_MAX_ENTRIES = 1_000
 
 export class PreferredLeader {
   readonly #deps: PreferredLeaderDeps
-  readonly #timer: Timer | undefined
+  readonly #task: PeriodicTask
   #isTransferring = false
   /** Doubles after each failed attempt. */
   #backoffMs = PERIOD_MS
@@ -39,10 +42,11 @@ export class PreferredLeader {
 
   constructor(deps: PreferredLeaderDeps) {
     this.#deps = deps
-    if (deps.preferred.length > 0) this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
+    const startsStopped = deps.preferred.length === 0
+    this.#task = deps.tasks.every({ name: 'preferred-leader', periodMs: PERIOD_MS, startsStopped }, () => this.check())
   }
 
-  /** Transfers leadership if a more preferred member is eligible. Never rejects. */
+  /** Transfers leadership if a more preferred member is eligible. Rejects only because of a bug. */
   async check(preferred = this.#deps.preferred): Promise<void> {
     const { ownId, leadership, replica, clock, log } = this.#deps
     if (this.#isTransferring || !leadership.isReady || clock.monotonicMs() < this.#nextAttemptMs) return
@@ -59,13 +63,15 @@ export class PreferredLeader {
       this.#transferredAtMs = clock.monotonicMs()
     } catch (error) {
       this.#backOff()
+      rethrowBug(error)
       log.info({ to, reason: errorMessage(error) }, 'leadership transfer to the preferred member failed')
+    } finally {
+      this.#isTransferring = false
     }
-    this.#isTransferring = false
   }
 
   close(): void {
-    this.#timer?.cancel()
+    this.#task.close()
   }
 
   #backOff(): void {

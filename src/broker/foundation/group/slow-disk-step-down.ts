@@ -6,10 +6,10 @@
  * A disk that has used up its space reserve also counts as slow, because a leader on it rejects sends that other
  * members could store.
  */
-import type { Timer } from '../../../lib/clock.ts'
 import type { NodeHealth } from '../../../raft/protocol/types.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
 import type { SlowDisk } from './slow-disk.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface SlowDiskStepDownDeps extends StepDownDeps {
   readonly state: {
@@ -18,6 +18,7 @@ export interface SlowDiskStepDownDeps extends StepDownDeps {
   }
   readonly leadership: { readonly isReady: boolean }
   readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'diskSlow'>): void }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 200
@@ -26,7 +27,7 @@ const PROCESS_PAUSE_MS = 5 * PERIOD_MS
 
 export class SlowDiskStepDown {
   readonly #deps: SlowDiskStepDownDeps
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   readonly #stepDown: StepDown
   #isUnhealthy = false
   #checkedAtMs: number
@@ -35,11 +36,11 @@ export class SlowDiskStepDown {
     this.#deps = deps
     this.#stepDown = new StepDown(deps)
     this.#checkedAtMs = deps.clock.monotonicMs()
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
+    this.#task = deps.tasks.every({ name: 'slow-disk-check', periodMs: PERIOD_MS }, () => this.#check())
   }
 
-  /** Runs one periodic check. Never rejects. */
-  async check(): Promise<void> {
+  /** Does not wait for a leadership transfer, because the checks must go on during it. */
+  #check(): void {
     const { state, leadership, replica, clock } = this.#deps
     const nowMs = clock.monotonicMs()
     if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) state.slowDisk.processPaused(this.#checkedAtMs, nowMs)
@@ -49,10 +50,10 @@ export class SlowDiskStepDown {
     if (isUnhealthy !== this.#isUnhealthy) replica.setHealth({ diskSlow: isUnhealthy })
     this.#isUnhealthy = isUnhealthy
     if (!leadership.isReady || !(state.slowDisk.isTooSlow(nowMs) || isFull)) return
-    await this.#stepDown.attempt(`this leader's disk is ${isFull ? 'full' : 'too slow'}`)
+    void this.#stepDown.attempt(`this leader's disk is ${isFull ? 'full' : 'too slow'}`)
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
   }
 }

@@ -4,7 +4,6 @@
  * no peer still has entries that this node must apply, it needs a snapshot from the leader (`NodeHealth.unrepairableIndex`). Entries
  * that no other node ever had are handled by `lost-entries.ts`.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { isCount, struct } from '../../../lib/guards.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -16,6 +15,8 @@ import type { LostEntries } from './lost-entries.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { failureKind } from '../tasks/failures.ts'
 
 export interface CorruptionRepairDeps {
   readonly log: {
@@ -32,8 +33,8 @@ export interface CorruptionRepairDeps {
     }
     setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'unrepairableIndex'>): void
   }
-  readonly clock: Clock
   readonly logger: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const METHOD = 'entries'
@@ -53,27 +54,26 @@ const isEntryRange = struct<EntryRange>({ first: isCount, last: isCount })
 
 export class CorruptionRepair {
   readonly #deps: CorruptionRepairDeps
-  readonly #timer: Timer
-  #isRunning = false
-  #closed = false
+  readonly #task: PeriodicTask
   /** The unrepairable index that was last logged. */
   #loggedIndex = 0
 
   constructor(deps: CorruptionRepairDeps) {
     this.#deps = deps
     deps.peers.handle(METHOD, (_from, meta) => this.#serve(meta))
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
+    this.#task = deps.tasks.every({ name: 'corruption-repair', periodMs: PERIOD_MS }, () => this.#repairAll())
   }
 
   /** Tries each corrupt range once with every peer. Never rejects; the next run retries the rest. */
-  async run(): Promise<void> {
-    if (this.#isRunning || this.#closed) return
-    this.#isRunning = true
+  run(): Promise<void> {
+    return this.#task.run()
+  }
+
+  async #repairAll(): Promise<void> {
     const { log, lost } = this.#deps
     lost.prune()
     for (const range of log.corruptRanges()) await this.#repair(range)
-    this.#isRunning = false
-    if (!this.#closed) this.#updateFitness()
+    if (this.#task.isActive) this.#updateFitness()
   }
 
   async #repair(range: CorruptRange): Promise<void> {
@@ -81,12 +81,12 @@ export class CorruptionRepair {
     const others = peers.ids
     const results: FetchResult[] = []
     for (const peer of others) {
-      if (this.#closed) return
+      if (!this.#task.isActive) return
       const result = await this.#fetch(peer, range)
       if (result === 'repaired') return
       results.push(result)
     }
-    if (!this.#closed && results.every((result) => result === 'endsBefore')) await lost.check(range, others)
+    if (this.#task.isActive && results.every((result) => result === 'endsBefore')) await lost.check(range, others)
   }
 
   /** Reports the ranges that no peer could repair. A sole voter must remain able to lead, so it reports none. */
@@ -115,8 +115,7 @@ export class CorruptionRepair {
   }
 
   close(): void {
-    this.#closed = true
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   async #fetch(peer: string, { first, last }: CorruptRange): Promise<FetchResult> {
@@ -135,6 +134,8 @@ export class CorruptionRepair {
       logger.warn({ first, last: returned, peer }, 'repaired corrupt entries from a peer')
       return 'repaired'
     } catch (error) {
+      // The other peers are still asked, and the node still reports its fitness.
+      if (failureKind(error) === 'bug') this.#task.skipped(`entries ${first} to ${last}`, error)
       logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
       return 'unavailable'
     }

@@ -12,7 +12,7 @@ import { RetentionService, type RetentionServiceDeps } from './retention-service
 import { LogHolds } from './log-holds.ts'
 
 export type MaintenanceDeps = BasicDeps &
-  Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal'> &
+  Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
   Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
   Omit<BackupDeps, 'openBackup'> & {
     readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>

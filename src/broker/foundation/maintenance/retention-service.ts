@@ -3,7 +3,7 @@
  * node then deletes the segments before it (`log-start-mover.ts`). No node deletes independently, so a failover never
  * changes a queue's minimum offset.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
@@ -44,6 +44,8 @@ import { PinnedSegments } from './pinned-segments.ts'
 import { ReplicaProgress } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
 import type { LogHolds } from './log-holds.ts'
+import type { Tasks } from '../tasks/tasks.ts'
+import type { Task } from '../tasks/task.ts'
 
 export interface RetentionServiceDeps {
   readonly state: {
@@ -67,6 +69,7 @@ export interface RetentionServiceDeps {
   readonly logger: Log
   readonly fatal: (error: Error) => void
   readonly options: () => RetentionOptions
+  readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
 /** A move of the log start between two CommitLog offsets. `isForced`: some of the segments have not expired. */
@@ -104,7 +107,7 @@ const FORCED_DELETION_WARNING =
 export class RetentionService {
   guard: RetentionGuard | undefined
   readonly #deps: RetentionServiceDeps
-  readonly #timer: Timer
+  readonly #decisions: Task
   readonly #time: RetentionClock
   readonly #seen = new SegmentAgeTracker()
   readonly #mover: LogStartMover
@@ -150,7 +153,8 @@ export class RetentionService {
     peers.handle(METHOD, async () => ({ meta: await this.#ownDisks() }))
     this.#passMs = clock.monotonicMs()
     this.#progressCheckMs = this.#passMs
-    this.#timer = clock.every(PRESSURE_PERIOD_MS, () => {
+    this.#decisions = deps.tasks.define({ name: 'retention', isLeaderOnly: true })
+    deps.tasks.every({ name: 'disk-space-check', periodMs: PRESSURE_PERIOD_MS }, () => {
       const nowMs = clock.monotonicMs()
       this.#reserve.check()
       const isPassDue = this.#isUnderPressure || state.reserve.isReleased || this.#headroom.isHalfUsed
@@ -195,8 +199,9 @@ export class RetentionService {
         if (isForced) logger.warn({ offset }, FORCED_DELETION_WARNING)
         else logger.info({ offset }, 'deleting old segments')
       }
+      this.#decisions.succeeded()
     } catch (error) {
-      logger.warn({ reason: errorMessage(error) }, 'retention check failed')
+      this.#decisions.failed(error)
     }
   }
 
@@ -227,7 +232,6 @@ export class RetentionService {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    this.#timer.cancel()
     await this.#reserve.whenIdle()
     await this.#mover.whenIdle()
   }

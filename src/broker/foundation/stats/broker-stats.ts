@@ -3,7 +3,7 @@
  * (RocketMQ BrokerStatsManager, StatsItemSet, StoreStatsService, BrokerStats). They are not replicated and reset on
  * restart.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { countsSince, Histogram } from '../../../lib/histogram.ts'
 import { SetMap } from '../../../lib/set-map.ts'
@@ -16,6 +16,7 @@ import { groupCommands } from '../metadata/subscription-groups.ts'
 import type { Command } from '../common/ports.ts'
 import type { Budget } from '../limits/ledger.ts'
 import { BROKER_OWNER, type OwnerSource, ownerOf } from '../limits/owner.ts'
+import type { Tasks } from '../tasks/tasks.ts'
 
 /** The statistic names are RocketMQ's, except for the last. */
 export const StatName = {
@@ -99,6 +100,7 @@ export interface BrokerStatsDeps {
   readonly budget: Budget
   /** Recorded by the layers below. */
   readonly latencies?: { readonly commit: Histogram; readonly fsync: Histogram }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 export class BrokerStats {
@@ -123,7 +125,6 @@ export class BrokerStats {
   readonly #counters: Counters = zeroCounters()
   /** One sample per second, for ten minutes. */
   readonly #seconds: CounterSample[] = []
-  readonly #timers: Timer[]
   #yesterday = { put: 0, get: 0 }
   #today = { put: 0, get: 0 }
   #day: number
@@ -134,12 +135,11 @@ export class BrokerStats {
     this.latencies = { send: new Histogram(), commit, fsync, read: new Histogram(), delivery: new Histogram() }
     this.#day = Math.floor(deps.clock.nowMs() / DAY_MS)
     this.#seconds.push(this.#counterSample())
-    this.#timers = [
-      deps.clock.every(SECOND_MS, () => this.#sampleSecond()),
-      deps.clock.every(MINUTE_SAMPLE_MS, () => this.#sample('minute', MINUTE_SAMPLES)),
-      deps.clock.every(HOUR_SAMPLE_MS, () => this.#sample('hour', HOUR_SAMPLES)),
-      deps.clock.every(DAY_SAMPLE_MS, () => this.#sample('day', DAY_SAMPLES)),
-    ]
+    const every = (periodMs: number, work: () => void): void => void deps.tasks.every({ name: 'statistics', periodMs }, work)
+    every(SECOND_MS, () => this.#sampleSecond())
+    every(MINUTE_SAMPLE_MS, () => this.#sample('minute', MINUTE_SAMPLES))
+    every(HOUR_SAMPLE_MS, () => this.#sample('hour', HOUR_SAMPLES))
+    every(DAY_SAMPLE_MS, () => this.#sample('day', DAY_SAMPLES))
   }
 
   get counters(): Readonly<Counters> {
@@ -309,10 +309,6 @@ export class BrokerStats {
   /** Messages stored and consumed up to the last two midnights (UTC) and now. */
   get days(): { readonly yesterdayMorning: Totals; readonly todayMorning: Totals; readonly now: Totals } {
     return { yesterdayMorning: this.#yesterday, todayMorning: this.#today, now: this.#totals() }
-  }
-
-  close(): void {
-    for (const timer of this.#timers) timer.cancel()
   }
 
   #forget(keys: readonly string[]): void {

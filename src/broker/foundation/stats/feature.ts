@@ -3,7 +3,7 @@ import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import type { RegistryBudgets } from '../limits/registries.ts'
 import { BrokerStats, type BrokerStatsDeps } from './broker-stats.ts'
 
-export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<BrokerStatsDeps, 'latencies'> {
+export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<BrokerStatsDeps, 'latencies' | 'tasks'> {
   readonly options: { readonly brokerClusterName: string }
   readonly budgets: Pick<RegistryBudgets, 'statistics'>
   readonly leadership: { readonly view: Parameters<BrokerStats['roleChanged']>[0] }
@@ -18,7 +18,6 @@ export const statsFeature = defineFeature({
     listen({
       applied: (command) => stats.applied(command),
       roleChanged: () => stats.roleChanged(leadership.view),
-      close: () => stats.close(),
     })
     return { stats }
   },

@@ -7,7 +7,7 @@ import { failureKind } from './failures.ts'
 
 export interface TaskDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clock: Pick<Clock, 'every' | 'monotonicMs'>
+  readonly clock: Pick<Clock, 'after' | 'every' | 'monotonicMs'>
   readonly log: Log
   /** Stops the node. */
   readonly fatal: (error: Error) => void

@@ -3,7 +3,8 @@ import type { Timer } from '../../../lib/clock.ts'
 import { type FailingTask, Task, type TaskDeps, type TaskSpec, type Work } from './task.ts'
 
 export interface PeriodicSpec extends TaskSpec {
-  readonly periodMs: number
+  /** A function is for an option that can change at run time. That period counts from the end of the previous run. */
+  readonly periodMs: number | (() => number)
   /**
    * For work that pauses or backs off. A period in which this returns false is neither a success nor a failure, whereas a run that
    * finds nothing to do is a success.
@@ -12,6 +13,9 @@ export interface PeriodicSpec extends TaskSpec {
   /** The timer runs only after `start`, so that a group that does not use the feature pays nothing. */
   readonly startsStopped?: boolean
 }
+
+/** A change of a variable period takes effect within this time. */
+const PERIOD_POLL_MS = 30_000
 
 export class PeriodicTask extends Task {
   readonly #clock: TaskDeps['clock']
@@ -33,7 +37,10 @@ export class PeriodicTask extends Task {
 
   /** Starts the timer, unless it is running or the task is closed. */
   start(): void {
-    if (!this.#isClosed) this.#timer ??= this.#clock.every(this.#spec.periodMs, () => this.#tick())
+    const { periodMs } = this.#spec
+    if (this.#isClosed || this.#timer !== undefined) return
+    if (typeof periodMs === 'number') this.#timer = this.#clock.every(periodMs, () => void this.#tick())
+    else this.#wait(periodMs)
   }
 
   stop(): void {
@@ -52,12 +59,23 @@ export class PeriodicTask extends Task {
     this.stop()
   }
 
-  #tick(): void {
+  #wait(periodMs: () => number, sinceMs = this.#clock.monotonicMs()): void {
+    const leftMs = (): number => sinceMs + periodMs() - this.#clock.monotonicMs()
+    // Rounded up, because a timer for a fraction of a millisecond may fire without the clock advancing.
+    const timer = this.#clock.after(Math.max(0, Math.min(Math.ceil(leftMs()), PERIOD_POLL_MS)), () => {
+      if (leftMs() > 0) return this.#wait(periodMs, sinceMs)
+      void Promise.resolve(this.#tick()).then(() => this.#timer === timer && this.#wait(periodMs))
+    })
+    this.#timer = timer
+  }
+
+  #tick(): void | Promise<void> {
     try {
-      if (this.isActive && !this.isRunning() && this.#spec.isDue?.() !== false) void this.attempt(this.#work)
+      if (!this.isActive || this.isRunning() || this.#spec.isDue?.() === false) return undefined
     } catch (error) {
-      this.failed(error)
+      return this.failed(error)
     }
+    return this.attempt(this.#work)
   }
 }
 

@@ -17,6 +17,8 @@ import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface OffsetInheritanceDeps {
   readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'>
@@ -30,6 +32,7 @@ export interface OffsetInheritanceDeps {
   readonly clock: Clock
   readonly log: Log
   readonly options: { readonly brokerName: string; readonly autoCreateSubscriptionGroup: boolean }
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 const RETRY_MS = 1_000
@@ -40,6 +43,7 @@ const OFFSETS_PER_ENTRY = 100_000
 export class OffsetInheritance {
   readonly #deps: OffsetInheritanceDeps
   readonly #alarm: Alarm
+  readonly #task: Task
   readonly #warnings: RateLimitedLogger
   readonly #attempts = new Map<string, Promise<void>>()
   #isRunning = false
@@ -49,6 +53,7 @@ export class OffsetInheritance {
     this.#deps = deps
     this.#alarm = new Alarm(deps.clock, () => void this.#run())
     this.#warnings = new RateLimitedLogger(deps)
+    this.#task = deps.tasks.define({ name: 'offset-inheritance', isLeaderOnly: true })
   }
 
   /** Called when topics or the role have changed. */
@@ -85,15 +90,14 @@ export class OffsetInheritance {
     for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
       const attempts = topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) =>
         this.complete(topic).catch((error: unknown) => {
-          if (errorCode(error) === 'RMQ_ASSERTION') throw error
           hasFailed = true
-          if (this.#isActive && errorCode(error) === 'BROKER_BUSY')
-            this.#warnings.warn({ topic, error: errorMessage(error) }, 'cannot find the consumers of added queues yet')
+          this.#task.skipped(topic, error)
         }),
       )
       await Promise.all(attempts)
     }
     this.#isRunning = false
+    if (!hasFailed) this.#task.succeeded()
     if (this.#isActive && addedQueues.topics().length > 0)
       this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
   }

@@ -2,12 +2,13 @@
  * Holds every request that waits for something to arrive (RocketMQ PullRequestHoldService, PopLongPollingService). A poll is resumed
  * at most once: when it is woken, when its time is up, after a change of leadership, or when its topic is deleted.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { MessageFilter } from '../../foundation/api/shapes.ts'
 import { BROKER_OWNER, ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
 import { POLL_BYTES, type RegistryBudgets } from '../../foundation/limits/registries.ts'
 import { expressionBytes } from '../../foundation/sessions/subscription.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 interface Waiting {
   /** When the poll stops waiting. It is resumed at most 250 ms later. */
@@ -42,6 +43,7 @@ export type LongPoll = Reader | Competitor
 export interface LongPollsDeps {
   readonly budgets: Pick<RegistryBudgets, 'longPolls'>
   readonly clock: Clock
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 interface Held {
@@ -68,12 +70,12 @@ export class LongPolls implements Lifecycle {
   readonly #byTopic = new Map<string, Polls>()
   /** By the period in which they are due, so that a sweep does not scan thousands of idle polls. */
   readonly #bySweep = new Map<number, Set<Held>>()
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   #readerCount = 0
 
   constructor(deps: LongPollsDeps) {
     this.#deps = deps
-    this.#timer = deps.clock.every(SWEEP_PERIOD_MS, () => this.#sweep())
+    this.#task = deps.tasks.every({ name: 'long-poll-expiry', periodMs: SWEEP_PERIOD_MS }, () => this.#sweep())
   }
 
   get readerCount(): number {
@@ -145,7 +147,7 @@ export class LongPolls implements Lifecycle {
 
   /** Resumes only the gateways' own polls. Those of clients are dropped with their connections. */
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
     for (const held of Array.from(this.#bySweep.values(), (set) => [...set]).flat())
       if (this.#remove(held) && held.bytes === 0) held.poll.resume(false)
   }

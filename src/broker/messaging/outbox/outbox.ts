@@ -2,14 +2,12 @@
  * Ships the outbox of each other broker group. Runs on the leader, which sends only committed messages, one batch at a time, and
  * forgets them once the target has stored them. A batch is repeated after any failure; the target recognizes it (`inbox.ts`).
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
-import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { errorMessage } from '../../../lib/errors.ts'
 import { recordOffset } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -18,6 +16,7 @@ import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
 import { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface OutboxDeps {
   readonly outboxTable: OutboxTable
@@ -31,8 +30,7 @@ export interface OutboxDeps {
   /** `clusterId` identifies this group's log. */
   readonly replica: { readonly clusterId: string | null }
   readonly identity: { readonly brokerName: string }
-  readonly clock: Clock
-  readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 export interface OutboxBacklog {
@@ -43,7 +41,6 @@ export interface OutboxBacklog {
 }
 
 interface Lane {
-  isBusy: boolean
   /** After a failure, only the timer starts the next attempt. */
   error: string | undefined
 }
@@ -56,17 +53,16 @@ export class Outbox {
   /** The messages that this node has shipped since it started. */
   shippedCount = 0
   readonly #deps: OutboxDeps
-  readonly #warnings: RateLimitedLogger
   /** By target. Complete while this node is a ready leader. */
   readonly #lanes = new Map<string, Lane>()
   readonly #takeBacks: OneProposalEach
-  #timer: Timer | undefined
-  #isClosed = false
+  readonly #task: PeriodicTask
 
   constructor(deps: OutboxDeps) {
     this.#deps = deps
     this.#takeBacks = new OneProposalEach(deps.leadership)
-    this.#warnings = new RateLimitedLogger(deps)
+    this.#task = deps.tasks.every({ name: 'outbox', periodMs: RETRY_MS, isLeaderOnly: true, startsStopped: true }, () =>
+      this.#lanes.forEach((lane, target) => this.#wake(target, lane)))
   }
 
   roleChanged(): void {
@@ -75,16 +71,11 @@ export class Outbox {
 
   arrived(topic: string): void {
     const target = targetOf(topic)
-    if (target === undefined || this.#isClosed) return
-    const lane = this.#lanes.get(target) ?? { isBusy: false, error: undefined }
+    if (target === undefined) return
+    const lane = this.#lanes.get(target) ?? { error: undefined }
     this.#lanes.set(target, lane)
-    this.#timer ??= this.#deps.clock.every(RETRY_MS, () => this.#lanes.forEach((one, name) => this.#wake(name, one)))
+    this.#task.start()
     if (lane.error === undefined) this.#wake(target, lane)
-  }
-
-  close(): void {
-    this.#isClosed = true
-    this.#timer?.cancel()
   }
 
   /** The number of committed messages that `target` has yet to confirm. */
@@ -128,22 +119,21 @@ export class Outbox {
   }
 
   #wake(target: string, lane: Lane): void {
-    if (lane.isBusy || !this.#deps.leadership.isReady || this.backlogOf(target) === 0) return
-    lane.isBusy = true
-    void this.#shipAll(target, lane).finally(() => (lane.isBusy = false))
+    if (!this.#task.isActive) return
+    if (this.backlogOf(target) === 0) this.#task.succeeded(target)
+    else void this.#task.attempt(() => this.#shipAll(target, lane), target)
   }
 
   async #shipAll(target: string, lane: Lane): Promise<void> {
     try {
-      while (!this.#isClosed && this.#deps.leadership.isReady && this.backlogOf(target) > 0) {
+      while (this.#task.isActive && this.backlogOf(target) > 0) {
         lane.error = await this.#ship(target)
-        if (lane.error !== undefined) return
+        if (lane.error !== undefined) throw brokerError('BROKER_BUSY', lane.error)
+        this.#task.succeeded(target)
       }
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
       lane.error = errorMessage(error)
-      if (this.#deps.leadership.isReady && !this.#isClosed)
-        this.#warnings.warn({ target, reason: lane.error }, 'cannot hand messages to another broker group; will retry')
+      throw error
     }
   }
 

@@ -4,15 +4,15 @@
  * leader starts the timeouts again. See docs/internals/decisions/0049-ordered-pop-recipients.md.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { Liveness } from '../../../lib/liveness.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type HeldPop, orderChanges, type OrderedPops } from './ordered-pops.ts'
 import { ReleaseBackoff } from './release-backoff.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 /** What recipients block: the queues of ordered pops, or lite topics. */
 export interface Holds<Held> {
@@ -30,10 +30,10 @@ export interface Holds<Held> {
 export type Keeper = Pick<PopRecipients<HeldPop>, 'keep'>
 
 export interface PopRecipientsDeps {
-  readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Clock
   readonly log: Log
   readonly options: { readonly orderedPopHolderTimeoutMs: number }
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 const CHECK_PERIOD_MS = 100
@@ -46,19 +46,23 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
   readonly #liveness: Liveness<Held>
   readonly #backoff: ReleaseBackoff
   readonly #releasing = new Set<Held>()
-  #isClosed = false
+  readonly #task: Task
 
   constructor(deps: PopRecipientsDeps, holds: Holds<Held>) {
     const { clock } = deps
     this.#deps = deps
     this.#holds = holds
     this.#backoff = new ReleaseBackoff(clock)
+    this.#task = deps.tasks.define({ name: 'ordered-pop-release', isLeaderOnly: true })
     this.#liveness = new Liveness({
       clock,
       periodMs: CHECK_PERIOD_MS,
       peers: () => holds.index.held(),
       timeoutMs: (held) => this.#usualTimeoutMs(held) * this.#backoff.factorOf(held.holder),
-      checked: (expired) => expired.forEach((held) => void this.#release(held)),
+      checked: (expired) => {
+if (expired.length === 0) this.#task.succeeded()
+for (const held of expired) void this.#release(held)
+},
     })
     holds.index.onHeld = () => this.roleChanged()
     this.roleChanged()
@@ -66,12 +70,12 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
 
   /** Only the leader of a group that has such consumers needs a timer. */
   roleChanged(): void {
-    if (!this.#deps.leadership.isReady || this.#isClosed) this.#liveness.stop()
+    if (!this.#task.isActive) this.#liveness.stop()
     else if (this.#holds.index.hasHeld) this.#liveness.start()
   }
 
   close(): void {
-    this.#isClosed = true
+    this.#task.close()
     this.#liveness.stop()
   }
 
@@ -100,9 +104,9 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
     try {
       if (await this.#holds.release(held, clock.nowMs()))
         log.debug({ consumer: held.holder.consumer }, 'released an ordered pop that no gateway has reported')
+      this.#task.succeeded()
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.debug({ reason: errorMessage(error) }, 'failed to release an ordered pop; will retry')
+      this.#task.skipped(held.holder.consumer, error)
     } finally {
       this.#releasing.delete(held)
     }

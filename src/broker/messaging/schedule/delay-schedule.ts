@@ -2,10 +2,8 @@
  * Delivers delayed messages when they are due (RocketMQ ScheduleMessageService). Runs on the leader. The delivered
  * messages and the new offset share one entry, so a failover neither repeats nor skips a delivery.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
-import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
@@ -18,6 +16,7 @@ import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
 import { delayCommands, type DelayOffsets } from './delay-offsets.ts'
 import { timerDraft } from './timer-messages.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface DelayScheduleDeps {
   readonly offsets: DelayOffsets
@@ -29,11 +28,12 @@ export interface DelayScheduleDeps {
   readonly levels: DelayLevels
   readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'lostRunLength' | 'recordSkipped'>
   readonly clock: Clock
-  readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 interface Level {
   readonly level: number
+  /** A delivery or a rewrite is in progress. */
   isBusy: boolean
   /** The first message that is not yet due, with its due time on the monotonic clock. */
   head: { readonly queueOffset: number; readonly dueMs: number } | undefined
@@ -56,19 +56,17 @@ const BATCH_BYTES = 256 * 1024
 export class DelaySchedule {
   readonly #deps: DelayScheduleDeps
   readonly #levels: Level[] = []
-  readonly #timer: Timer
-  readonly #warnings: RateLimitedLogger
+  readonly #task: PeriodicTask
   #rewrittenBytes = 0
   #term = -1
 
   constructor(deps: DelayScheduleDeps) {
     this.#deps = deps
-    this.#warnings = new RateLimitedLogger(deps)
-    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+    this.#task = deps.tasks.every({ name: 'delay-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () => this.#tick())
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   /** Total bytes rewritten by `rewriteBefore`. */
@@ -84,16 +82,12 @@ export class DelaySchedule {
     const select: Select = (pending) => pending.filter((message) => message.offset < offset)
     for (const level of this.#levels) {
       if (level.isBusy || this.#isUnresolved(level)) continue
-      level.isBusy = true
-      await this.#process(level, select, (message) => this.#rolled(level, message)).finally(() => {
-        level.isBusy = false
-      })
+      await this.#whileBusy(level, select, (message) => this.#rolled(level, message))
     }
   }
 
   #tick(): void {
     const { leadership } = this.#deps
-    if (!leadership.isReady) return
     if (this.#term !== leadership.term) {
       this.#term = leadership.term
       const { levels, store } = this.#deps
@@ -106,22 +100,18 @@ export class DelaySchedule {
     }
     for (const level of this.#levels) {
       if (level.isBusy || !this.#mayBeDue(level)) continue
-      level.isBusy = true
-      this.#process(
-        level,
-        (pending) => this.#due(level, pending),
-        (message) => this.#delivered(message),
-      )
-        .catch((error: unknown) => {
-          if (errorCode(error) === 'RMQ_ASSERTION') throw error
-          this.#warnings.warn(
-            { level: level.level, error: errorMessage(error) },
-            'failed to deliver delayed messages; will retry',
-          )
-        })
-        .finally(() => {
-          level.isBusy = false
-        })
+      const select: Select = (pending) => this.#due(level, pending)
+      const deliver = (): Promise<void> => this.#whileBusy(level, select, (message) => this.#delivered(message))
+      void this.#task.attempt(deliver, `level ${level.level}`)
+    }
+  }
+
+  async #whileBusy(level: Level, select: Select, transform: Transform): Promise<void> {
+    level.isBusy = true
+    try {
+      await this.#process(level, select, transform)
+    } finally {
+      level.isBusy = false
     }
   }
 

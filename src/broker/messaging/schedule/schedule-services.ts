@@ -20,6 +20,7 @@ import { DelaySchedule, type DelayScheduleDeps } from './delay-schedule.ts'
 import { PinnedOffsets } from './pinned-offsets.ts'
 import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messages.ts'
 import { TimerSchedule, type TimerMove, type TimerScheduleDeps } from './timer-schedule.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 /** A periodic service that manages pending messages. */
 interface PendingMessageService {
@@ -51,6 +52,7 @@ export interface ScheduleServicesDeps {
     TransactionChecksDeps['options']
   readonly clock: Clock
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 export class ScheduleServices {

@@ -4,10 +4,8 @@
  * failover neither repeats nor skips a delivery.
  */
 import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
-import { type Clock, sleep, type Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
-import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { type Clock, sleep } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
@@ -29,6 +27,7 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredTimer, rolledTimer } from './timer-messages.ts'
 import { timerCommands } from './timer-removals.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface TimerScheduleDeps {
   readonly timers: Pick<TimerIndex, 'due' | 'withHash' | 'before' | 'from' | 'watch' | 'earliestMs' | 'findEarliest'>
@@ -39,7 +38,7 @@ export interface TimerScheduleDeps {
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly clock: Clock
-  readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 interface LoadedTimer {
@@ -95,20 +94,18 @@ export class TimerSchedule {
   readonly #deps: TimerScheduleDeps
   /** Offsets of the timers that an in-flight entry removes. */
   readonly #claims: Claims<number>
-  readonly #warnings: RateLimitedLogger
-  readonly #timer: Timer
-  #isBusy = false
+  readonly #task: PeriodicTask
   #rewrittenBytes = 0
 
   constructor(deps: TimerScheduleDeps) {
     this.#deps = deps
     this.#claims = new Claims(deps.leadership)
-    this.#warnings = new RateLimitedLogger(deps)
-    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+    this.#task = deps.tasks.every({ name: 'timer-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () =>
+ deps.timers.earliestMs > deps.clock.nowMs() ? undefined : this.#deliverDue())
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   /**
@@ -208,20 +205,6 @@ export class TimerSchedule {
       offset = (found.at(-1)?.offset ?? 0) + 1
     }
     return count
-  }
-
-  #tick(): void {
-    const { leadership, timers, clock } = this.#deps
-    if (this.#isBusy || !leadership.isReady || timers.earliestMs > clock.nowMs()) return
-    this.#isBusy = true
-    this.#deliverDue()
-      .catch((error: unknown) => {
-        if (errorCode(error) === 'RMQ_ASSERTION') throw error
-        this.#warnings.warn({ error: errorMessage(error) }, 'failed to deliver timer messages; will retry')
-      })
-      .finally(() => {
-        this.#isBusy = false
-      })
   }
 
   async #deliverDue(): Promise<void> {

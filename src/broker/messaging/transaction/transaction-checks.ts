@@ -6,9 +6,8 @@
  * leader may fail between recording and sending, so a leader discards a half message only after it has sent at least
  * one check itself.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
@@ -44,6 +43,7 @@ import {
 import { transactionOperations } from './operations.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface TransactionChecksDeps {
   readonly halfMessages: PendingHalfMessages
@@ -58,13 +58,13 @@ export interface TransactionChecksDeps {
   readonly brokerName: string
   readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly clock: Clock
-  readonly log: Log
   readonly options: {
     readonly transactionCheckInterval: number
     readonly transactionTimeOut: number
     readonly transactionCheckMax: number
     readonly fileReservedTime: number
   }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 /** The action to take for a pending half message. */
@@ -83,13 +83,10 @@ const BATCH_BYTES = 256 * 1024
  * A half message that is not checked is re-appended after this time, which bounds the bitmap in `PendingHalfMessages`.
  */
 const RENEW_AFTER_MS = 3_600_000
-/** A change of the check interval takes effect within this time. */
-const INTERVAL_POLL_MS = 30_000
 
 export class TransactionChecks {
   readonly #deps: TransactionChecksDeps
-  #timer: Timer | undefined
-  #isClosed = false
+  readonly #task: PeriodicTask
   #term = -1
   /** The queueOffsets of half messages that were checked in this term. */
   #checked = new Set<number>()
@@ -102,28 +99,28 @@ export class TransactionChecks {
   constructor(deps: TransactionChecksDeps) {
     this.#deps = deps
     this.#retentionClock = new RetentionClock(timesOf(deps.clock))
-    this.#schedule()
+    const periodMs = (): number => deps.options.transactionCheckInterval
+    this.#task = deps.tasks.every({ name: 'transaction-checks', periodMs }, () => this.#check())
   }
 
   close(): void {
-    this.#isClosed = true
-    this.#timer?.cancel()
+    this.#task.close()
   }
 
   /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
-  async check(): Promise<void> {
-    const { leadership, log, halfMessages, clock } = this.#deps
+  check(): Promise<void> {
+    return this.#task.run()
+  }
+
+  async #check(): Promise<void> {
+    const { leadership, halfMessages, clock } = this.#deps
+    // Followers read the clock too, because it must be read regularly to advance.
     this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     if (!leadership.isReady) return
     this.#beginTerm()
     for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
     const startMs = clock.nowMs()
-    try {
-      await this.#pass((half) => this.#decide(half, startMs))
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.warn({ error: errorMessage(error) }, 'transaction check failed; will retry')
-    }
+    await this.#pass((half) => this.#decide(half, startMs))
   }
 
   /** Total bytes that `rewriteBefore` has re-appended. */
@@ -141,15 +138,6 @@ export class TransactionChecks {
     const { term } = this.#deps.leadership
     if (this.#term !== term) this.#checked = new Set()
     this.#term = term
-  }
-
-  #schedule(sinceMs = this.#deps.clock.monotonicMs()): void {
-    if (this.#isClosed) return
-    const { clock, options } = this.#deps
-    const leftMs = sinceMs + options.transactionCheckInterval - clock.monotonicMs()
-    if (leftMs <= 0) return void this.check().finally(() => this.#schedule())
-    // Rounded up, because a timer for a fraction of a millisecond may fire without the clock advancing.
-    this.#timer = clock.after(Math.min(Math.ceil(leftMs), INTERVAL_POLL_MS), () => this.#schedule(sinceMs))
   }
 
   /** Visits the pending half messages, oldest first, until it reaches CommitLog offset `until`. */
@@ -202,7 +190,7 @@ export class TransactionChecks {
 
   #isLeader(): boolean {
     const { leadership } = this.#deps
-    return !this.#isClosed && leadership.isReady && leadership.term === this.#term
+    return this.#task.isActive && leadership.isReady && leadership.term === this.#term
   }
 
   async #handle(found: readonly StoredMessage[], decide: Decide): Promise<void> {

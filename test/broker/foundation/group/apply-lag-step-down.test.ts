@@ -3,6 +3,7 @@ import { ApplyLagStepDown } from '../../../../src/broker/foundation/group/apply-
 import { silentLog } from '../../../../src/lib/log.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { leaderStatus } from '../../../support/replica-status.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 const follower = { match: 9, next: 10, state: 'replicate', isSynced: true, lagEntries: 0, lastContactMs: 10 } as const
 const status = leaderStatus({
@@ -22,6 +23,7 @@ function setup(role: 'leader' | 'follower', isStarting = false) {
   const reported: boolean[] = []
   const transfers: string[] = []
   const monitor = new ApplyLagStepDown({
+tasks: testTasks({ clock }),
     machine,
     replica: {
       status: () => ({ ...status, ...leaderView, role }),

@@ -8,6 +8,7 @@ import { parseProperties } from '../../../../src/lib/properties.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { machine } from '../../../support/machine.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 /** Nodes n0 (the leader if `isReady`) and n1, with the given configuration file contents. */
 function group(isReady: boolean, own: string, other: string) {
@@ -16,7 +17,7 @@ function group(isReady: boolean, own: string, other: string) {
     new LiveConfiguration(readBrokerOptions(parseProperties(lines, 'f'), machine), { clock, log: silentLog })
   const [local, remote] = [read(own), read(other)]
   let registered: ServiceHandler | undefined
-  const common = { leadership: { isReady }, clock }
+  const common = { leadership: { isReady }, tasks: testTasks({ clock }) }
   const noPeers = { ids: [], sendRequest: () => Promise.reject(new Error('no peers')) }
   const peers = { ...noPeers, handle: (_method: string, handler: ServiceHandler) => void (registered = handler) }
   void new ConfigDrift({ ...common, log: silentLog, configuration: remote, peers })

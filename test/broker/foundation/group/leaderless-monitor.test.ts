@@ -3,6 +3,7 @@ import { LeaderlessMonitor } from '../../../../src/broker/foundation/group/leade
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { leaderStatus } from '../../../support/replica-status.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 test('warns once per leaderless period and lists the unreachable voters', () => {
   const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
@@ -10,6 +11,7 @@ test('warns once per leaderless period and lists the unreachable voters', () => 
   const clock = new ManualClock()
   const log = new RecordedLog()
   const monitor = new LeaderlessMonitor({
+tasks: testTasks({ clock }),
     replica: { status: () => leaderStatus({ id: 'n0', members, leader: group.leader }) },
     peers: { isConnected: (peer) => peer === 'n2' },
     clock,

@@ -5,6 +5,8 @@ import { silentLog } from '../../../../src/lib/log.ts'
 import type { ServiceHandler } from '../../../../src/broker/foundation/peers/service-handlers.ts'
 import type { CorruptRange } from '../../../../src/store/segment/corrupt-ranges.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import { peerErrors } from '../../../../src/broker/foundation/peers/peer-errors.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 const range = (first: number, last: number): CorruptRange => ({
   offset: first * 100,
@@ -61,7 +63,7 @@ function corruptNode(
         if (peer.startsWith('empty')) return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })
         return peer === 'n2' && text === '{"first":3,"last":4}'
           ? Promise.resolve({ meta: { first: 3, last: 4 }, payload: Buffer.alloc(0) })
-          : Promise.reject(new Error('not available'))
+          : Promise.reject(peerErrors.create('PEER_FAILED', 'not available'))
       },
     },
     replica: {
@@ -71,7 +73,7 @@ function corruptNode(
         stuck.push(unrepairableIndex)
       },
     },
-    clock: new ManualClock(),
+    tasks: testTasks({ clock: new ManualClock() }),
     logger: { ...silentLog, error: (_fields, message) => errors.push(message) },
   })
   return {

@@ -7,6 +7,7 @@ import { DEFAULT_RETENTION_OPTIONS } from '../../../../src/store/commitlog/reten
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 const PERIOD_MS = 10_000
 const position = (offset: number) => ({ offset, index: offset / 10, term: 1, crc: 0, timestampMs: 0 })
@@ -108,6 +109,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     },
   })
   const service = new RetentionService({
+    tasks: testTasks({ clock }),
     state: {
       log: {
         get start() {

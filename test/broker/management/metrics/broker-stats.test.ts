@@ -1,15 +1,17 @@
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { BrokerStats } from '../../../../src/broker/foundation/stats/broker-stats.ts'
 import { standaloneBudgets } from '../../../../src/broker/foundation/limits/registries.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 test('deleting a topic or group frees its statistics slots', () => {
+  const clock = new ManualClock()
   const stats = new BrokerStats({
-    clock: new ManualClock(),
+    clock,
+    tasks: testTasks({ clock }),
     clusterName: 'c',
     budget: standaloneBudgets(6 * 6 * 1_280).statistics,
   })
-  onTestFinished(() => stats.close())
   stats.put({ topic: 'T', messages: 1, bytes: 10 })
   stats.got('T', 'g', { count: 1, bytes: 10, slices: [] })
   stats.got('T', 'late', { count: 1, bytes: 10, slices: [] })

@@ -11,7 +11,6 @@ import {
   TransactionChecks,
   type TransactionChecksDeps,
 } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
-import { silentLog } from '../../../../src/lib/log.ts'
 import type { RecordDraft } from '../../../../src/message/record.ts'
 import type { ManualClock } from '../../../support/manual-clock.ts'
 import { createHarness, type Harness, identity } from '../../../gateway/remoting/bindings/harness.ts'
@@ -76,14 +75,14 @@ export class Leader implements Proposals {
     if (deps.fromSnapshot) this.#loadSnapshot()
     this.catchUp()
     const { delayOffsets: offsets, delayLevels: levels, services } = this.harness
-    const delays = { ...this.harness, offsets, proposals: this, levels, log: silentLog }
+    const delays = { ...this.harness, offsets, proposals: this, levels }
     const relay: TransactionChecksDeps['relay'] = {
       notify: (member, request) => {
         if (this.step('request')) this.harness.relay.notify(member, request)
       },
     }
     const { brokerName } = identity
-    const checks = { ...this.harness, proposals: this, relay, brokerName, log: silentLog }
+    const checks = { ...this.harness, proposals: this, relay, brokerName }
     this.delays = new DelaySchedule(delays)
     this.checks = new TransactionChecks(checks)
     this.#closing = [services, this.delays, this.checks]

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { wait } from '../../../gateway/remoting/bindings/topic-harness.ts'
-import { silentLog } from '../../../../src/lib/log.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { delayLevels } from '../../../../src/broker/messaging/schedule/delay-levels.ts'
 import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
@@ -16,7 +15,7 @@ function scheduled(): Harness & { schedule: DelaySchedule } {
 
 function scheduleOf(harness: Harness): DelaySchedule {
   const { delayOffsets: offsets, log: proposals, delayLevels: levels } = harness
-  return new DelaySchedule({ ...harness, offsets, proposals, levels, log: silentLog })
+  return new DelaySchedule({ ...harness, offsets, proposals, levels })
 }
 
 async function send(harness: Harness, text: string, level: number): Promise<void> {

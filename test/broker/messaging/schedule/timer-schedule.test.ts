@@ -5,10 +5,10 @@ import type { Proposals } from '../../../../src/broker/foundation/common/ports.t
 import { encodeRecallHandle } from '../../../../src/broker/messaging/schedule/recall-handle.ts'
 import { TimerSchedule } from '../../../../src/broker/messaging/schedule/timer-schedule.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
-import { silentLog } from '../../../../src/lib/log.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { createHarness, type Harness, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 const TIMER = 'rmq_sys_wheel_timer'
 const YEAR_MS = 365 * 86_400_000
@@ -167,15 +167,16 @@ describe('a timer message', () => {
   })
 
   test('causes at most one warning a minute while its delivery keeps failing', async () => {
-    const harness = withTopic()
     const log = new RecordedLog()
+    const harness = withTopic()
+    const tasks = testTasks({ ...harness, log })
     harness.timers.close()
-    const schedule = new TimerSchedule({ ...harness, timers: harness.timerIndex, proposals: harness.log, log })
+    const schedule = new TimerSchedule({ ...harness, timers: harness.timerIndex, proposals: harness.log, tasks })
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await wait(harness, 50_000)
     schedule.close()
-    expect(log.texts).toEqual(['failed to deliver timer messages; will retry'])
+    expect(log.texts).toEqual(['a background task keeps failing; will retry'])
   })
 
   test('is not redelivered in the same term if the outcome of its delivery is unknown', async () => {
@@ -222,7 +223,7 @@ describe('when the leader crashes during a delivery', () => {
         return new Promise(() => undefined)
       },
     }
-    const parts = { ...harness, timers: harness.timerIndex, log: silentLog }
+    const parts = { ...harness, timers: harness.timerIndex }
     const first = new TimerSchedule({ ...parts, proposals: crashing })
     for (const key of ['a', 'b', 'c']) await send(harness, 'TIMER_DELAY_SEC\u00011', key)
     await wait(harness, 1_200)

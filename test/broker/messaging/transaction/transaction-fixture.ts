@@ -2,7 +2,6 @@
 import { expect } from 'vitest'
 import type { Proposals } from '../../../../src/broker/foundation/common/ports.ts'
 import { TransactionChecks } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
-import { silentLog } from '../../../../src/lib/log.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
 import { withTopic } from '../../../gateway/remoting/bindings/topic-harness.ts'
@@ -33,7 +32,6 @@ export function checksOf(
     proposals,
     claims,
     brokerName: identity.brokerName,
-    log: silentLog,
   })
 }
 

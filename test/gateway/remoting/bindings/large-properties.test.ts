@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest'
 import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
 import { TransactionChecks } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
-import { silentLog } from '../../../../src/lib/log.ts'
 import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from './harness.ts'
 import { wait, withTopic } from './topic-harness.ts'
@@ -43,7 +42,7 @@ describe('a message with maximum-size properties', () => {
   test('with a delay level is rewritten before retention deletes it', async () => {
     const harness = withTopic(1)
     const { delayOffsets: offsets, delayLevels: levels } = harness
-    const schedule = new DelaySchedule({ ...harness, offsets, levels, proposals: harness.log, log: silentLog })
+    const schedule = new DelaySchedule({ ...harness, offsets, levels, proposals: harness.log })
     await sendBoth(harness, 'DELAY\u000118\u0002')
     await wait(harness, 200)
     await schedule.rewriteBefore(Infinity)
@@ -56,7 +55,7 @@ describe('a message with maximum-size properties', () => {
     const producer = new FakeOrigin('10.0.0.9')
     const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
     await harness.sendRequest(34, {}, JSON.stringify(body), { origin: producer })
-    const checks = new TransactionChecks({ ...harness, brokerName: identity.brokerName, log: silentLog })
+    const checks = new TransactionChecks({ ...harness, brokerName: identity.brokerName })
     await sendBoth(harness, 'TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002')
     await wait(harness, 31_000)
     checks.close()
