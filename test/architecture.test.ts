@@ -222,6 +222,18 @@ describe('src', () => {
     expect(bundled.filter((path) => unsupported.test(read(path)))).toEqual([])
   })
 
+  test('starts the periodic timers of the broker only in the task runner', () => {
+    const startsTimer = /[cC]lock\.every\(|\bsetInterval\(/
+    const found = sources.filter((path) => moduleOf(path) === 'broker' && startsTimer.test(read(path)))
+    expect(found.map((path) => path.replace('src/broker/foundation/', '')).sort()).toEqual([
+      // These time out connections and proposals. They retry nothing, and must run before and after the features.
+      'peers/peer-links.ts',
+      'replication/proposals.ts',
+      'replication/slave-acks.ts',
+      'tasks/tasks.ts',
+    ])
+  })
+
   test('imports only types from node:http, because newer Node.js versions would also load their HTTP client', () => {
     expect(sources.filter((path) => /^import (?!type\b).* from 'node:http'$/m.test(read(path)))).toEqual([])
   })

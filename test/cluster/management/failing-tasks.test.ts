@@ -46,8 +46,12 @@ test('a POP redelivery that always fails is in the log, the metric of the alert 
 
   await until('the metric shows the task', async () => (await alerting()).length > 0)
   expect(await alerting()).toEqual([expect.stringContaining('task="pop-redelivery"')])
-  expect(errors).toMatchObject([{ task: 'pop-redelivery', reason: expect.stringMatching(/TypeError: injected\n +at /) }])
-  expect(await doctor()).toMatch(/error: the task pop-redelivery of broker-a n0 has been failing.*: injected\n +fix: This is a bug/)
+  expect(errors).toMatchObject([
+    { task: 'pop-redelivery', reason: expect.stringMatching(/TypeError: injected\n +at /) },
+  ])
+  expect(await doctor()).toMatch(
+    /error: the task pop-redelivery of broker-a n0 has been failing.*: injected\n +fix: This is a bug/,
+  )
 
   bug.mockRestore()
   await until('the message is redelivered', () => deliveries === 2)

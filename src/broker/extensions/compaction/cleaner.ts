@@ -3,11 +3,10 @@
  * the messages that are new since the last pass, as many as fit in `maxOffsetMapSize`, and then rewrites the pages that change.
  */
 import { type Clock, sleep } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { Random } from '../../../lib/prng.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../lib/topic-flags.ts'
 import { compactionKey, isDeletionMarker } from '../../../message/compaction-keys.ts'
 import { recordBodyLength, recordProperties, recordQueueOffset } from '../../../message/record.ts'
@@ -22,6 +21,9 @@ import { OffsetMap } from './offset-map.ts'
 import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
 import { PAGE_BYTES, QUEUE_UNITS, type Rewrite, type Rewriter } from './rewriter.ts'
 import { type CompactedQueue, compactionCommands, type CompactionTable, keyOf } from './table.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
+import { isBug } from '../../foundation/tasks/failures.ts'
 
 export interface CleanerDeps {
   readonly compactionTable: CompactionTable
@@ -34,8 +36,8 @@ export interface CleanerDeps {
   readonly random: Random
   readonly clock: Clock
   readonly log: Log
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
   readonly options: { readonly compactionScheduleInternal: number; readonly maxOffsetMapSize: number }
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 /**
@@ -59,14 +61,15 @@ export class Cleaner {
   passCount = 0
   failureCount = 0
   readonly #deps: CleanerDeps
+  readonly #task: Task
   /** The queues to look at, in order, with the queue offset up to which each must be cleaned at any cost. */
   readonly #candidates = new Map<string, { readonly queue: Queue; readonly to: number | undefined }>()
   #roundMs = -Infinity
   #allowanceBytes = 0
-  #isRunning = false
 
   constructor(deps: CleanerDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'compaction', isLeaderOnly: true })
   }
 
   /** Checks the queue without waiting for the next round. With `to`, it is cleaned up to that queue offset regardless of the cost. */
@@ -82,28 +85,31 @@ export class Cleaner {
     return to > this.#cleanedOf(queue) || (row !== undefined && this.#isGraceOver(queue, row))
   }
 
-  /** Starts a round if one is due, and cleans the queues that are worth it. Never rejects, except for a bug. */
+  /** Starts a round if one is due, and cleans the queues that are worth it. Never rejects. */
   async run(): Promise<void> {
-    const { leadership, retention, warnings } = this.#deps
-    if (this.#isRunning) return
-    this.#isRunning = true
+    await this.#task.attempt(() => this.#cleanAll())
+  }
+
+  async #cleanAll(): Promise<void> {
+    const { leadership, retention } = this.#deps
     this.#startRoundIfDue()
     const spend = workMeter(this.#deps.clock)
     for (const [key, { queue, to }] of this.#candidates) {
       if (!leadership.isReady || retention.rejectsSends) break
       this.#startRoundIfDue()
       this.#candidates.delete(key)
+      const subject = `queue ${queue.queueId} of ${queue.topic}`
       try {
         await this.#cleanIfDue(queue, to)
+        this.#task.succeeded(subject)
       } catch (error) {
-        if (errorCode(error) === 'RMQ_ASSERTION') throw error
-        if (!leadership.isReady || !this.#deps.compactionTable.isCompacted(queue.topic)) continue
-        this.failureCount++
-        warnings.warn({ ...queue, reason: errorMessage(error) }, 'failed to compact a queue; will retry')
+        const isWanted = leadership.isReady && this.#deps.compactionTable.isCompacted(queue.topic)
+        if (isWanted) this.failureCount++
+        if (isWanted || isBug(error)) this.#task.failed(error, subject)
+        else this.#task.succeeded(subject)
       }
       await spend(QUEUE_UNITS)
     }
-    this.#isRunning = false
   }
 
   /** Called when this node stops leading. */

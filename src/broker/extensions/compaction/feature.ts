@@ -1,6 +1,4 @@
 /** Compacted topics: the latest message of each key outlives the retention of the log (docs/operations/retention.md). */
-import type { Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { CLEANUP_POLICY, DELETE_RETENTION } from '../../../lib/topic-flags.ts'
 import { isDlqTopic, isRetryTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
@@ -26,9 +24,9 @@ import { bytesFrom } from './queue-bytes.ts'
 import { QUEUE_UNITS, Rewriter, type RewriterDeps } from './rewriter.ts'
 import { Survivors, type SurvivorsDeps } from './survivors.ts'
 import { CompactionTable, type CompactionTableDeps } from './table.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export type CompactionDeps = Pick<BasicDeps, 'listen'> &
-  Omit<
+export type CompactionDeps = Pick<BasicDeps, 'listen'> & { readonly tasks: Pick<Tasks, 'every'> } & Omit<
     SurvivorsDeps & RewriterDeps & CompactionBudgetDeps & CleanerDeps & KeeperDeps,
     'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner'
   > & {
@@ -135,34 +133,25 @@ function runOnLeader(
   deps: CompactionDeps,
   { rewriter, compactionBudget, cleaner }: { rewriter: Rewriter; compactionBudget: CompactionBudget; cleaner: Cleaner },
 ): void {
-  const { leadership, compactionTable, clock, warnings } = deps
-  let timer: Timer | undefined
-  let isMeasuring = false
-
-  async function tick(): Promise<void> {
-    if (isMeasuring) return
-    isMeasuring = true
+  const { leadership, compactionTable, clock } = deps
+  const spec = { name: 'compaction-measurement', periodMs: PERIOD_MS, isLeaderOnly: true, startsStopped: true }
+  const task = deps.tasks.every(spec, async () => {
     try {
       for (const queue of await compactionBudget.measure()) cleaner.consider(queue)
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      warnings.warn({ reason: errorMessage(error) }, 'failed to measure the compacted topics; will retry')
     } finally {
-      isMeasuring = false
+      void cleaner.run()
     }
-    if (timer !== undefined) await cleaner.run()
-  }
+  })
 
   function changed(queue: Queue): void {
     compactionBudget.changed(queue)
-    if (timer !== undefined) return
-    timer = clock.every(PERIOD_MS, () => void tick())
-    clock.endOfTurn(() => void tick())
+    if (task.isStarted) return
+    task.start()
+    clock.endOfTurn(() => void task.run())
   }
 
   function stop(): void {
-    timer?.cancel()
-    timer = undefined
+    task.stop()
     compactionBudget.forget()
     cleaner.reset()
   }

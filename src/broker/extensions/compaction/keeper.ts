@@ -3,9 +3,7 @@
  * copies of compacted queues from other groups, whose queue offsets have gaps.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -17,6 +15,8 @@ import type { CompactionBudget } from './budget.ts'
 import type { Cleaner } from './cleaner.ts'
 import { QUEUE_UNITS, type Rewriter } from './rewriter.ts'
 import { type CompactionTable, type Survivor, survivorsEntry } from './table.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface KeeperDeps {
   readonly compactionTable: CompactionTable
@@ -27,7 +27,7 @@ export interface KeeperDeps {
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly leadership: Pick<Leadership, 'term'>
   readonly clock: Clock
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 /** Queues that are rewritten at a time, because each page waits for its commit. */
@@ -36,9 +36,11 @@ const CONCURRENT_QUEUES = 8
 export class Keeper implements RewrittenMessages, CompactedCopies {
   rewrittenBytes = 0
   readonly #deps: KeeperDeps
+  readonly #task: Task
 
   constructor(deps: KeeperDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'compaction-rewrite', isLeaderOnly: true })
   }
 
   async hasPendingBefore(offset: number): Promise<boolean> {
@@ -92,9 +94,10 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
 
   /** Resolves with the offset of the oldest message that remains. */
   async #rewriteQueue(queue: Queue, before: number): Promise<number> {
-    const { compactionTable, rewriter, cleaner, store, warnings } = this.#deps
+    const { compactionTable, rewriter, cleaner, store } = this.#deps
     const oldest = await this.#oldestOffset(queue)
     if (oldest >= before) return oldest
+    const subject = `queue ${queue.queueId} of ${queue.topic}`
     const onWritten = (bytes: number): void => void (this.rewrittenBytes += bytes)
     try {
       const { epoch } = await rewriter.open(queue)
@@ -111,9 +114,9 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
       const to = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
       await rewriter.rewrite(queue, epoch, { from: rewriter.rowOf(queue, epoch).end, to, before, onWritten })
       cleaner.consider(queue)
+      this.#task.succeeded(subject)
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      warnings.warn({ ...queue, reason: errorMessage(error) }, 'failed to rewrite compacted messages; will retry')
+      this.#task.failed(error, subject)
     }
     return this.#oldestOffset(queue)
   }

@@ -2,11 +2,8 @@
  * The leader's part of a drain: it hands scheduled messages and POP retries to other groups, and gives up the metadata role. It
  * depends only on replicated state, so the next leader continues. It also moves the POP retries that a static topic leaves behind.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { type Destination, draftFrom, realDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
@@ -25,6 +22,7 @@ import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
 import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 import { drainCommands, type DrainTable } from './table.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface MoverDeps extends RetryTables {
   readonly cluster: Pick<Cluster, 'ownState' | 'isMetadataGroup' | 'moveMetadata'>
@@ -40,14 +38,7 @@ export interface MoverDeps extends RetryTables {
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Clock
-  readonly log: Log
-}
-
-interface Job {
-  readonly name: string
-  /** Resolves with the pause before the next run, in milliseconds. */
-  readonly run: () => Promise<number | void>
-  dueMs: number
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const TICK_MS = 500
@@ -67,52 +58,44 @@ export class Mover {
   /** The scheduled messages that this node has proposed to move since it started. */
   movedCount = 0
   readonly #deps: MoverDeps
-  readonly #warnings: RateLimitedLogger
   /** They run independently, so that a long or failing one does not delay the others. */
-  readonly #jobs: readonly Job[] = [
-    { name: 'reopen the group', run: () => this.#reopen(), dueMs: 0 },
-    { name: 'move the cluster metadata', run: () => this.#moveMetadata(), dueMs: 0 },
-    { name: 'move scheduled messages', run: () => this.#moveScheduled(), dueMs: 0 },
-    { name: 'move POP retries', run: () => this.#moveRetries(), dueMs: 0 },
-  ]
-  #timer: Timer | undefined
+  readonly #tasks: readonly PeriodicTask[]
   #isClosed = false
 
   constructor(deps: MoverDeps) {
     this.#deps = deps
-    this.#warnings = new RateLimitedLogger(deps)
+    this.#tasks = [
+      this.#every('drain-reopening', () => this.#reopen()),
+      this.#every('drain-metadata', () => this.#moveMetadata()),
+      this.#every('drain-scheduled-messages', () => this.#moveScheduled()),
+      this.#every('drain-pop-retries', () => this.#moveRetries()),
+    ]
   }
 
   start(): void {
-    this.#timer = this.#deps.clock.every(TICK_MS, () => this.#tick())
+    for (const task of this.#tasks) task.start()
   }
 
   close(): void {
     this.#isClosed = true
-    this.#timer?.cancel()
   }
 
   get #isDraining(): boolean {
     return !this.#isClosed && this.#deps.leadership.isReady && this.#deps.cluster.ownState === 'draining'
   }
 
-  #tick(): void {
-    const { leadership, successors, clock } = this.#deps
-    if (!leadership.isReady) return
-    if (!this.#deps.drainTable.isClosed && successors.others('active', 'draining').length === 0) return
-    for (const job of this.#jobs) if (job.dueMs <= clock.monotonicMs()) void this.#run(job)
-  }
-
-  async #run(job: Job): Promise<void> {
-    job.dueMs = Infinity
-    let pauseMs = 0
-    try {
-      pauseMs = (await job.run()) ?? 0
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      if (this.#isDraining) this.#warnings.warn({ reason: errorMessage(error) }, `failed to ${job.name}; will retry`)
+  /** `work` resolves with the pause before its next run, in milliseconds. */
+  #every(name: string, work: () => Promise<number | void>): PeriodicTask {
+    const { tasks, drainTable, successors, clock } = this.#deps
+    let dueMs = 0
+    const isDue = (): boolean => dueMs <= clock.monotonicMs()
+    const run = async (): Promise<void> => {
+      const pauseMs = (await work()) ?? 0
+      dueMs = clock.monotonicMs() + pauseMs
     }
-    job.dueMs = this.#deps.clock.monotonicMs() + pauseMs
+    return tasks.every({ name, periodMs: TICK_MS, isLeaderOnly: true, startsStopped: true, isDue }, () =>
+      drainTable.isClosed || successors.others('active', 'draining').length > 0 ? run() : undefined,
+    )
   }
 
   /** Reopens a group that an interrupted removal has left closed, once it is no longer draining. */

@@ -3,7 +3,6 @@
  * topics that they leave, and moves dead messages to their group's dead-letter topic.
  */
 import { oncePerTurn } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { isExpired, JmsProperty } from '../../../message/jms-properties.ts'
 import { decodeProperties, PropertyName, removeProperty, setPropertyIfFits } from '../../../message/properties.ts'
@@ -28,6 +27,8 @@ import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Placements } from '../protocol-state/placements.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface DestinationServicesDeps extends DeliveriesDeps {
   readonly topics: Topics
@@ -40,6 +41,7 @@ export interface DestinationServicesDeps extends DeliveriesDeps {
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly placements: Pick<Placements, 'holdingOf'>
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 /** About a minute. */
@@ -56,13 +58,13 @@ export class DestinationServices implements Lifecycle {
   /** Transactions and dead letters that this leader has proposed. */
   readonly claims: Claims<string>
   readonly #deps: DestinationServicesDeps
+  readonly #task: Task
   #ticks = 0
-  #isCleaning = false
-  #isClosed = false
 
   constructor(deps: DestinationServicesDeps) {
     const { table, clock, leadership } = deps
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'jms-cleanup', isLeaderOnly: true })
     this.table = table
     this.leases = new Leases({
       ...deps,
@@ -87,7 +89,7 @@ export class DestinationServices implements Lifecycle {
 
   /** Only the leader of a group that serves JMS clients needs a timer. */
   roleChanged(): void {
-    if (!this.#deps.leadership.isReady || this.#isClosed) this.leases.stop()
+    if (!this.#task.isActive) this.leases.stop()
     else if (!this.table.isEmpty) this.leases.start()
   }
 
@@ -97,14 +99,14 @@ export class DestinationServices implements Lifecycle {
   }
 
   close(): void {
-    this.#isClosed = true
+    this.#task.close()
     this.leases.stop()
   }
 
   #tick(expired: readonly string[]): void {
-    for (const id of expired) void this.#attempt(() => this.leases.closeLease(id))
+    for (const id of expired) void this.#task.attempt(() => this.leases.closeLease(id), `lease ${id}`)
     if (++this.#ticks % TICKS_PER_RESCAN === 0) this.#rescanFull()
-    if (!this.#isCleaning) void this.#clean()
+    void this.#task.attempt(() => this.#clean())
   }
 
   /** Reports the full queues. A rescan makes room if messages that were passed over have expired or been deleted. */
@@ -124,20 +126,11 @@ export class DestinationServices implements Lifecycle {
     const { temporariesByLease, backlogs } = this.table
     const orphans = temporariesByLease.get('').slice(0, DELETIONS_PER_TICK)
     const withDead = [...backlogs.withDead]
-    if (orphans.length + withDead.length === 0) return
-    this.#isCleaning = true
-    await Promise.all(orphans.map((topic) => this.#attempt(() => this.deleteTemporary(topic))))
-    for (const backlog of withDead) await this.#attempt(() => this.#deadLetter(backlog))
-    this.#isCleaning = false
-  }
-
-  async #attempt(work: () => Promise<void>): Promise<void> {
-    try {
-      await work()
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      this.#deps.log.debug({ reason: errorMessage(error) }, 'failed to clean up JMS destinations; will retry')
-    }
+    await Promise.all(
+      orphans.map((topic) => this.deleteTemporary(topic).catch((error: unknown) => this.#task.skipped(topic, error))),
+    )
+    for (const backlog of withDead)
+      await this.#deadLetter(backlog).catch((error: unknown) => this.#task.skipped(backlog.topic, error))
   }
 
   async #deadLetter({ topic, group, queueId, pending }: Backlog): Promise<void> {

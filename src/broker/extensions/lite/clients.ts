@@ -21,6 +21,7 @@ import {
   subscriberId,
   subscriptionCommands,
 } from './subscriptions.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface LiteClientsDeps {
   readonly liteSubscriptions: LiteSubscriptions
@@ -32,6 +33,7 @@ export interface LiteClientsDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly clock: Clock
   readonly options: { readonly liteSubscriptionCheckTimeoutMills: number }
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 const CHECK_PERIOD_MS = 5_000
@@ -45,6 +47,7 @@ export class LiteClients implements Lifecycle {
 
   constructor(deps: LiteClientsDeps) {
     this.#deps = deps
+    const task = deps.tasks.define({ name: 'lite-subscription-expiry', isLeaderOnly: true })
     this.#liveness = new Liveness({
       clock: deps.clock,
       periodMs: CHECK_PERIOD_MS,
@@ -52,8 +55,13 @@ export class LiteClients implements Lifecycle {
       timeoutMs: () => deps.options.liteSubscriptionCheckTimeoutMills,
       checked(expired) {
         // A client is reported again if this fails.
-        for (const { id } of expired.slice(0, EXPIRED_PER_CHECK))
-          deps.proposals.command(subscriptionCommands.delete(id)).catch(() => undefined)
+        if (expired.length === 0) task.succeeded()
+        for (const { id } of expired.slice(0, EXPIRED_PER_CHECK)) {
+          deps.proposals.command(subscriptionCommands.delete(id)).then(
+            () => task.succeeded(),
+            (error: unknown) => task.skipped(id, error),
+          )
+        }
       },
     })
   }

@@ -2,7 +2,6 @@
  * Removes the lite topics that have been idle for `lite.topic.expiration` (RocketMQ AbstractLiteLifecycleManager). Unlike in RocketMQ,
  * one that has unconsumed messages is kept and reported. Only retention deletes those, and it counts them.
  */
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
@@ -47,56 +46,45 @@ export class Expiration implements Lifecycle {
   /** The lite topics that this node has removed. */
   expired = 0
   readonly #deps: ExpirationDeps
-  readonly #timer
-  /** Infinity during a check. */
   #checkedMs = -Infinity
 
   constructor(deps: ExpirationDeps) {
     this.#deps = deps
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
+    const { tasks, clock, options } = deps
+    const isDue = (): boolean => clock.monotonicMs() - this.#checkedMs >= options.liteTtlCheckInterval
+    tasks.every({ name: 'lite-expiration', periodMs: PERIOD_MS, isLeaderOnly: true, isDue }, () =>
+      this.#check().finally(() => (this.#checkedMs = clock.monotonicMs())),
+    )
   }
 
   roleChanged(): void {
     if (this.#deps.leadership.isReady) return
     this.overdue = new Map()
-    if (this.#checkedMs < Infinity) this.#checkedMs = -Infinity
-  }
-
-  close(): void {
-    this.#timer.cancel()
+    this.#checkedMs = -Infinity
   }
 
   async #check(): Promise<void> {
-    const { leadership, topics, liteProgress, options, clock, log } = this.#deps
-    if (!leadership.isReady || clock.monotonicMs() - this.#checkedMs < options.liteTtlCheckInterval) return
-    this.#checkedMs = Infinity
-    try {
-      const parents = await collectPaced(clock, topics.all(), (topic) => (isLiteTopic(topic) ? topic : undefined))
-      const bound = parents.length === 0 ? undefined : await boundGroups(this.#deps)
-      const overdue = new Map<string, number>()
-      for (const config of parents) {
-        const { topicName: topic } = config
-        // The previous leader may have left offsets behind.
-        liteProgress.changed(topic)
-        const minutes = expirationMinutesOf(config)
-        await this.#forgetOffsets(topic)
-        if (minutes <= 0) continue
-        const idleSinceMs = clock.nowMs() - Math.max(minutes * 60_000, options.minLiteTTl)
-        const { count, example } = await this.#expire(topic, bound?.get(topic) ?? [], idleSinceMs)
-        overdue.set(topic, count)
-        if (count > (this.overdue.get(topic) ?? 0))
-          log.warn(
-            { topic, liteTopics: count, example },
-            'idle lite topics do not expire, because they have unconsumed messages',
-          )
-      }
-      this.overdue = overdue
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.debug({ reason: errorMessage(error) }, 'failed to expire lite topics; will retry')
-    } finally {
-      this.#checkedMs = clock.monotonicMs()
+    const { topics, liteProgress, options, clock, log } = this.#deps
+    const parents = await collectPaced(clock, topics.all(), (topic) => (isLiteTopic(topic) ? topic : undefined))
+    const bound = parents.length === 0 ? undefined : await boundGroups(this.#deps)
+    const overdue = new Map<string, number>()
+    for (const config of parents) {
+      const { topicName: topic } = config
+      // The previous leader may have left offsets behind.
+      liteProgress.changed(topic)
+      const minutes = expirationMinutesOf(config)
+      await this.#forgetOffsets(topic)
+      if (minutes <= 0) continue
+      const idleSinceMs = clock.nowMs() - Math.max(minutes * 60_000, options.minLiteTTl)
+      const { count, example } = await this.#expire(topic, bound?.get(topic) ?? [], idleSinceMs)
+      overdue.set(topic, count)
+      if (count > (this.overdue.get(topic) ?? 0))
+        log.warn(
+          { topic, liteTopics: count, example },
+          'idle lite topics do not expire, because they have unconsumed messages',
+        )
     }
+    this.overdue = overdue
   }
 
   /** Deletes the offsets in keys whose messages are all gone. If such a key returns, it starts above them. */

@@ -58,7 +58,7 @@ export const liteFeature = defineFeature({
       changesPerEntry: CHANGES_PER_ENTRY,
     })
     const deps = { ...given, liteProposer }
-    const liteProgress = listen(new LiteProgress(deps))
+    const liteProgress = new LiteProgress(deps)
     deps.progress.register({ countOf: (binding) => liteProgress.lagOf(binding) })
     const recipients = new PopRecipients(deps, {
       index: deps.liteKeys.holds,

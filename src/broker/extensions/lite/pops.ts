@@ -37,6 +37,7 @@ import {
 } from './keys.ts'
 import type { LiteDelivery } from './operations.ts'
 import type { LiteMessage } from './scan.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface LitePopsDeps extends DispatcherDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
@@ -47,6 +48,7 @@ export interface LitePopsDeps extends DispatcherDeps {
   readonly messageHomes: Pick<MessageHomes, 'place'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly responses: { readonly isBackedUp: boolean }
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 export interface Selection {
@@ -100,7 +102,6 @@ export class LitePops implements Lifecycle {
   readonly #attempts = new Map<string, string[]>()
   /** The messages whose dead letters have been proposed. */
   readonly #burials: Claims<string>
-  readonly #timer
   #term = -1
   #attemptKeys = 0
 
@@ -114,7 +115,7 @@ export class LitePops implements Lifecycle {
       else dispatcher?.withdraw(subscriber, id)
       if (subscriber.displaced.has(key)) deps.clock.endOfTurn(() => dispatcher?.wake(subscriber.id))
     }
-    this.#timer = deps.clock.every(IDLE_MS, () =>
+    deps.tasks.every({ name: 'lite-dispatcher-expiry', periodMs: IDLE_MS }, () =>
       this.#closeWhere(({ usedMs }) => deps.clock.monotonicMs() - usedMs > IDLE_MS),
     )
   }
@@ -168,7 +169,6 @@ export class LitePops implements Lifecycle {
   }
 
   close(): void {
-    this.#timer.cancel()
     this.#closeWhere(() => true)
   }
 

@@ -4,13 +4,11 @@
  * about keys.
  */
 import { Lease } from '../../../lib/buffer-pool.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
@@ -22,6 +20,7 @@ import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
 import { keyOfId, type LiteKeys, liteChanges, prefixOf } from './keys.ts'
 import { keyIn, type ScanDeps } from './scan.ts'
 import type { LiteSubscriptions } from './subscriptions.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface LiteProgressDeps extends ScanDeps {
   readonly liteKeys: LiteKeys
@@ -34,6 +33,7 @@ export interface LiteProgressDeps extends ScanDeps {
   readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'logical'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 /** The unconsumed messages of a key. */
@@ -52,22 +52,17 @@ const PAGE_KEYS = 256
 /** A computed lag is cached for this long for each key that was visited, so expensive counts are repeated less often. */
 const REUSE_MS_PER_KEY = 0.02
 
-export class LiteProgress implements Lifecycle {
+export class LiteProgress {
   readonly #deps: LiteProgressDeps
-  readonly #timer
+  readonly #task: PeriodicTask
   /** The parent topics in which an offset may be able to advance. */
   readonly #changed = new Set<string>()
   /** Only counts of many keys are kept. */
   readonly #counts = new Map<string, { readonly lag: number; readonly stored: number; readonly untilMs: number }>()
-  #isRunning = false
 
   constructor(deps: LiteProgressDeps) {
     this.#deps = deps
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#run())
-  }
-
-  close(): void {
-    this.#timer.cancel()
+    this.#task = deps.tasks.every({ name: 'lite-offsets', periodMs: PERIOD_MS }, () => this.#run())
   }
 
   /** Consumers of the topic are active. */
@@ -165,10 +160,9 @@ export class LiteProgress implements Lifecycle {
   }
 
   async #run(): Promise<void> {
-    const { leadership, store, clock, log } = this.#deps
+    const { leadership, store, clock } = this.#deps
     for (const [key, { untilMs }] of this.#counts) if (untilMs < clock.monotonicMs()) this.#counts.delete(key)
-    if (this.#isRunning || !leadership.isReady) return
-    this.#isRunning = true
+    if (!leadership.isReady) return
     const topics = [...this.#changed]
     this.#changed.clear()
     for (const topic of topics) {
@@ -178,15 +172,10 @@ export class LiteProgress implements Lifecycle {
         )
         const failure = outcomes.find((outcome) => outcome.status === 'rejected')
         if (failure === undefined) continue
-        if (errorCode(failure.reason) === 'RMQ_ASSERTION') throw failure.reason
-        log.debug(
-          { topic, group, reason: errorMessage(failure.reason) },
-          'failed to advance the offsets of a lite group; will retry',
-        )
+        this.#task.skipped(`${topic} of group ${group}`, failure.reason)
         this.changed(topic)
       }
     }
-    this.#isRunning = false
   }
 
   async #advance(binding: Binding, queueId: number): Promise<void> {

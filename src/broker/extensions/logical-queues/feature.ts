@@ -2,9 +2,6 @@
  * The broker's rules for logical queues, which the store indexes: who may create them and how many, and which topics can have them
  * (docs/client/light-message-queues.md). Consumers read a light message queue like a topic with one queue (`consumableTopic`).
  */
-import type { Timer } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { LiteAttribute } from '../../../lib/topic-flags.ts'
 import { isLiteQueue, isListable } from '../../../message/logical-queues.ts'
@@ -18,9 +15,11 @@ import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import { NameBudget, type NameBudgetDeps } from './budget.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> &
-  NameBudgetDeps & {
+export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> & {
+  readonly tasks: Pick<Tasks, 'every'>
+} & NameBudgetDeps & {
     readonly store: Pick<MessageStore, 'logical' | 'queueIds' | 'appliedIndex'>
     readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
     readonly machine: { readonly appliedIndex: number }
@@ -28,7 +27,6 @@ export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> &
     readonly writeGuards: Pick<WriteGuards, 'chargeListings'>
     readonly topicDependents: Pick<TopicDependents, 'add'>
     readonly retentionPolicy: Pick<RetentionPolicy, 'addRule'>
-    readonly warnings: Pick<RateLimitedLogger, 'warn'>
   }
 
 const PERIOD_MS = 2_000
@@ -60,38 +58,22 @@ export const logicalQueueFeature = defineFeature({
 
 /** Follows the floors of the parent topics and updates the budget. The timer starts with the first queue, so other groups pay nothing. */
 function maintain(deps: LogicalQueueDeps, nameBudget: NameBudget): void {
-  const { store, machine, polls, clock, warnings } = deps
-  let timer: Timer | undefined
-  let isTrimming = false
-
-  async function tick(): Promise<void> {
+  const { store, machine, polls, tasks } = deps
+  const task = tasks.every({ name: 'logical-queue-trimming', periodMs: PERIOD_MS, startsStopped: true }, () => {
     nameBudget.measure()
     // After a restart, the tables may be behind the queues. The floor of a deleted topic would then hide the messages of a new topic of
     // that name.
-    if (isTrimming || machine.appliedIndex < store.appliedIndex) return
-    isTrimming = true
-    try {
-      await store.logical.trim()
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      if (errorCode(error) !== 'STORE_CLOSED')
-        warnings.warn({ reason: errorMessage(error) }, 'failed to drop purged messages from logical queues; will retry')
-    } finally {
-      isTrimming = false
-    }
-  }
-
-  const startTimer = (): void => void (timer ??= clock.every(PERIOD_MS, () => void tick()))
+    if (machine.appliedIndex >= store.appliedIndex) void task.attempt(() => store.logical.trim(), 'index')
+  })
   deps.listen({
     start() {
-      if (store.logical.count() > 0) startTimer()
+      if (store.logical.count() > 0) task.start()
     },
     listed(name, next) {
-      startTimer()
+      task.start()
       if (!isLiteQueue(name)) polls.arrived(name, 0, next)
     },
     topicDeleted: (topic) => nameBudget.forgetTopic(topic),
-    close: () => timer?.cancel(),
   })
 }
 

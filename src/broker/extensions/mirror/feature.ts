@@ -22,11 +22,13 @@ import { RunningMirror, type RunningMirrorDeps } from './running-mirror.ts'
 import { reasonOf } from './session.ts'
 import { stagingQueue } from './staging.ts'
 import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } from './tables.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 export type MirrorDeps = Pick<BasicDeps, 'listen'> &
-  RunningMirrorDeps &
+  Omit<RunningMirrorDeps, 'mirrorTask'> &
   FencedSourceDeps & {
     readonly random: Random
+    readonly tasks: Pick<Tasks, 'define'>
     readonly messageHomes: Pick<MessageHomes, 'holdOf'>
     readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
     readonly logHolds: Pick<LogHolds, 'addPin'>
@@ -41,13 +43,13 @@ export class MirrorRunner implements Lifecycle {
   readonly running = new Map<string, RunningMirror>()
   /** By the ids of the mirrors that this node cannot start, the reason. */
   readonly failures = new Map<string, string>()
-  readonly #deps: MirrorDeps
+  readonly #deps: MirrorDeps & RunningMirrorDeps
   #nonce: string | undefined
   #term = 0
   #isClosed = false
 
   constructor(deps: MirrorDeps) {
-    this.#deps = deps
+    this.#deps = { ...deps, mirrorTask: deps.tasks.define({ name: 'mirror', isLeaderOnly: true }) }
   }
 
   /** Lets a mirror recognize that its source is this very node. */

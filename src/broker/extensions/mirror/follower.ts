@@ -120,20 +120,24 @@ export class QueueFollower {
 
   async run(): Promise<void> {
     const session = this.#session
+    const part = `queue ${this.queue.queueId} of ${this.queue.topic}`
     while (this.#isRunning) {
       try {
         const hasCopied = await this.#step()
         this.failure = undefined
+        session.succeeded(part)
         if (this.stop !== undefined) for (let at = 0; at < STOPPED_CONTACTS; at++) await session.nextContact()
         else if (this.behindSinceMs === undefined) await (hasCopied ? session.nextBatch() : this.#wait())
       } catch (error) {
         const reason = reasonOf(error)
         const isTransient = errorCode(error) === 'BROKER_BUSY' || errorCode(error)?.startsWith('REMOTING_') === true
         this.failure = isTransient ? undefined : reason
+        if (!isTransient) session.failed(part, error)
         this.behindSinceMs ??= this.#deps.clock.nowMs() - session.silentMs
         await (errorCode(error) === 'BROKER_BUSY' ? session.nextBatch() : session.nextContact())
       }
     }
+    session.succeeded(part)
   }
 
   /** Copies everything that the source has acknowledged so far, unless the queue is stopped. */

@@ -145,8 +145,10 @@ export class RunningMirror implements Copy {
         if (session.mirror.phase === 'copying') await this.#sync()
         else await this.promoter.step()
         ;[failures, this.#failure] = [0, undefined]
+        session.succeeded('next step')
       } catch (error) {
         const reason = reasonOf(error)
+        session.failed('next step', error)
         // A single failure is usually an election.
         if (++failures > 1) this.#failure = reason
       }

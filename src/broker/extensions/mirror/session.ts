@@ -9,12 +9,15 @@ import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { MirrorSource, OpenSource } from './source.ts'
 import { type Mirror, type MirrorChange, mirrorCommands, type Mirrors } from './tables.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface SessionDeps {
   readonly mirrors: Mirrors
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly openSource: OpenSource
   readonly clock: Clock
+  /** Shared by all mirrors. */
+  readonly mirrorTask: Pick<Task, 'failed' | 'succeeded'>
 }
 
 /** How often the source is probed. */
@@ -33,6 +36,8 @@ export class MirrorSession {
   readonly #abort = new AbortController()
   readonly #first: Mirror
   readonly #startedMs: number
+  /** The parts whose last attempt has failed. */
+  readonly #failing = new Set<string>()
   #contact = deferred<void>()
   #batch: Promise<void> | undefined
 
@@ -67,9 +72,11 @@ export class MirrorSession {
         await this.source.locate()
       } catch (error) {
         this.failure = reasonOf(error)
+        this.failed('contact with the source', error)
         continue
       }
       this.failure = undefined
+      this.succeeded('contact with the source')
       this.#wake()
     }
   }
@@ -106,7 +113,19 @@ export class MirrorSession {
     return this.propose(mirrorCommands.change(this.#first.id, from, change))
   }
 
+  /** Reports to the task runner that a part of the work has failed. The caller retries it. */
+  failed(part: string, error: unknown): void {
+    if (!this.isOpen) return
+    this.#failing.add(part)
+    this.#deps.mirrorTask.failed(error, `${this.#first.name}: ${part}`)
+  }
+
+  succeeded(part: string): void {
+    if (this.#failing.delete(part)) this.#deps.mirrorTask.succeeded(`${this.#first.name}: ${part}`)
+  }
+
   close(): void {
+    for (const part of this.#failing) this.succeeded(part)
     this.#abort.abort()
     this.source.close()
     this.#wake()

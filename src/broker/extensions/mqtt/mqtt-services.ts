@@ -21,7 +21,7 @@ import { listSessions } from './listing.ts'
 import { MqttQueue, type MqttQueueDeps } from './queue.ts'
 import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
 import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
-import { ShareDispatcher } from './shares.ts'
+import { ShareDispatcher, type ShareDispatcherDeps } from './shares.ts'
 import { deliveryBytes, sessionBytes } from './table.ts'
 import { isReserved } from './topics.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
@@ -29,9 +29,11 @@ import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { holdingCommands } from '../protocol-state/holdings.ts'
 import type { Placements } from '../protocol-state/placements.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export type MqttServicesDeps = MqttQueueDeps &
   SequencerDeps &
+  Pick<ShareDispatcherDeps, 'tasks'> &
   Omit<GatewayRegistryDeps, 'checked'> &
   Omit<ShardHostDeps, 'queue' | 'rules'> &
   Omit<ShardWatcherDeps, 'isActive' | 'onArrival'> &
@@ -69,6 +71,7 @@ export class MqttServices implements Lifecycle {
   readonly shardHost: ShardHost
   readonly #shards: ShardWatcher
   readonly #deps: MqttServicesDeps
+  readonly #task: Task
   readonly #queue: MqttQueue
   readonly #sequencer: Sequencer
   readonly #gateways: GatewayRegistry
@@ -81,6 +84,7 @@ export class MqttServices implements Lifecycle {
 
   constructor(deps: MqttServicesDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'mqtt-session-expiry', isLeaderOnly: true })
     const queue = (this.#queue = new MqttQueue(deps))
     const sequencer = (this.#sequencer = new Sequencer(deps))
     this.#gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
@@ -327,7 +331,9 @@ export class MqttServices implements Lifecycle {
     this.#shares.dispatch()
     if (this.#sweepJobs > 0) return
     this.#sweepJobs++
-    void this.#submitDue(dead).finally(() => this.#sweepJobs--)
+    void this.#submitDue(dead)
+      .catch((error: unknown) => this.#task.failed(error))
+      .finally(() => this.#sweepJobs--)
   }
 
   /** Each job checks its condition again when it is planned. */
@@ -338,8 +344,10 @@ export class MqttServices implements Lifecycle {
     const submit = (clientId: string | undefined, plan: (entry: Entry) => unknown): void => {
       if (count++ >= JOBS_PER_SWEEP || !this.#isLeading) return
       this.#sweepJobs++
-      const ended = (): void => void this.#sweepJobs--
-      this.#submit(clientId, 0, plan).then(ended, ended)
+      const failed = (error: unknown): void => this.#task.skipped(clientId ?? 'retained messages', error)
+      void this.#submit(clientId, 0, plan)
+        .then(() => this.#task.succeeded(), failed)
+        .finally(() => this.#sweepJobs--)
     }
     for (const gateway of dead) {
       for (const [token, { clientId }] of table.gateways.get(gateway) ?? [])
@@ -349,5 +357,6 @@ export class MqttServices implements Lifecycle {
     const expired = table.retained.expired(clock.nowMs(), JOBS_PER_SWEEP)
     if (expired.length > 0)
       submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
+    if (count === 0) this.#task.succeeded()
   }
 }

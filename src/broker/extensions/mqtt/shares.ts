@@ -1,6 +1,5 @@
 /** On the leader: assigns the messages of each shared subscription (a *share*) to its connected members, round-robin (MQTT 5 §4.8.2). */
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
-import { errorCode, toError } from '../../../lib/errors.ts'
 import { forEachPaced, pace } from '../../../lib/pacing.ts'
 import { awaitedQueueOffset, cursorIn, positionOf, shardOf } from './positions.ts'
 import type { ShardQueue, ShardWatcher } from './shard-watcher.ts'
@@ -9,6 +8,8 @@ import { MqttRecord, recordsIn } from './records.ts'
 import type { Sequencer } from './sequencer.ts'
 import type { Change, MqttTable, Session, Share } from './table.ts'
 import { filterOfShare, matches, matchUnits, plainFilter } from './topics.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface ShareDispatcherDeps {
   readonly table: MqttTable
@@ -18,7 +19,7 @@ export interface ShareDispatcherDeps {
   /** Whether this node leads the group that holds the MQTT state. */
   readonly isActive: () => boolean
   readonly clock: Clock
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 interface Progress {
@@ -60,6 +61,7 @@ const TOPIC_BYTES = 256
 
 export class ShareDispatcher {
   readonly #deps: ShareDispatcherDeps
+  readonly #task: Task
   /** Keyed by the member set, which lives as long as its share. */
   #progress = new WeakMap<ReadonlySet<Session>, Progress>()
   /** Recent topics by position, so that a message is decoded once for all shares. */
@@ -70,6 +72,7 @@ export class ShareDispatcher {
 
   constructor(deps: ShareDispatcherDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'mqtt-shared-subscriptions', isLeaderOnly: true })
   }
 
   reset(): void {
@@ -97,9 +100,10 @@ export class ShareDispatcher {
     if (progress.isRunning) return
     this.#progress.set(members, progress)
     // A failed read or proposal is retried by the next periodic call.
-    this.#run(key, members, progress).catch((error: unknown) => {
-      if (errorCode(error) === 'RMQ_ASSERTION') this.#deps.fatal(toError(error))
-    })
+    this.#run(key, members, progress).then(
+      () => this.#task.succeeded(key),
+      (error: unknown) => this.#task.failed(error, key),
+    )
   }
 
   async #run(key: string, members: ReadonlySet<Session>, progress: Progress): Promise<void> {

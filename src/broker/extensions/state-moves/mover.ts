@@ -7,9 +7,8 @@
  */
 import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
-import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
@@ -27,6 +26,8 @@ import { PLACEMENT_TABLE, placementCommands, type PlacementTable } from '../prot
 import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
 import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface MoverDeps extends StateCopyDeps {
   readonly placementTable: PlacementTable
@@ -39,6 +40,7 @@ export interface MoverDeps extends StateCopyDeps {
   readonly options: { readonly brokerName: string }
   readonly clock: Clock
   readonly log: Log
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 interface Progress {
@@ -69,7 +71,7 @@ export class Mover implements Lifecycle {
   readonly #deps: MoverDeps
   readonly #copier: QueueCopier
   readonly #alarm: Alarm
-  readonly #warnings: RateLimitedLogger
+  readonly #task: Task
   readonly #progress = new Map(PLACEMENT_NAMES.map((name): [PlacementName, Progress] => [name, { isRunning: false }]))
   #attempts = 0
   #isClosed = false
@@ -77,7 +79,7 @@ export class Mover implements Lifecycle {
   constructor(deps: MoverDeps, copier: QueueCopier) {
     this.#deps = deps
     this.#copier = copier
-    this.#warnings = new RateLimitedLogger(deps)
+    this.#task = deps.tasks.define({ name: 'protocol-state-moves', isLeaderOnly: true })
     this.#alarm = new Alarm(deps.clock, () =>
       this.#progress.forEach((progress, name) => void this.#run(name, progress)),
     )
@@ -118,11 +120,10 @@ export class Mover implements Lifecycle {
       for (let step; this.#isActive && (step = this.#decide(name) ?? this.#step(name, progress)) !== undefined; )
         await step
       progress.problem = undefined
+      this.#task.succeeded(name)
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
       progress.problem = errorMessage(error)
-      if (this.#isActive)
-        this.#warnings.warn({ placement: name, reason: progress.problem }, 'cannot move a placement yet; will retry')
+      this.#task.failed(error, name)
       this.#wake(RETRY_MS)
     }
     progress.isRunning = false

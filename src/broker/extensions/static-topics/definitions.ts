@@ -2,8 +2,6 @@
 
 import { Alarm } from '../../../lib/alarm.ts'
 import { type Clock, sleep } from '../../../lib/clock.ts'
-import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import { MQTT_TOPIC, topicKind, topicNameError } from '../../../message/topic-name.ts'
@@ -36,6 +34,8 @@ import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.ts'
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface DefinitionsDeps {
   readonly staticTopics: StaticTopics
@@ -50,8 +50,7 @@ export interface DefinitionsDeps {
   readonly options: { readonly enableMixedMessageType: boolean }
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly clock: Clock
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 type Update = RequestOf<typeof operations.updateStaticTopic>
@@ -293,41 +292,35 @@ const notStatic = (topic: string): Error =>
 /** On the leader of the metadata group, finds new homes for the queues of groups that are draining or removed. */
 export class Evacuation implements Lifecycle {
   readonly #deps: DefinitionsDeps
+  readonly #task: Task
   readonly #alarm: Alarm
-  #isRunning = false
-  #isClosed = false
 
   constructor(deps: DefinitionsDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'static-queue-evacuation', isLeaderOnly: true })
     this.#alarm = new Alarm(deps.clock, () => void this.#run())
     for (const table of ['brokerGroups', STATIC_TOPICS_TABLE]) deps.cluster.watch(table, () => this.roleChanged())
   }
 
   roleChanged(): void {
-    if (this.#deps.leadership.isReady && !this.#isClosed) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
+    if (this.#task.isActive) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
   }
 
   close(): void {
-    this.#isClosed = true
+    this.#task.close()
     this.#alarm.cancel()
   }
 
   async #run(): Promise<void> {
-    const { staticTopics, brokerGroups, cluster, leadership, clock, warnings, fatal } = this.#deps
+    const { staticTopics, brokerGroups, cluster, leadership, clock } = this.#deps
     const leaving = brokerGroups.namesIn('draining', 'removed')
     const hasQueues = (name: string): boolean => staticTopics.byHome.count(name) + staticTopics.byTarget.count(name) > 0
-    if (!leadership.isReady || !leaving.some(hasQueues)) return
+    if (!leadership.isReady || !leaving.some(hasQueues)) return this.#task.succeeded()
     // Keep polling, because no row changes to wake this task when a round fails or when this group becomes the metadata group.
     this.#alarm.fireBy(clock.monotonicMs() + PLAN_PERIOD_MS)
-    if (this.#isRunning || !cluster.isMetadataGroup) return
-    this.#isRunning = true
-    try {
-      for (const name of leaving) await this.#evacuate(name)
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
-      warnings.warn({ reason: errorMessage(error) }, 'failed to find new homes for static queues; will retry')
-    }
-    this.#isRunning = false
+    await this.#task.attempt(async () => {
+      if (cluster.isMetadataGroup) for (const name of leaving) await this.#evacuate(name)
+    })
   }
 
   async #evacuate(name: string): Promise<void> {

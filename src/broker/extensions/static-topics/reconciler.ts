@@ -4,8 +4,7 @@
  */
 
 import { Alarm } from '../../../lib/alarm.ts'
-import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { errorMessage } from '../../../lib/errors.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import { MoveTurns } from './turns.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -27,6 +26,8 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface ReconcilerDeps extends QueueMoveDeps {
   readonly cluster: Pick<Cluster, 'watch' | 'call' | 'beforeServing'>
@@ -40,8 +41,7 @@ export interface ReconcilerDeps extends QueueMoveDeps {
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
   /** Deletes the topic in this group only. */
   readonly deleteHere: (topic: string) => Promise<unknown>
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 type Step = () => Promise<unknown>
@@ -65,6 +65,7 @@ export class Reconciler implements Lifecycle {
   /** Why the last step of a topic or queue failed. */
   readonly problems = new Map<string, string>()
   readonly #deps: ReconcilerDeps
+  readonly #task: Task
   readonly #due = new Set<string>()
   readonly #running = new Map<string, Promise<void>>()
   readonly #failed = new Set<string>()
@@ -78,6 +79,7 @@ export class Reconciler implements Lifecycle {
 
   constructor(deps: ReconcilerDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'static-topics', isLeaderOnly: true })
     this.#alarm = new Alarm(deps.clock, () => this.#run())
     this.#retryAlarm = new Alarm(deps.clock, () => {
       const failed = [...this.#failed]
@@ -195,21 +197,25 @@ export class Reconciler implements Lifecycle {
     const [topic, queueId] = keyParts(key)
     const step = queueId === '' ? this.#topicStep(topic) : this.#queueStep({ topic, queueId: Number(queueId) }, hasTurn)
     if (step !== undefined) void this.#start(key, step)
-    else if (!this.#failed.has(key) && !this.#isMoving(key)) this.problems.delete(key)
+    else if (!this.#failed.has(key) && !this.#isMoving(key)) this.#solved(key)
+  }
+
+  #solved(key: string): void {
+    this.problems.delete(key)
+    this.#task.succeeded(key)
   }
 
   #start(key: string, step: Step): Promise<void> {
-    const { warnings, clock, fatal } = this.#deps
+    const { clock } = this.#deps
     const failed = (error: unknown): void => {
-      if (errorCode(error) === 'RMQ_ASSERTION') return fatal(toError(error))
+      this.#task.failed(error, key)
       if (this.#term === 0) return
-      warnings.warn({ key, reason: errorMessage(error) }, 'a step of a static topic failed; will retry')
       this.problems.set(key, errorMessage(error))
       this.#failed.add(key)
       this.#retryAlarm.fireBy(clock.monotonicMs() + RETRY_MS)
     }
     const running = step()
-      .then(() => void this.problems.delete(key), failed)
+      .then(() => this.#solved(key), failed)
       .finally(() => {
         this.#running.delete(key)
         this.#mark([key])

@@ -89,7 +89,8 @@ export class Remote {
     const reason = errorMessage(error)
     this.failures[activity]++
     this.#lastFailures.set(activity, { reason, atMs: this.#deps.clock.monotonicMs() })
-    this.#deps.warnings.warn({ reason }, `tiered storage: ${activity} failed, and will be retried`)
+    // The other activities are background tasks, which log their own failures.
+    if (activity === 'read') this.#deps.warnings.warn({ reason }, 'tiered storage: read failed, and will be retried')
   }
 
   succeeded(activity: Activity): void {

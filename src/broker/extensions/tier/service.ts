@@ -2,8 +2,8 @@
  * The leader's part of tiered storage. One worker, so that its changes never overlap, selects the tiered topics, uploads them and
  * prunes the objects. Garbage is collected beside it. The log start is held back until its messages are in the manifest.
  */
-import { sleep, type Timer } from '../../../lib/clock.ts'
-import { errorCode, toError } from '../../../lib/errors.ts'
+import { sleep } from '../../../lib/clock.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { isSystemTopic } from '../../../message/topic-name.ts'
@@ -18,9 +18,10 @@ import { type Claim, collectGarbage, otherClaims } from './claims.ts'
 import type { Change, ManifestTable, TieredTopics } from './manifest.ts'
 import { claimsDirectory } from './objects.ts'
 import { Pruner } from './pruner.ts'
-import type { Activity } from './report.ts'
 import { Session, type SessionDeps, TOPICS_PER_CHANGE } from './session.ts'
 import { nextUpload, sealedOffset, type UploaderDeps, uploadStep } from './uploader.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state' | 'corruptMessages'> {
   readonly manifest: ManifestTable
@@ -32,7 +33,7 @@ export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state'
   readonly logStart: { readonly offset: number }
   readonly options: { readonly tierUrl: string | undefined; readonly maxUnflushedMs: number }
   readonly log: Log
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
 const TICK_MS = 1_000
@@ -75,17 +76,18 @@ class Chore {
   }
 }
 
+type Step = 'upload' | 'cleanup' | 'sweep' | 'start of a collection' | 'collection'
+
 export class TierService implements Lifecycle {
   /** The claims of other groups, as of the last collection. */
   otherWriters: readonly Claim[] = []
   readonly #deps: TierServiceDeps
   readonly #uploader: UploaderDeps
   readonly #pruner: Pruner
-  readonly #timer: Timer
+  readonly #task: Task
   readonly #sweep = new Chore()
   readonly #collection = new Chore()
   #session: Session | undefined
-  #working: Promise<void> | undefined
   #collecting: Promise<void> | undefined
   /** The retention of the log when the topics were last selected. Undefined if they must be selected again. */
   #selectedForMs: number | undefined
@@ -106,7 +108,8 @@ export class TierService implements Lifecycle {
       periodMs,
       visibleMin: (topic, queueId) => store.queueBounds(topic, queueId)?.min ?? 0,
     })
-    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+    this.#task = deps.tasks.define({ name: 'tiered-storage', isLeaderOnly: true })
+    deps.tasks.every({ name: 'tiered-storage', periodMs: TICK_MS }, () => this.#tick())
   }
 
   /** Whether the topic asks for more than the log provides, and this node can provide it. */
@@ -166,7 +169,6 @@ export class TierService implements Lifecycle {
   }
 
   async close(): Promise<void> {
-    this.#timer.cancel()
     this.#deps.remote.close()
     await this.#collecting
   }
@@ -175,10 +177,9 @@ export class TierService implements Lifecycle {
     const { options, manifest, remote, leadership, clock } = this.#deps
     if (options.tierUrl === undefined && manifest.current === undefined) return
     remote.checkIfDue()
-    if (this.#working !== undefined) return
+    if (this.#task.isRunning()) return
     if (!leadership.isReady) this.#session = undefined
-    else if (clock.monotonicMs() >= this.#retryAtMs)
-      this.#working = this.#work().finally(() => (this.#working = undefined))
+    else if (clock.monotonicMs() >= this.#retryAtMs) void this.#task.attempt(() => this.#work())
   }
 
   async #work(): Promise<void> {
@@ -197,14 +198,17 @@ export class TierService implements Lifecycle {
   }
 
   /** Resolves with undefined after a failure, which may have left objects behind. */
-  async #attempt<T>(activity: Activity, run: () => Promise<T>): Promise<T | undefined> {
-    const { remote, fatal, leadership } = this.#deps
+  async #attempt<T>(step: Step, run: () => Promise<T>): Promise<T | undefined> {
+    const { remote, leadership } = this.#deps
     try {
-      return await run()
+      const result = await run()
+      this.#task.succeeded(step)
+      return result
     } catch (error) {
       this.#collection.isNeeded = true
-      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
-      else if (leadership.isReady && errorCode(error) !== 'BROKER_NOT_LEADER') remote.failed(activity, error)
+      this.#task.failed(error, step)
+      if (leadership.isReady && errorCode(error) !== 'BROKER_NOT_LEADER')
+        remote.failed(step === 'upload' ? step : 'cleanup', error)
       return undefined
     }
   }
@@ -315,8 +319,8 @@ export class TierService implements Lifecycle {
     if (remote.access.state !== 'ok') return
     // Each part is attempted, so that one that keeps failing does not hold up the others.
     if (this.#collecting === undefined && this.#collection.isDue(clock.monotonicMs()))
-      await this.#attempt('cleanup', () => this.#startCollection())
-    if (this.#sweep.isDue(clock.monotonicMs())) await this.#attempt('cleanup', () => this.#runSweep())
+      await this.#attempt('start of a collection', () => this.#startCollection())
+    if (this.#sweep.isDue(clock.monotonicMs())) await this.#attempt('sweep', () => this.#runSweep())
     while (this.#pruner.nextRun(manifest.roots) >= 0) {
       await this.#pruner.combine(await this.#currentSession())
       this.#collection.isNeeded = true
@@ -353,7 +357,7 @@ export class TierService implements Lifecycle {
     const session = await this.#newSession()
     const { prefix } = session.manifest
     this.#collection.isNeeded = false
-    this.#collecting = this.#attempt('cleanup', () => this.#collect(session, prefix)).then(() => {
+    this.#collecting = this.#attempt('collection', () => this.#collect(session, prefix)).then(() => {
       this.#collecting = undefined
     })
   }

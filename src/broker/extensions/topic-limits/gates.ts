@@ -4,8 +4,7 @@
  * are stored or in flight, so concurrent sends cannot exceed a limit together.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, errorMessage, toError, withoutStack } from '../../../lib/errors.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import { errorCode, withoutStack } from '../../../lib/errors.ts'
 import { TOPIC_IS_FULL } from '../../../lib/topic-flags.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
@@ -20,6 +19,8 @@ import type { Floors } from './floors.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { protectedGroups } from './unconsumed.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface GatesDeps {
   readonly floors: Pick<Floors, 'scopeOf' | 'versionOf'>
@@ -32,8 +33,7 @@ export interface GatesDeps {
   readonly replica: { status(): { readonly lastIndex: number } }
   readonly identity: { readonly brokerName: string }
   readonly clock: Clock
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 interface Amount {
@@ -82,6 +82,7 @@ const ADMITTING_FACTOR = 10
 
 export class Gates implements Lifecycle, RoomGuard {
   readonly #deps: GatesDeps
+  readonly #task: Task
   readonly #gates = new Map<string, Gate>()
   readonly arrivalScope = keysOf(this.#gates)
   readonly scope: Scope
@@ -89,6 +90,7 @@ export class Gates implements Lifecycle, RoomGuard {
   constructor(deps: GatesDeps) {
     this.#deps = deps
     this.scope = deps.floors.scopeOf('rejects')
+    this.#task = deps.tasks.define({ name: 'topic-measurement', isLeaderOnly: true })
   }
 
   /** A caller that cannot wait (`mayWait` is false) should await `whenMeasured` first. */
@@ -217,14 +219,14 @@ export class Gates implements Lifecycle, RoomGuard {
   }
 
   async #run(gate: Gate, topic: TopicConfig, claim: Claim): Promise<void> {
-    const { clock, floors, warnings, fatal } = this.#deps
+    const { clock, floors } = this.#deps
     const floorsVersion = floors.versionOf(topic.topicName)
     let result: Measured | undefined = gate.measured && { ...gate.measured, examined: undefined }
     try {
       result = await this.#measure(gate, topic)
+      this.#task.succeeded(topic.topicName)
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') return fatal(toError(error))
-      warnings.warn({ topic: topic.topicName, reason: errorMessage(error) }, 'cannot measure a topic that has limits')
+      this.#task.failed(error, topic.topicName)
     }
     // The result is published and the waiters are woken in one step, so that no later write can overtake them.
     clock.endOfTurn(() => {

@@ -1,9 +1,7 @@
 /** Raises floors on the leader: for the limits that discard messages, and for purges. */
 import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { CLOCK_SKEW_MS, type MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -18,6 +16,8 @@ import type { Cause } from './deletions.ts'
 import { floorCommands, type Floors, type Raise } from './floors.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface RemoverDeps {
   readonly floors: Floors
@@ -31,8 +31,7 @@ export interface RemoverDeps {
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Clock
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 interface Schedule {
@@ -60,17 +59,17 @@ const PURGE_ATTEMPTS = 5
 export class Remover implements Lifecycle {
   readonly arrivalScope: Scope
   readonly #deps: RemoverDeps
+  readonly #task: Task
   readonly #alarm: Alarm
   #schedules = new Map<string, Schedule>()
   /** The version of the topics when `#schedules` was made, and when it is made again in any case. */
   #listed = { version: -1, untilMs: 0 }
   #nextPassMs = 0
-  #isRunning = false
-  #isClosed = false
 
   constructor(deps: RemoverDeps) {
     this.#deps = deps
     this.arrivalScope = deps.floors.scopeOf('discards')
+    this.#task = deps.tasks.define({ name: 'topic-limits', isLeaderOnly: true })
     this.#alarm = new Alarm(deps.clock, () => void this.#run())
   }
 
@@ -92,11 +91,11 @@ export class Remover implements Lifecycle {
     const schedule = this.#schedules.get(topic)
     if (schedule === undefined || schedule.isGrown || discardedAbove(schedule.topic) === undefined) return
     schedule.isGrown = true
-    if (this.#isActive && !this.#isRunning) this.#alarm.fireBy(this.#nextPassMs)
+    if (this.#task.isActive && !this.#task.isRunning()) this.#alarm.fireBy(this.#nextPassMs)
   }
 
   close(): void {
-    this.#isClosed = true
+    this.#task.close()
     this.#alarm.cancel()
   }
 
@@ -134,15 +133,11 @@ export class Remover implements Lifecycle {
     return found
   }
 
-  get #isActive(): boolean {
-    return !this.#isClosed && this.#deps.leadership.isReady
-  }
-
   /** A group without such limits has no timer. */
   #arm(): void {
     const { floors, topics, retentionPolicy } = this.#deps
-    if (!this.#isActive) return this.#alarm.cancel()
-    if (this.#isRunning || (!floors.anyTopic('discards') && !retentionPolicy.hasDefaultAges)) return
+    if (!this.#task.isActive) return this.#alarm.cancel()
+    if (this.#task.isRunning() || (!floors.anyTopic('discards') && !retentionPolicy.hasDefaultAges)) return
     let dueMs = topics.version.counter === this.#listed.version ? this.#listed.untilMs : 0
     if (dueMs > 0) for (const one of this.#schedules.values()) dueMs = Math.min(dueMs, one.isGrown ? 0 : one.dueMs)
     this.#alarm.fireBy(Math.max(dueMs, this.#nextPassMs))
@@ -150,9 +145,8 @@ export class Remover implements Lifecycle {
 
   async #run(): Promise<void> {
     const { clock, contents, floors } = this.#deps
-    this.#isRunning = true
     let queues = 0
-    await this.#attempt(undefined, async () => {
+    await this.#task.attempt(async () => {
       await this.#list()
       const nowMs = clock.monotonicMs()
       const isDue = (one: Schedule): Schedule | undefined => (one.isGrown || one.dueMs <= nowMs ? one : undefined)
@@ -161,7 +155,7 @@ export class Remover implements Lifecycle {
       const spend = workMeter(clock)
       let [planned, rows]: [{ raise: Raise; done: () => void }[], number] = [[], 0]
       for (const [at, schedule] of due.entries()) {
-        if (!this.#isActive) return
+        if (!this.#task.isActive) return
         const { topicName: topic } = schedule.topic
         // The topic stays due until its floors are applied.
         Object.assign(schedule, { dueMs: 0, isGrown: false })
@@ -183,19 +177,15 @@ export class Remover implements Lifecycle {
       }
     })
     this.#nextPassMs = clock.monotonicMs() + Math.max(PERIOD_MS, queues * PAUSE_PER_QUEUE_MS)
-    this.#isRunning = false
     this.#arm()
   }
 
   /** The next pass repeats what has failed. */
-  async #attempt(topic: string | undefined, work: () => Promise<void>): Promise<void> {
-    const { fatal, warnings } = this.#deps
+  async #attempt(topic: string, work: () => Promise<void>): Promise<void> {
     try {
       await work()
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
-      else if (this.#isActive)
-        warnings.warn({ topic, reason: errorMessage(error) }, 'cannot apply topic limits; will retry')
+      this.#task.skipped(topic, error)
     }
   }
 

@@ -3,7 +3,7 @@ import { Alarm } from '../../../lib/alarm.ts'
 import { AUDIT_INPUT_BYTES_MAX, AUDIT_NAME_BYTES_MAX } from '../../../lib/audit.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { deferred } from '../../../lib/deferred.ts'
-import { errorCode, toError } from '../../../lib/errors.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { type BrokerApi, callAsync } from '../api/broker-api.ts'
@@ -18,6 +18,8 @@ import type { Proposals } from '../common/ports.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { auditOperations } from './operations.ts'
 import { auditCommands, auditedOwner, type AuditRow } from './table.ts'
+import type { Tasks } from '../tasks/tasks.ts'
+import type { Task } from '../tasks/task.ts'
 
 export interface AuditorDeps {
   readonly authorizer: Pick<Authorizer, 'allows' | 'verifiesUser' | 'onDenied'>
@@ -29,7 +31,7 @@ export interface AuditorDeps {
   readonly clock: Clock
   readonly log: Log
   readonly warnings: RateLimitedLogger
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 /** How long a response waits for its outcome to be stored. The request must not time out for that. */
@@ -42,6 +44,7 @@ const DENIALS = { periodMs: 60_000, perOwner: 10, owners: 50 }
 
 export class Auditor implements Lifecycle {
   readonly #deps: AuditorDeps
+  readonly #task: Task
   readonly #own = { principal: { username: '' }, session: new ForwardedSession('', 0) }
   readonly #alarm: Alarm
   /** In the order in which they are retried. */
@@ -55,6 +58,7 @@ export class Auditor implements Lifecycle {
 
   constructor(deps: AuditorDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'audit-log' })
     this.#alarm = new Alarm(deps.clock, () => void this.#retry())
     deps.authorizer.onDenied((operation, requester, request) => this.#denied(operation, requester, request))
   }
@@ -164,13 +168,14 @@ export class Auditor implements Lifecycle {
   }
 
   async #put(row: AuditRow): Promise<boolean> {
-    const { leadership, proposals, forwarder, fatal } = this.#deps
+    const { leadership, proposals, forwarder } = this.#deps
     try {
       if (leadership.isReady) await proposals.command(auditCommands.put(row))
       else await callAsync(forwarder, auditOperations.putAuditEntry, this.#own, row)
+      this.#task.succeeded(row.pool)
       return true
     } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+      this.#task.failed(error, row.pool)
       return false
     }
   }

@@ -4,7 +4,7 @@
  */
 import { Alarm } from '../../../lib/alarm.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
-import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { type BrokerApi, callAsync } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext } from '../api/context.ts'
 import type { Lifecycle } from '../api/feature.ts'
@@ -18,11 +18,15 @@ import { comparePositions } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
 import { SenderTerms } from './sender-terms.ts'
 import { type BrokerGroupState, type Position, Propagation } from './shapes.ts'
+import type { Tasks } from '../tasks/tasks.ts'
+import type { Task } from '../tasks/task.ts'
+import { isBug } from '../tasks/failures.ts'
 
 export interface ClusterDeps extends ClusterMembershipDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'view' | 'readBarrier'>
   readonly broker: BrokerApi
   readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 /** `keys` is undefined after a snapshot, which may have changed any row. */
@@ -42,6 +46,7 @@ const RESPONSE_MARGIN_MS = 300
 export class Cluster implements Lifecycle {
   readonly membership: ClusterMembership
   readonly #deps: ClusterDeps
+  readonly #task: Task
   readonly #alarm: Alarm
   readonly #senders: SenderTerms
   readonly #own = { principal: { username: '' }, session: new ForwardedSession('', 0) }
@@ -63,6 +68,7 @@ export class Cluster implements Lifecycle {
 
   constructor(deps: ClusterDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'cluster-metadata', isLeaderOnly: true })
     this.membership = new ClusterMembership(deps)
     this.#senders = new SenderTerms(deps.clock)
     this.#alarm = new Alarm(deps.clock, () => void this.#round())
@@ -318,8 +324,9 @@ export class Cluster implements Lifecycle {
       if (this.#failure !== undefined && this.absence === undefined)
         this.#deps.log.info({ metadataGroup: this.metadataGroup }, 'the cluster-wide metadata is up to date')
       this.#failure = undefined
+      this.#task.succeeded()
     } catch (error) {
-      if (term === this.#term) this.#failed(error)
+      if (term === this.#term || isBug(error)) this.#failed(error)
     }
     this.#isInRound = false
     if (this.#term === 0) return
@@ -333,10 +340,11 @@ export class Cluster implements Lifecycle {
   }
 
   #failed(error: unknown): void {
-    if (errorCode(error) === 'RMQ_ASSERTION') return this.#deps.fatal(toError(error))
+    if (isBug(error)) return this.#task.failed(error)
     const reason = errorMessage(error)
     // It is normal for groups that start together to wait for each other, so the first failures are not warnings.
     const level = this.ownState === undefined && this.#rounds <= SLOW_ROUNDS ? 'debug' : 'warn'
+    if (level === 'warn') this.#task.failed(error)
     if (reason !== this.#failure || (this.ownState === undefined && this.#rounds === SLOW_ROUNDS + 1))
       this.#deps.log[level]({ reason }, 'cannot update the cluster-wide metadata')
     this.#failure = reason

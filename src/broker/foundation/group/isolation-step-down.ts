@@ -6,16 +6,17 @@
  * leadership to a member that is not isolated. Followers report isolation sooner than a leader acts on it, and for longer, so
  * an outage of the name servers themselves causes no election, neither when it begins nor when it ends.
  */
-import type { Timer } from '../../../lib/clock.ts'
 import type { Replica } from '../../../raft/driver/replica.ts'
 import type { Peers } from '../peers/peers.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface IsolationStepDownDeps extends StepDownDeps {
   /** Resolves with whether any name server responds, or true if there are none. Never rejects. */
   readonly probeNameServers: () => Promise<boolean>
   readonly peers: Pick<Peers, 'ids'>
   readonly replica: StepDownDeps['replica'] & Pick<Replica<unknown>, 'setHealth'>
+  readonly tasks: Pick<Tasks, 'every'>
 }
 
 const PERIOD_MS = 1_000
@@ -29,7 +30,7 @@ const HOLD_DOWN_MS = 10_000
 export class IsolationStepDown {
   readonly #deps: IsolationStepDownDeps
   readonly #stepDown: StepDown
-  readonly #timer: Timer
+  readonly #task: PeriodicTask
   /** When a name server last responded, or when probing began. */
   #respondedAtMs: number
   #unansweredChecks = 0
@@ -37,19 +38,17 @@ export class IsolationStepDown {
   #unfitUntilMs = Number.NEGATIVE_INFINITY
   /** The value last reported to the replica. */
   #isReported = false
-  #isClosed = false
 
   constructor(deps: IsolationStepDownDeps) {
     this.#deps = deps
     this.#stepDown = new StepDown(deps)
     this.#respondedAtMs = deps.clock.monotonicMs()
-    this.#timer = deps.clock.every(PERIOD_MS, () => this.#check())
+    this.#task = deps.tasks.every({ name: 'isolation-check', periodMs: PERIOD_MS }, () => this.#check())
     this.#check()
   }
 
   close(): void {
-    this.#isClosed = true
-    this.#timer.cancel()
+    this.#task.close()
   }
 
   #check(): void {
@@ -73,7 +72,7 @@ export class IsolationStepDown {
   #report(): void {
     const { clock, replica } = this.#deps
     const isIsolated = !this.#hasResponded || clock.monotonicMs() < this.#unfitUntilMs
-    if (isIsolated !== this.#isReported && !this.#isClosed) replica.setHealth({ isIsolated })
+    if (isIsolated !== this.#isReported && this.#task.isActive) replica.setHealth({ isIsolated })
     this.#isReported = isIsolated
   }
 }

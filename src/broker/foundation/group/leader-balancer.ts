@@ -25,7 +25,9 @@ export class LeaderBalancer {
 
   constructor(deps: LeaderBalancerDeps) {
     this.#deps = deps
-    this.#task = deps.tasks.every({ name: 'leader-balancing', periodMs: PERIOD_MS, isLeaderOnly: true }, () => this.#check())
+    this.#task = deps.tasks.every({ name: 'leader-balancing', periodMs: PERIOD_MS, isLeaderOnly: true }, () =>
+      this.#check(),
+    )
   }
 
   close(): void {

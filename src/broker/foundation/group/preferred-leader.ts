@@ -8,7 +8,7 @@ import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { isFitToLead } from './step-down.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
-import { rethrowBug } from '../tasks/failures.ts'
+import { isBug } from '../tasks/failures.ts'
 
 export interface PreferredLeaderDeps {
   readonly ownId: string
@@ -63,7 +63,7 @@ export class PreferredLeader {
       this.#transferredAtMs = clock.monotonicMs()
     } catch (error) {
       this.#backOff()
-      rethrowBug(error)
+      if (isBug(error)) throw error
       log.info({ to, reason: errorMessage(error) }, 'leadership transfer to the preferred member failed')
     } finally {
       this.#isTransferring = false

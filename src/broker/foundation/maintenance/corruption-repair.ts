@@ -16,7 +16,7 @@ import type { Peers, PeerServices } from '../peers/peers.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
-import { failureKind } from '../tasks/failures.ts'
+import { isBug } from '../tasks/failures.ts'
 
 export interface CorruptionRepairDeps {
   readonly log: {
@@ -135,7 +135,7 @@ export class CorruptionRepair {
       return 'repaired'
     } catch (error) {
       // The other peers are still asked, and the node still reports its fitness.
-      if (failureKind(error) === 'bug') this.#task.skipped(`entries ${first} to ${last}`, error)
+      if (isBug(error)) this.#task.skipped(`entries ${first} to ${last}`, error)
       logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
       return 'unavailable'
     }

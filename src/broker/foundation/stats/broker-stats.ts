@@ -135,7 +135,8 @@ export class BrokerStats {
     this.latencies = { send: new Histogram(), commit, fsync, read: new Histogram(), delivery: new Histogram() }
     this.#day = Math.floor(deps.clock.nowMs() / DAY_MS)
     this.#seconds.push(this.#counterSample())
-    const every = (periodMs: number, work: () => void): void => void deps.tasks.every({ name: 'statistics', periodMs }, work)
+    const every = (periodMs: number, work: () => void): void =>
+      void deps.tasks.every({ name: 'statistics', periodMs }, work)
     every(SECOND_MS, () => this.#sampleSecond())
     every(MINUTE_SAMPLE_MS, () => this.#sample('minute', MINUTE_SAMPLES))
     every(HOUR_SAMPLE_MS, () => this.#sample('hour', HOUR_SAMPLES))

@@ -19,8 +19,8 @@ export function failureKind(error: unknown): FailureKind {
   return error instanceof RaftmqError && error.retriable ? 'transient' : 'fault'
 }
 
-/** For a step that may fail without failing its task. Rethrows the errors that the task must see regardless. */
-export function rethrowBug(error: unknown): void {
+/** Whether a task must report the error even if the step that failed no longer matters. */
+export function isBug(error: unknown): boolean {
   const kind = failureKind(error)
-  if (kind === 'invariant' || kind === 'bug') throw error
+  return kind === 'invariant' || kind === 'bug'
 }

@@ -25,6 +25,8 @@ import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } f
 import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
 import { definitionOperations, type Outcome } from './operations.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface ApplierDeps extends LocalChangesDeps {
   readonly definitions: Definitions
@@ -38,7 +40,7 @@ export interface ApplierDeps extends LocalChangesDeps {
   readonly identity: { readonly brokerName: string }
   readonly clock: Clock
   readonly log: Log
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 const BATCH_KEYS = 64
@@ -54,6 +56,7 @@ const DELETIONS = [
 
 export class DefinitionApplier implements Lifecycle {
   readonly #deps: ApplierDeps
+  readonly #task: Task
   readonly #local: ReturnType<typeof localChanges>
   readonly #turns = new Semaphore(1)
   readonly #alarm: Alarm
@@ -68,8 +71,10 @@ export class DefinitionApplier implements Lifecycle {
 
   constructor(deps: ApplierDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'definitions', isLeaderOnly: true })
     this.#local = localChanges(deps)
-    this.#alarm = new Alarm(deps.clock, () => this.#settleInBackground())
+    // A pass reports its own failure.
+    this.#alarm = new Alarm(deps.clock, () => void this.settle().catch(() => undefined))
     deps.cluster.watch(deps.definitions.name, (keys) => this.#changed(keys ?? []))
     deps.cluster.beforeServing(() => this.settle())
   }
@@ -128,12 +133,6 @@ export class DefinitionApplier implements Lifecycle {
     if (this.#isRunning) this.#alarm.fireBy(clock.monotonicMs())
   }
 
-  #settleInBackground(): void {
-    this.settle().catch((error: unknown) => {
-      if (errorCode(error) === 'RMQ_ASSERTION') this.#deps.fatal(toError(error))
-    })
-  }
-
   async #pass(): Promise<void> {
     const { definitions, appliedDefinitions, clusterState, leadership, clock } = this.#deps
     const { term } = leadership
@@ -154,7 +153,9 @@ export class DefinitionApplier implements Lifecycle {
         for (let at = 0; at < ofKind.length; at += BATCH_KEYS)
           await this.#applyAll(ofKind.slice(at, at + BATCH_KEYS), this.#local[kind], term)
       }
+      this.#task.succeeded()
     } catch (error) {
+      this.#task.failed(error)
       this.#scannedTerm = 0
       if (this.#isRunning && leadership.isReady) this.#alarm.fireBy(clock.monotonicMs() + RETRY_MS)
       throw error

@@ -1,5 +1,4 @@
 /** Changes definitions in the metadata group, collects what each group has made of them, and removes completed deletions. */
-import type { Timer } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/prng.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
@@ -14,10 +13,12 @@ import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
 import type { ApplierDeps, DefinitionApplier } from './applier.ts'
 import { type Definition, definitionCommands, memberOf } from './definitions-table.ts'
 import { definitionOperations, type DefinitionResult, type Outcome } from './operations.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface DefinerDeps extends ApplierDeps {
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly random: Random
+  readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
 export interface Defined {
@@ -36,12 +37,13 @@ const KEYS_MAX = 1_000
 export class Definer implements Lifecycle {
   readonly #deps: DefinerDeps
   readonly #applier: DefinitionApplier
-  #timer: Timer | undefined
-  #isSweeping = false
+  readonly #task: PeriodicTask
 
   constructor(deps: DefinerDeps, applier: DefinitionApplier) {
     this.#deps = deps
     this.#applier = applier
+    const spec = { name: 'definition-cleanup', periodMs: SWEEP_MS, isLeaderOnly: true, startsStopped: true }
+    this.#task = deps.tasks.every(spec, () => this.#sweep())
   }
 
   /** The groups that are not removed. */
@@ -85,11 +87,7 @@ export class Definer implements Lifecycle {
   }
 
   start(): void {
-    this.#timer = this.#deps.clock.every(SWEEP_MS, () => void this.#sweep())
-  }
-
-  close(): void {
-    this.#timer?.cancel()
+    this.#task.start()
   }
 
   /** Random, because a counter would be reused after a lost history. */
@@ -139,25 +137,18 @@ export class Definer implements Lifecycle {
   }
 
   async #sweep(): Promise<void> {
-    const { definitions, cluster, leadership, proposals, fatal } = this.#deps
-    if (this.#isSweeping || !leadership.isReady || !cluster.isMetadataGroup) return
+    const { definitions, cluster, proposals } = this.#deps
+    if (!cluster.isMetadataGroup) return
     const rows = new Map<string, Definition | undefined>()
     for (const key of definitions.deletedKeys()) if (rows.set(key, definitions.get(key)).size >= KEYS_MAX) break
     if (rows.size === 0) return
-    this.#isSweeping = true
-    try {
-      const keys = [...rows.keys()].sort()
-      const outcomes = await this.#outcomes(keys, this.members, await cluster.propagate())
-      const isComplete = (at: number): boolean => outcomes.every(([, all]) => (all[at] ?? PENDING).state !== 'pending')
-      const commands = keys.flatMap((key, at) =>
-        isComplete(at) ? definitionCommands.revert(key, rows.get(key)?.deletion?.revision ?? 0, undefined) : [],
-      )
-      await Promise.all(commands.map((command) => proposals.command(command)))
-    } catch (error) {
-      // The next sweep retries.
-      if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
-    }
-    this.#isSweeping = false
+    const keys = [...rows.keys()].sort()
+    const outcomes = await this.#outcomes(keys, this.members, await cluster.propagate())
+    const isComplete = (at: number): boolean => outcomes.every(([, all]) => (all[at] ?? PENDING).state !== 'pending')
+    const commands = keys.flatMap((key, at) =>
+      isComplete(at) ? definitionCommands.revert(key, rows.get(key)?.deletion?.revision ?? 0, undefined) : [],
+    )
+    await Promise.all(commands.map((command) => proposals.command(command)))
   }
 }
 

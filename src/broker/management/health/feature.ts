@@ -7,6 +7,7 @@ import type { ClusterState } from '../../foundation/cluster/cluster-state.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { groupTopicCommands, GroupTopics } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { OtherConsumers, type OtherConsumersDeps } from './other-consumers.ts'
 import { TopicReporter, type TopicReporterDeps } from './topic-reporter.ts'
 
@@ -14,6 +15,7 @@ export type HealthDeps = TopicReporterDeps &
   OtherConsumersDeps &
   Pick<BasicDeps, 'listen'> & {
     readonly cluster: Cluster
+    readonly leadership: Pick<Leadership, 'isReady'>
     readonly brokerGroups: BrokerGroups
     readonly clusterState: Pick<ClusterState, 'position'>
     readonly offsets: Pick<ConsumerOffsets, 'all' | 'size'>

@@ -2,7 +2,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, toError } from '../../../lib/errors.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { topicKind } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
@@ -10,10 +9,11 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type GroupTopics, LISTED_TOPICS_MAX, type TopicList } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface TopicReporterDeps {
   readonly topics: Pick<Topics, 'all' | 'version'>
@@ -21,10 +21,9 @@ export interface TopicReporterDeps {
   readonly queueLocations: Pick<QueueLocations, 'staticConfigOf' | 'staticQueuesOf'>
   readonly brokerGroups: Pick<BrokerGroups, 'size'>
   readonly cluster: Pick<Cluster, 'call' | 'isServing' | 'watch' | 'onServingChange'>
-  readonly leadership: Pick<Leadership, 'isReady'>
   readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
   readonly clock: Clock
-  readonly fatal: (error: Error) => void
+  readonly tasks: Pick<Tasks, 'define'>
 }
 
 /** Every report is written to the logs of all groups, so clients that create topics must not set the pace. */
@@ -32,15 +31,15 @@ const INTERVAL_MS = 1_000
 
 export class TopicReporter implements Lifecycle {
   readonly #deps: TopicReporterDeps
+  readonly #task: Task
   readonly #alarm: Alarm
   #counter = -1
   #isDirty = false
-  #isReporting = false
-  #isClosed = false
   #earliestMs = 0
 
   constructor(deps: TopicReporterDeps) {
     this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'topic-report', isLeaderOnly: true })
     this.#alarm = new Alarm(deps.clock, () => void this.#report())
     // A metadata group that is replaced by force can take this group's last report with it.
     deps.cluster.watch('groupTopics', (keys) => {
@@ -59,39 +58,45 @@ export class TopicReporter implements Lifecycle {
   }
 
   close(): void {
-    this.#isClosed = true
+    this.#task.close()
     this.#alarm.cancel()
   }
 
   get #isActive(): boolean {
-    const { leadership, brokerGroups, cluster } = this.#deps
-    return !this.#isClosed && leadership.isReady && brokerGroups.size > 1 && cluster.isServing
+    const { brokerGroups, cluster } = this.#deps
+    return this.#task.isActive && brokerGroups.size > 1 && cluster.isServing
   }
 
   #wake(): void {
     this.#counter = this.#deps.topics.version.counter
     this.#isDirty = true
-    if (this.#isActive && !this.#isReporting) this.#alarm.fireBy(this.#earliestMs)
+    if (this.#isActive && !this.#task.isRunning()) this.#alarm.fireBy(this.#earliestMs)
   }
 
   async #report(): Promise<void> {
-    const { groupTopics, cluster, identity, clock, fatal } = this.#deps
-    const { brokerName } = identity
-    if (!this.#isActive) return
+    if (!this.#isActive) return this.#task.succeeded()
     this.#isDirty = false
-    this.#isReporting = true
+    await this.#task.attempt(() =>
+      this.#send().catch((error: unknown) => {
+        this.#isDirty = true
+        this.#pause()
+        throw error
+      }),
+    )
+    if (this.#isDirty) this.#wake()
+  }
+
+  async #send(): Promise<void> {
+    const { groupTopics, cluster, identity } = this.#deps
+    const { brokerName } = identity
     const topics = await this.#list()
     const isChanged = !isDeepStrictEqual(topics, groupTopics.get(brokerName))
-    if (isChanged && this.#isActive) {
-      await cluster.call(healthOperations.reportGroupTopics, { brokerName, topics }).catch((error: unknown) => {
-        // The cluster feature logs why the metadata group is unavailable.
-        if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
-        this.#isDirty = true
-      })
-    }
-    if (isChanged || topics.count >= LISTED_TOPICS_MAX) this.#earliestMs = clock.monotonicMs() + INTERVAL_MS
-    this.#isReporting = false
-    if (this.#isDirty) this.#wake()
+    if (isChanged && this.#isActive) await cluster.call(healthOperations.reportGroupTopics, { brokerName, topics })
+    if (isChanged || topics.count >= LISTED_TOPICS_MAX) this.#pause()
+  }
+
+  #pause(): void {
+    this.#earliestMs = this.#deps.clock.monotonicMs() + INTERVAL_MS
   }
 
   async #list(): Promise<TopicList> {

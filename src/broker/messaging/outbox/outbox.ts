@@ -62,7 +62,8 @@ export class Outbox {
     this.#deps = deps
     this.#takeBacks = new OneProposalEach(deps.leadership)
     this.#task = deps.tasks.every({ name: 'outbox', periodMs: RETRY_MS, isLeaderOnly: true, startsStopped: true }, () =>
-      this.#lanes.forEach((lane, target) => this.#wake(target, lane)))
+      this.#lanes.forEach((lane, target) => this.#wake(target, lane)),
+    )
   }
 
   roleChanged(): void {

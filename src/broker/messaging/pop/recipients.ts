@@ -60,9 +60,9 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
       peers: () => holds.index.held(),
       timeoutMs: (held) => this.#usualTimeoutMs(held) * this.#backoff.factorOf(held.holder),
       checked: (expired) => {
-if (expired.length === 0) this.#task.succeeded()
-for (const held of expired) void this.#release(held)
-},
+        if (expired.length === 0) this.#task.succeeded()
+        for (const held of expired) void this.#release(held)
+      },
     })
     holds.index.onHeld = () => this.roleChanged()
     this.roleChanged()

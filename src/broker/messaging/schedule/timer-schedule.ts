@@ -101,7 +101,8 @@ export class TimerSchedule {
     this.#deps = deps
     this.#claims = new Claims(deps.leadership)
     this.#task = deps.tasks.every({ name: 'timer-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () =>
- deps.timers.earliestMs > deps.clock.nowMs() ? undefined : this.#deliverDue())
+      deps.timers.earliestMs > deps.clock.nowMs() ? undefined : this.#deliverDue(),
+    )
   }
 
   close(): void {

@@ -13,6 +13,7 @@ import { ConsumerOffsets } from '../../../../src/broker/foundation/metadata/cons
 import { createSubscriptionGroups } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import { testTasks } from '../../../support/tasks.ts'
 
 const [topic, group] = ['orders', 'JMS_Q_orders']
 const definition = {
@@ -132,6 +133,7 @@ test.each([
     log: { warn: (fields: object) => warnings.push(fields) },
     table,
     clock,
+    tasks: testTasks({ clock }),
     leadership: { isReady: true, term: 1 },
     topics: { get: (name: string) => (name === topic ? { readQueueNums: 1, attributes: {} } : undefined) },
     store: { queueBounds: () => ({ min: count, max: count }) },

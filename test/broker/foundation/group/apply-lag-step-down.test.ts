@@ -23,7 +23,7 @@ function setup(role: 'leader' | 'follower', isStarting = false) {
   const reported: boolean[] = []
   const transfers: string[] = []
   const monitor = new ApplyLagStepDown({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     machine,
     replica: {
       status: () => ({ ...status, ...leaderView, role }),

@@ -11,7 +11,7 @@ test('warns once per leaderless period and lists the unreachable voters', () => 
   const clock = new ManualClock()
   const log = new RecordedLog()
   const monitor = new LeaderlessMonitor({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     replica: { status: () => leaderStatus({ id: 'n0', members, leader: group.leader }) },
     peers: { isConnected: (peer) => peer === 'n2' },
     clock,

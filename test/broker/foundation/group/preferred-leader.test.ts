@@ -49,13 +49,17 @@ describe('a preferred leader', () => {
   })
 
   test.each([
-    ['fails to take over', () => Promise.reject(brokerError('BROKER_BUSY', 'transfer failed')), [1_000, 3_000, 7_000, 15_000]],
+    [
+      'fails to take over',
+      () => Promise.reject(brokerError('BROKER_BUSY', 'transfer failed')),
+      [1_000, 3_000, 7_000, 15_000],
+    ],
     ['immediately returns leadership', () => Promise.resolve(), [1_000, 4_000, 9_000, 18_000]],
   ])('that %s is retried with exponential backoff', async (_name, transfer, expectedMs) => {
     const clock = new ManualClock()
     const attemptsMs: number[] = []
     const leader = new PreferredLeader({
-tasks: testTasks({ clock }),
+      tasks: testTasks({ clock }),
       ownId: 'n1',
       preferred: ['n0'],
       leadership: { isReady: true },

@@ -45,7 +45,7 @@ test('reports when the disk becomes slow and when it recovers, even on a followe
   let isSlow = false
   const reported: boolean[] = []
   const monitor = new SlowDiskStepDown({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     state: {
       slowDisk: { isSlow: () => isSlow, isTooSlow: () => false, processPaused() {} },
       reserve: { isReleased: false },
@@ -77,7 +77,7 @@ test('a leader with a slow disk attempts one transfer at a time, and a follower 
   // Only the fields that the monitor reads.
   const status = { id: 'n0', members: group, progress: { n1: follower({}) } }
   const monitor = new SlowDiskStepDown({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     state: { slowDisk, reserve: { isReleased: false } },
     leadership,
     replica: {
@@ -109,7 +109,7 @@ test('a leader with a full disk reports it and transfers leadership to a member 
   const reserve = { isReleased: false }
   const [reported, transfers]: [boolean[], string[]] = [[], []]
   const monitor = new SlowDiskStepDown({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     state: { slowDisk: { isSlow: () => false, isTooSlow: () => false, processPaused() {} }, reserve },
     leadership: { isReady: true },
     replica: {
@@ -135,7 +135,7 @@ test('warns once a minute about a slow disk if there is no successor', () => {
   const clock = new ManualClock()
   const log = new RecordedLog()
   const monitor = new SlowDiskStepDown({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     state: {
       slowDisk: { isSlow: () => true, isTooSlow: () => true, processPaused() {} },
       reserve: { isReleased: false },
@@ -163,7 +163,7 @@ function syncing() {
   const slowDisk = new SlowDisk({ limitMs: 500, windowMs: 2_000 })
   const reported: boolean[] = []
   const monitor = new SlowDiskStepDown({
-tasks: testTasks({ clock }),
+    tasks: testTasks({ clock }),
     state: { slowDisk, reserve: { isReleased: false } },
     leadership: { isReady: true },
     replica: {
