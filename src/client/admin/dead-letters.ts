@@ -2,7 +2,7 @@
 import * as z from 'zod/mini'
 import { isString, shape } from '../../lib/guards.ts'
 import { boolean, string } from '../../lib/value-types.ts'
-import { popRetryTopics } from '../../message/pop-retries.ts'
+import { poppedTopicOf } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { dlqTopic, retryTopic } from '../../message/topic-name.ts'
 import { clientErrors, confirmed } from '../core/errors.ts'
@@ -211,8 +211,7 @@ function bodyOf(message: ReceivedMessage): Buffer | undefined {
 export function topicOf(message: ReceivedMessage, group: string): string {
   const topic =
     message.property(PropertyName.DLQ_ORIGIN_TOPIC) ?? message.property(PropertyName.RETRY_TOPIC) ?? message.storedTopic
-  const popped = popRetryTopics('', group).find((prefix) => topic.startsWith(prefix))
-  return topic.slice(popped?.length ?? 0)
+  return poppedTopicOf(topic, group) ?? topic
 }
 
 function queueOf({ storedTopic: topic, brokerName, queueId }: ReceivedMessage): MessageQueue {

@@ -13,7 +13,7 @@ import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import { popRetryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import { type MessageHomes, poppedTopic } from '../../messaging/outbox/homes.ts'
+import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Pops } from '../../messaging/pop/pops.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -23,6 +23,7 @@ import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 import { drainCommands, type DrainTable } from './table.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import { subscribedTopicOf } from '../../../message/pop-retries.ts'
 
 export interface MoverDeps extends RetryTables {
   readonly cluster: Pick<Cluster, 'ownState' | 'isMetadataGroup' | 'moveMetadata'>
@@ -188,6 +189,5 @@ const dueMsOf = ({ properties }: RecordDraft): number =>
 function consumedTopicOf(message: RecordDraft): string | undefined {
   const { properties } = message
   const topic = realDestination(message)?.topic
-  if (topic === undefined || !isRetryTopic(topic)) return topic
-  return poppedTopic({ topic, properties }) ?? findProperty(properties, PropertyName.RETRY_TOPIC)
+  return topic === undefined ? undefined : subscribedTopicOf({ topic, properties })
 }

@@ -146,7 +146,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
         continue
       }
       // A standby is taking over the consumers of a fenced topic.
-      const isOpen = !deps.isFenced(topic)
+      const isOpen = !deps.isFenced(topic, group)
       const scanning = isOpen ? dispatcher.scanAhead(owner) : undefined
       const ready = isOpen ? dispatcher.readyFor(id) : 0
       const place = dispatcher.waitingPlace(id)

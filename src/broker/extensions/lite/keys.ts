@@ -29,6 +29,7 @@ import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { Holds } from './holds.ts'
 import type { Cursor, LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
+import type { TableDeps } from '../../foundation/api/feature.ts'
 
 /** The messages of one key that were popped together. */
 export interface Flight {
@@ -64,7 +65,7 @@ export interface LiteKeysDeps {
   readonly cursors: LiteCursors
   readonly offsets: ConsumerOffsets
   readonly isKnown: (binding: Binding) => boolean
-  readonly isFenced: (topic: string) => boolean
+  readonly isFenced: TableDeps['isFenced']
   readonly applying: () => { readonly index: number }
 }
 
@@ -458,7 +459,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   #isOpen(binding: Binding): boolean {
-    return this.#deps.isKnown(binding) && !this.#deps.isFenced(binding.topic)
+    return this.#deps.isKnown(binding) && !this.#deps.isFenced(binding.topic, binding.group)
   }
 
   #open(binding: Binding, queues: number): void {

@@ -8,14 +8,14 @@ import { Semaphore } from '../../../lib/semaphore.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordLength, writeRecord } from '../../../message/record-writer.ts'
 import { decodeRecord, decodeRecords, type StoredMessage } from '../../../message/record.ts'
-import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
+import { RETRY_TOPIC_PREFIX, retryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore, TimerIndex } from '../../../store/index.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { RetryTables } from '../../messaging/consume/retry-topics.ts'
+import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -29,13 +29,19 @@ import type { PendingHalfMessages } from '../../messaging/transaction/pending-ha
 import type { QueueHomes } from '../static-topics/queue-homes.ts'
 import { dueMsOfTimer } from './hold.ts'
 import type { mirrorOperations } from './operations.ts'
-import { concerns, isDestinedFor, isPopRetryOf, type Pending } from './pending.ts'
+import { isDestinedFor, type Pending, retriedTopicOf } from './pending.ts'
 import { reasonOf } from './session.ts'
 import { chunksOf, type ClosedTopics, mirrorCommands, MIRRORS_MAX, selects } from './tables.ts'
+import { poppedTopicOf } from '../../../message/pop-retries.ts'
+import { popChanges, type PopCheckpoints, popCommands } from '../../messaging/pop/checkpoints.ts'
+import { orderChanges } from '../../messaging/pop/ordered-pops.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 export interface FencedSourceDeps extends RetryTables {
   readonly topics: Topics
   readonly offsets: ConsumerOffsets
+  readonly progress: Pick<ConsumerProgress, 'allReaders'>
+  readonly checkpoints: Pick<PopCheckpoints, 'ofQueue' | 'ordered'>
   readonly closedTopics: ClosedTopics
   readonly queueHomes: Pick<QueueHomes, 'state' | 'isStatic'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'queueIds' | 'recordAt'>
@@ -140,8 +146,8 @@ export class FencedSource {
       await leadership.readBarrier()
       const fenced = closedTopics.topicsOf(id).filter(isFenced)
       if (fenced.length === 0) return
-      for (const chunk of chunksOf([...fenced, ...this.#popRetries(isFenced)], 100))
-        await this.#propose(mirrorCommands.forgetPops(chunk))
+      for (const chunk of chunksOf(fenced, 100)) await this.#propose(mirrorCommands.forgetPops(chunk))
+      await this.#forgetPoppedRetries(isFenced)
       await this.#skipRetries(isFenced)
       for (let pass = 0; pass < RETIREMENT_PASSES; pass++) {
         const ends: Promise<unknown>[] = []
@@ -166,28 +172,55 @@ export class FencedSource {
     })
   }
 
-  /** Moves each group past the retries that were carried over, up to the first one of another topic. */
+  /** Drops the unacknowledged retries that were carried over. Another group may use the same retry topic for a topic that stays. */
+  async #forgetPoppedRetries(isFenced: (topic: string) => boolean): Promise<void> {
+    const { checkpoints, store } = this.#deps
+    for (const topic of await this.#popRetries(isFenced)) {
+      const isCarried = ({ group }: { readonly group: string }): boolean => popsFenced(isFenced, topic, group)
+      const changes = store
+        .queueIds(topic)
+        .flatMap((queueId) => [
+          ...checkpoints
+            .ofQueue({ topic, queueId })
+            .flatMap((row) => (isCarried(row) ? [popChanges.ack(row.key, [...row.pending])] : [])),
+          ...checkpoints.ordered
+            .ofQueue({ topic, queueId })
+            .flatMap(([key, row]) => (isCarried(row) ? [orderChanges.drop(key)] : [])),
+        ])
+      for (const chunk of chunksOf(changes, ROWS_PER_ITEM)) await this.#propose(popCommands.apply(chunk))
+    }
+  }
+
+  /** Moves each group past the retries that were carried over, up to its first one of another topic. */
   async #skipRetries(isFenced: (topic: string) => boolean): Promise<void> {
-    const { topics, offsets, store, clock } = this.#deps
-    const spend = workMeter(clock)
+    const { topics, groups, offsets, progress, store, clock } = this.#deps
+    const [spend, readersOf] = [workMeter(clock), progress.allReaders()]
     for (const topic of topics.namesWithPrefix(RETRY_TOPIC_PREFIX)) {
-      const [group = topic.slice(RETRY_TOPIC_PREFIX.length)] = offsets.groupsOfTopic(topic)
-      const skipped = new Map<number, number>()
-      for (const queueId of store.queueIds(topic)) {
-        for await (const message of this.#queue({ topic, queueId }, (at) =>
-          Math.max(at, offsets.get(topic, group, queueId) ?? 0),
-        )) {
-          if (!concerns(isFenced, topic, message.properties)) break
-          skipped.set(queueId, message.queueOffset + 1)
+      for (const group of readersOf(topic)) {
+        if (topic !== retryTopic(group) && !popsFenced(isFenced, topic, group)) continue
+        const skipped = new Map<number, number>()
+        for (const queueId of store.queueIds(topic)) {
+          const skip = (at: number): number => Math.max(at, offsets.get(topic, group, queueId) ?? 0)
+          for await (const message of this.#queue({ topic, queueId }, skip)) {
+            if (!isRetryOf(groups, group, message)) continue
+            const origin = retriedTopicOf(groups, group, message)
+            if (origin === undefined || !isFenced(origin)) break
+            skipped.set(queueId, message.queueOffset + 1)
+          }
         }
+        if (skipped.size > 0) await this.#propose(offsetCommands.commit([{ topic, group, offsets: skipped }]))
       }
-      if (skipped.size > 0) await this.#propose(offsetCommands.commit([{ topic, group, offsets: skipped }]))
       await spend(20)
     }
   }
 
-  #popRetries(isFenced: (topic: string) => boolean): string[] {
-    return this.#deps.topics.namesWithPrefix(RETRY_TOPIC_PREFIX).filter((topic) => isPopRetryOf(isFenced, topic))
+  /** The topics in which some group keeps POP retries of a fenced topic. */
+  #popRetries(isFenced: (topic: string) => boolean): Promise<string[]> {
+    const { topics, progress, clock } = this.#deps
+    const readersOf = progress.allReaders()
+    return collectPaced(clock, topics.namesWithPrefix(RETRY_TOPIC_PREFIX), (topic) =>
+      readersOf(topic).some((group) => popsFenced(isFenced, topic, group)) ? topic : undefined,
+    )
   }
 
   #isFencedBy(id: string): (topic: string) => boolean {
@@ -202,14 +235,14 @@ export class FencedSource {
     const isFenced = unfenced === undefined ? this.#isFencedBy(id) : (topic: string) => selects(unfenced, topic)
     const fenced = (unfenced === undefined ? closedTopics.topicsOf(id) : topics.namesWithPrefix('')).filter(isFenced)
     const [spend, queueIds] = [workMeter(clock), new Set<number>()]
-    for (const topic of [...fenced, ...this.#popRetries(isFenced)]) {
+    for (const topic of [...fenced, ...(await this.#popRetries(isFenced))]) {
       for (const queueId of store.queueIds(topic)) {
         const withSends = isFenced(topic) && !queueIds.has(queueId)
         if (withSends) queueIds.add(queueId)
         const rows = await collectPaced(
           clock,
           queueHomes.state.carriedRows({ topic, queueId }, clock.nowMs(), withSends),
-          (row) => row,
+          (row) => (isFenced(topic) || ('group' in row && popsFenced(isFenced, topic, row.group)) ? row : undefined),
         )
         for (const chunk of chunksOf(rows, ROWS_PER_ITEM)) yield { queue: { topic, queueId, rows: chunk } }
         await spend(20)
@@ -264,6 +297,12 @@ export class FencedSource {
   #propose(command: Command): Promise<unknown> {
     return this.#deps.proposals.commandWithRecords(command, [])
   }
+}
+
+/** Whether `group` keeps the POP retries of a fenced topic in `topic`. */
+function popsFenced(isFenced: (topic: string) => boolean, topic: string, group: string): boolean {
+  const origin = poppedTopicOf(topic, group)
+  return origin !== undefined && isFenced(origin)
 }
 
 /** A record may be a view of a buffer that is reused. */

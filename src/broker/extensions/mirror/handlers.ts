@@ -283,8 +283,8 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
       throw present(closedTopics.refusal(topic), 'a fence')
   }
   /** A message of a fenced topic cannot be acknowledged here, because the standby would still deliver it again. */
-  function checkSettleable({ topic }: { readonly topic: string }): void {
-    const fenced = closedTopics.fencedOrigin(topic)
+  function checkSettleable({ topic, group }: { readonly topic: string; readonly group: string }): void {
+    const fenced = closedTopics.fencedOrigin(topic, group)
     if (fenced !== undefined) throw present(closedTopics.refusal(fenced), 'a fence')
   }
   return [

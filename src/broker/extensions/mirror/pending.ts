@@ -2,12 +2,13 @@
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
-import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { mirrorOperations } from './operations.ts'
 import type { MirrorSession } from './session.ts'
 import type { SourceOffsets } from './source.ts'
-import { chunksOf, popOriginsOf, type QueueRows } from './tables.ts'
+import { chunksOf, type QueueRows } from './tables.ts'
+import { poppedTopicOf, subscribedTopicOf } from '../../../message/pop-retries.ts'
+import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 
 export type Pending =
   /** `message` is a delayed or timer message as it is stored. */
@@ -38,23 +39,20 @@ export interface Handover {
   preview(offsets: SourceOffsets): AsyncIterable<Pending> | undefined
 }
 
-/** Whether consumers of a selected topic get the messages that `topic` stores with these properties. */
-export function concerns(isSelected: (topic: string) => boolean, topic: string, properties: Buffer): boolean {
-  if (!isRetryTopic(topic)) return isSelected(topic)
-  // The name alone does not tell the retries of group `a_b` from the POP retries of group `a` in topic `b`.
-  if (findProperty(properties, PropertyName.FIRST_POP_TIME) !== undefined && isPopRetryOf(isSelected, topic))
-    return true
-  const origin = findProperty(properties, PropertyName.RETRY_TOPIC)
-  return origin !== undefined && isSelected(origin)
-}
-
-export const isPopRetryOf = (isSelected: (topic: string) => boolean, topic: string): boolean =>
-  popOriginsOf(topic).some(isSelected)
-
-/** `concerns` for a delayed, timer or half message. */
+/** Whether a delayed, timer or half message is for the consumers of a selected topic. */
 export function isDestinedFor(isSelected: (topic: string) => boolean, message: RecordDraft): boolean {
   const destination = realDestination(message)
-  return destination !== undefined && concerns(isSelected, destination.topic, message.properties)
+  const topic = destination && subscribedTopicOf({ topic: destination.topic, properties: message.properties })
+  return topic !== undefined && isSelected(topic)
+}
+
+/** The topic for which `group` gets a message of one of its retry topics. Undefined if that is another group's, or names no topic. */
+export function retriedTopicOf(groups: RetryTables['groups'], group: string, message: RecordDraft): string | undefined {
+  const popped = poppedTopicOf(message.topic, group)
+  // Older RocketMQ brokers mark a POP retry with its time only.
+  const has = (name: string): boolean => findProperty(message.properties, name) !== undefined
+  if (popped !== undefined && has(PropertyName.FIRST_POP_TIME) && !has(PropertyName.ORIGIN_GROUP)) return popped
+  return isRetryOf(groups, group, message) ? (popped ?? subscribedTopicOf(message)) : undefined
 }
 
 /** A RaftMQ source. `fenced-source.ts` is its other side. */

@@ -17,7 +17,7 @@ import { clampQueueCount, type TopicConfig, type Topics } from '../../foundation
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { OffsetSync } from './offset-sync.ts'
 import { mirrorOperations } from './operations.ts'
-import { concerns, type Handover, isDestinedFor, type Pending, raftmqHandover } from './pending.ts'
+import { type Handover, isDestinedFor, type Pending, raftmqHandover, retriedTopicOf } from './pending.ts'
 import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, scan, type SourceOffsets } from './source.ts'
@@ -25,6 +25,7 @@ import { Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
 import { StockHandover } from './stock-handover.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
+import { PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
 
 export interface PromoterDeps extends StagingDeps {
   readonly topics: Pick<Topics, 'get'>
@@ -233,7 +234,7 @@ export class Promoter {
     stager: Stager,
     mayBeCopied = false,
   ): Promise<void> {
-    /** The unacknowledged messages of POP retry queues, by `topic@queueId`, with the time at which each is visible again. */
+    /** The unacknowledged messages of POP retry queues, by `topic@group@queueId`, with the time at which each is visible again. */
     const popped = new Map<string, Map<number, number>>()
     for await (const item of items) {
       if (!stager.isDryRun && this.#session.mirror.phase !== 'fencing') throw busy('the promotion was cancelled')
@@ -243,11 +244,13 @@ export class Promoter {
         await stager.addMessage(draftFrom(item.message, destination), item.dueMs, mayBeCopied)
       } else if (this.#isSelected(item.queue.topic)) await stager.addRows(item.queue)
       else {
-        const key = `${item.queue.topic}@${item.queue.queueId}`
-        const queueOffsets = popped.get(key) ?? new Map<number, number>()
-        for (const row of item.queue.rows)
-          if (row.kind === 'pop') for (const one of row.offsets) queueOffsets.set(one, row.popTimeMs + row.invisibleMs)
-        popped.set(key, queueOffsets)
+        for (const row of item.queue.rows) {
+          if (row.kind !== 'pop') continue
+          const key = `${item.queue.topic}@${row.group}@${item.queue.queueId}`
+          const queueOffsets = popped.get(key) ?? new Map<number, number>()
+          for (const one of row.offsets) queueOffsets.set(one, row.popTimeMs + row.invisibleMs)
+          popped.set(key, queueOffsets)
+        }
       }
     }
     await this.#stageRetries(offsets, popped, stager)
@@ -264,19 +267,21 @@ export class Promoter {
   ) {
     const { source } = this.#session
     const { configs } = await source.topics()
-    const readers = new Map<string, string>()
-    for (const key of offsets.keys()) {
-      const [topic, group] = keyParts(key)
-      if (this.#isSelected(topic)) for (const name of popRetryTopics(topic, group)) readers.set(name, group)
-    }
-    for (const group of new Set([...offsets.keys()].map((key) => keyParts(key)[1])))
-      readers.set(retryTopic(group), group)
-    const queues = [...readers].flatMap(([topic, group]) =>
+    const consumed = Array.from(offsets.keys(), keyParts)
+    const groups = new Set(consumed.map(([, group]) => group))
+    // Several groups may have the same retry topic, each with its own offsets.
+    const readers = [
+      ...consumed.flatMap(([topic, group]) =>
+        this.#isSelected(topic) ? popRetryTopics(topic, group).map((name) => [name, group] as const) : [],
+      ),
+      ...Array.from(groups, (group) => [retryTopic(group), group] as const),
+    ]
+    const queues = readers.flatMap(([topic, group]) =>
       Array.from({ length: clampQueueCount(configs.get(topic)?.readQueueNums ?? 0) }, (_, queueId) => {
         const committed = offsets.get(`${topic}@${group}`)?.get(queueId) ?? 0
-        const unacknowledged = popped.get(`${topic}@${queueId}`) ?? new Map<number, number>()
+        const unacknowledged = popped.get(`${topic}@${group}@${queueId}`) ?? new Map<number, number>()
         const from = [...unacknowledged.keys()].reduce((a, b) => Math.min(a, b), committed)
-        return { topic, queueId, committed, unacknowledged, from }
+        return { topic, group, queueId, committed, unacknowledged, from }
       }),
     )
     for (const chunk of chunksOf(queues, READS_AT_A_TIME)) {
@@ -284,8 +289,14 @@ export class Promoter {
       for (const queue of chunk.filter(({ from }, at) => from < (ends[at] ?? 0))) {
         for await (const message of scan(source, queue, queue.from)) {
           const isPending = message.queueOffset >= queue.committed || queue.unacknowledged.has(message.queueOffset)
-          if (isPending && concerns(this.#isSelected, queue.topic, message.properties))
-            await stager.addMessage(message, queue.unacknowledged.get(message.queueOffset) ?? 0, false)
+          const origin = isPending ? retriedTopicOf(groups, queue.group, message) : undefined
+          if (origin === undefined || !this.#isSelected(origin)) continue
+          // A POP retry must name its group, in case another has the same retry topic here.
+          const properties =
+            queue.topic === retryTopic(queue.group)
+              ? message.properties
+              : setPropertyIfFits(message.properties, PropertyName.ORIGIN_GROUP, queue.group)
+          await stager.addMessage({ ...message, properties }, queue.unacknowledged.get(message.queueOffset) ?? 0, false)
         }
       }
     }

@@ -32,6 +32,8 @@ import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { QueueRow, type QueueState } from '../../messaging/queue-state/queue-state.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
+import { poppedTopicOf } from '../../../message/pop-retries.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 
 export const MirrorDefinition = shape({
   source: SourceAccess,
@@ -104,11 +106,8 @@ export function selects(patterns: readonly string[], topic: string, isSystem = i
   )
 }
 
-/** The topics whose POP retries `topic` may hold. Its name does not show where that of the group ends. */
-export const popOriginsOf = (topic: string): string[] =>
-  isRetryTopic(topic) ? Array.from(topic.matchAll(/[_+]/g), ({ index }) => topic.slice(index + 1)) : []
-
 export interface ClosedTopicsDeps {
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly queueState: QueueState
   readonly topics: Pick<Topics, 'get'>
   readonly checkpoints: Pick<PopCheckpoints, 'forgetQueue'>
@@ -192,15 +191,18 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
     for (const row of this.stored.entries()) if (row[1].kind === 'fence') yield row
   }
 
-  /** The fenced topic that `topic` is, or whose POP retries it holds. */
-  fencedOrigin(topic: string): string | undefined {
-    return this.stored.size === 0
-      ? undefined
-      : [topic, ...popOriginsOf(topic)].find((name) => this.get(name)?.kind === 'fence')
+  /** The fenced topic that `topic` is, or whose POP retries `group` keeps in it. */
+  fencedOrigin(topic: string, group: string): string | undefined {
+    if (this.stored.size === 0) return undefined
+    const origin = poppedTopicOf(topic, group) ?? topic
+    return this.get(origin)?.kind === 'fence' ? origin : undefined
   }
 
-  isFenced(topic: string): boolean {
-    return this.fencedOrigin(topic) !== undefined
+  isFenced(topic: string, group: string): boolean {
+    if (this.fencedOrigin(topic, group) !== undefined) return true
+    if (this.stored.size === 0 || !isRetryTopic(topic) || this.#deps.featureLevel.current >= 2) return false
+    // At level 1, applying a pop fails if any suffix of the name is fenced. The retries of other topics wait, and are not lost.
+    return [...topic.matchAll(/[_+]/g)].some(({ index }) => this.get(topic.slice(index + 1))?.kind === 'fence')
   }
 
   isReadHere(topic: string, group: string): boolean {

@@ -70,7 +70,7 @@ export interface TableDeps {
   readonly owners: Pick<RowOwners, 'chargeTo' | 'ownerOf' | 'isAboveAverage'>
   readonly isQueueClosed: IsQueueClosed
   /** See `ReplicatedTable.isFenced`. */
-  readonly isFenced: (topic: string) => boolean
+  readonly isFenced: (topic: string, group: string) => boolean
   /** The entry that is being applied. */
   readonly applying: () => EntryId
   /** The highest feature level that this build supports. */

@@ -1,5 +1,6 @@
 /** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
 import { isRetryTopic, MQTT_TOPIC, RETRY_TOPIC_PREFIX } from '../../../message/topic-name.ts'
+import { poppedTopicOf } from '../../../message/pop-retries.ts'
 
 export const actions = ['All', 'Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const
 export type Action = (typeof actions)[number]
@@ -41,8 +42,7 @@ export const toConsume = (request: Subscribed): Permission[] => onSubscription(r
 
 /** The group's own POP retry topics (`%RETRY%group_topic`, `%RETRY%group+topic`) need no separate permission. */
 export function onSubscription({ topic, group }: Subscribed, action: Action): Permission[] {
-  const prefix = RETRY_TOPIC_PREFIX + group
-  const isOwn = topic.startsWith(`${prefix}_`) || topic.startsWith(`${prefix}+`)
+  const isOwn = poppedTopicOf(topic, group) !== undefined
   return [...onGroup(group, action), ...(isOwn ? [] : onTopic(topic, action))]
 }
 

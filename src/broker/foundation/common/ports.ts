@@ -164,8 +164,11 @@ export interface ReplicatedTable extends TableListener {
   closesQueue?(topic: string, queueId: number): boolean
   /** The error for any record of a topic that takes only copies from another cluster. */
   refusesRecords?(topic: string): Error | undefined
-  /** Whether another cluster is taking over the consumers of the topic, so that their state must not change. */
-  isFenced?(topic: string): boolean
+  /**
+   * Whether another cluster is taking over the consumers of the topic, so that their state must not change.
+   * A POP retry topic is fenced for `group` if the topic that it popped is.
+   */
+  isFenced?(topic: string, group: string): boolean
   readonly apply: Apply
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>

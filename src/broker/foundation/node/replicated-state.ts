@@ -100,8 +100,8 @@ export class ReplicatedState<Tables = unknown> {
   }
 
   /** See `ReplicatedTable.isFenced`. */
-  readonly isFenced = (topic: string): boolean =>
-    this.#recordRefusers.some((table) => table.scope?.(topic) !== false && table.isFenced?.(topic) === true)
+  readonly isFenced = (topic: string, group: string): boolean =>
+    this.#recordRefusers.some((table) => table.scope?.(topic) !== false && table.isFenced?.(topic, group) === true)
 
   /** See `ReplicatedTable.refusesRecords`. */
   readonly recordRefusal = (topic: string): Error | undefined => {

@@ -9,9 +9,8 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
-import { popRetryTopic, popRetryTopics } from '../../../message/pop-retries.ts'
-import { findProperty, PropertyName } from '../../../message/properties.ts'
-import { recordProperties } from '../../../message/record.ts'
+import { popOriginOf, poppedTopicOf, popRetryTopic, popRetryTopics } from '../../../message/pop-retries.ts'
+import { type RecordDraft, recordProperties } from '../../../message/record.ts'
 import { isRetryTopic, RETRY_TOPIC_PREFIX, retryTopic } from '../../../message/topic-name.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
@@ -26,14 +25,8 @@ type RecordFilter = (record: Buffer) => boolean
 const isPoppable = (topics: RetryTables['topics'], name: string): boolean => topics.has(name) || isLightQueue(name)
 
 /** Whether an existing group other than `group` keeps its retries under `name` too. */
-export function isSharedRetryTopic({ topics, groups }: RetryTables, name: string, group: string): boolean {
-  const rest = name.slice(RETRY_TOPIC_PREFIX.length)
-  if (rest !== group && groups.has(rest)) return true
-  for (let at = rest.indexOf('_'); at >= 0; at = rest.indexOf('_', at + 1)) {
-    const other = rest.slice(0, at)
-    if (other !== group && groups.has(other) && isPoppable(topics, rest.slice(at + 1))) return true
-  }
-  return false
+export function isSharedRetryTopic(tables: RetryTables, name: string, group: string): boolean {
+  return retryReaders(tables, name).some((reader) => reader !== group)
 }
 
 /** The existing groups and topics whose POP retries may be stored under `name`. */
@@ -67,16 +60,22 @@ export function ownRetries(
   filter?: RecordFilter,
 ): RecordFilter | undefined {
   if (!isRetryTopic(topic) || !topic.includes('_') || topic.includes('+')) return filter
-  const isPopTopicOf = (name: string): boolean => topic.startsWith(popRetryTopic('', name, false))
-  const sendBackGroup = topic.slice(RETRY_TOPIC_PREFIX.length)
   // Tools may inspect the retry topic of another group.
-  if (sendBackGroup !== group && !isPopTopicOf(group)) return filter
-  return (record) => {
-    const origin = findProperty(recordProperties(record, 0), PropertyName.ORIGIN_GROUP)
-    const isPopRetry = origin !== undefined && isPopTopicOf(origin)
-    const isOwn = isPopRetry ? origin === group : sendBackGroup === group || !groups.has(sendBackGroup)
-    return isOwn && (filter?.(record) ?? true)
-  }
+  if (topic !== retryTopic(group) && poppedTopicOf(topic, group) === undefined) return filter
+  return (record) =>
+    isRetryOf(groups, group, { topic, properties: recordProperties(record, 0) }) && (filter?.(record) ?? true)
+}
+
+/** Whether `group` gets a message of one of its retry topics; see `ownRetries`. */
+export function isRetryOf(
+  groups: Pick<SubscriptionGroups, 'has'>,
+  group: string,
+  message: Pick<RecordDraft, 'topic' | 'properties'>,
+): boolean {
+  const origin = popOriginOf(message)
+  if (origin !== undefined) return origin.group === group
+  const sendBackGroup = message.topic.slice(RETRY_TOPIC_PREFIX.length)
+  return sendBackGroup === group || !groups.has(sendBackGroup)
 }
 
 /** The retry topics to delete with `topic` (RocketMQ clearRetryTopicWhenDeleteTopic). */

@@ -1,12 +1,11 @@
 /** Decides where a message belongs that the broker itself writes: a due timer or delay level, a committed transaction or a retry. */
-import { findProperty, PropertyName } from '../../../message/properties.ts'
-import { popRetryTopics } from '../../../message/pop-retries.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
 import { type Topics, toReadableQueue } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { enclosed } from './envelope.ts'
+import { popOriginOf } from '../../../message/pop-retries.ts'
 
 export interface MessageHomesDeps {
   readonly queueLocations: Pick<QueueLocations, 'homeOf' | 'activeSuccession'>
@@ -45,7 +44,7 @@ export class MessageHomes {
   homeOf(message: RecordDraft): string | undefined {
     const { topic, queueId } = message
     if (!isRetryTopic(topic)) return this.#deps.queueLocations.homeOf(topic, queueId)
-    const popped = poppedTopic(message)
+    const popped = popOriginOf(message)?.topic
     return popped === undefined ? undefined : this.homeOfRetries(popped)
   }
 
@@ -60,11 +59,4 @@ export class MessageHomes {
       if (queueLocations.homeOf(topic, queueId) === undefined) return undefined
     return queueLocations.homeOf(topic, 0)
   }
-}
-
-/** The topic from which a POP retry was popped. Undefined for any other message. */
-export function poppedTopic({ topic, properties }: Pick<RecordDraft, 'topic' | 'properties'>): string | undefined {
-  const group = findProperty(properties, PropertyName.ORIGIN_GROUP)
-  const prefix = group === undefined ? undefined : popRetryTopics('', group).find((one) => topic.startsWith(one))
-  return prefix === undefined ? undefined : topic.slice(prefix.length)
 }

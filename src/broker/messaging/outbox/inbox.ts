@@ -16,10 +16,11 @@ import type { SlaveAcks } from '../../foundation/replication/slave-acks.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
-import { type MessageHomes, poppedTopic } from './homes.ts'
+import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
 import type { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
+import { popOriginOf } from '../../../message/pop-retries.ts'
 
 export interface InboxDeps {
   readonly outboxTable: OutboxTable
@@ -88,7 +89,7 @@ export class Inbox {
     for (const { message } of envelopes) {
       const { topic, queueId } = destinationOf(message)
       if (!isRetryTopic(topic) || messageHomes.homeOf(message) !== undefined) continue
-      const popped = poppedTopic(message)
+      const popped = popOriginOf(message)?.topic
       if (popped === undefined || topics.has(popped))
         queueCounts.set(topic, Math.max(queueId + 1, queueCounts.get(topic) ?? 0))
     }

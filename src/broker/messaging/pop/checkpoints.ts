@@ -16,11 +16,11 @@ import {
   isChange,
 } from '../../foundation/common/commands.ts'
 import { arrayOf, isString, maybe, tupleOf } from '../../../lib/guards.ts'
-import type { IsQueueClosed, ReplicatedTable } from '../../foundation/common/ports.ts'
+import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import { isNumbers, numbersOf } from './lists.ts'
 import { orderChanges, OrderedPops } from './ordered-pops.ts'
-import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
 import { NO_GROWTH, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import type { Unacknowledged } from '../../foundation/progress/consumer-kind.ts'
 
@@ -41,7 +41,7 @@ export interface PopCheckpointsDeps {
   readonly offsetOf: (queue: PopQueue) => number | undefined
   readonly commit: (queue: PopQueue, queueOffset: number) => void
   /** A pop of a closed queue fails, because the queue's next home would not know about it. */
-  readonly isQueueClosed: IsQueueClosed
+  readonly isPopClosed: IsPopClosed
   /** How many bytes `commit` would add to the offsets. */
   readonly offsetGrowth: (queue: PopQueue) => number
 }
@@ -320,7 +320,7 @@ export class PopCheckpoints implements ReplicatedTable {
   #pop(args: ArgsOf<typeof popChanges.pop>): boolean {
     const [topic, group, queueId, popTimeMs, invisibleMs, from, next, offsets, uncounted] = args
     const queue = { topic, group, queueId }
-    if (this.#deps.isQueueClosed(queue.topic, queue.queueId)) return false
+    if (this.#deps.isPopClosed(queue)) return false
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const start = offsets[0]
     if (start !== undefined) {

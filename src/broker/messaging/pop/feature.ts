@@ -17,12 +17,13 @@ import { Pops, type PopsDeps } from './pops.ts'
 import { PopRevival, type PopRevivalDeps } from './revival.ts'
 import { type Keeper, orderedHolds, PopRecipients, type PopRecipientsDeps } from './recipients.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import type { IsPopClosed } from './pop-queue.ts'
 
 type PopDeps = BasicDeps &
   PopRetentionDeps &
   Omit<
     PopsDeps & PopRevivalDeps & BlockedQueuesDeps & PopRecipientsDeps,
-    'proposer' | 'claims' | 'acks' | 'ordered'
+    'isPopClosed' | 'proposer' | 'claims' | 'acks' | 'ordered'
   > & {
     readonly progress: Pick<ConsumerProgress, 'register'>
     readonly polls: PopHandlersDeps['polls']
@@ -35,10 +36,10 @@ const PENDING_CHANGES_MAX = 100_000
 const CHANGES_PER_ENTRY = 1_000
 
 /** A standby takes over the checkpoints of a fenced topic, so waiting pops get nothing from it, and nothing is redelivered. */
-const closingFenced = (deps: PopDeps): PopDeps => ({
-  ...deps,
-  isQueueClosed: (topic, queueId) => deps.isQueueClosed(topic, queueId) || deps.isFenced(topic),
-})
+const closedPops =
+  ({ isQueueClosed, isFenced }: Pick<TableDeps, 'isQueueClosed' | 'isFenced'>): IsPopClosed =>
+  ({ topic, group, queueId }) =>
+    isQueueClosed(topic, queueId) || isFenced(topic, group)
 
 export const popFeature = defineFeature({
   directory: 'messaging/pop',
@@ -46,14 +47,14 @@ export const popFeature = defineFeature({
   operations: popOperations,
   tables: ({ offsets, isQueueClosed, isFenced }: TableDeps & { readonly offsets: ConsumerOffsets }) => ({
     checkpoints: new PopCheckpoints({
-      isQueueClosed: (topic, queueId) => isQueueClosed(topic, queueId) || isFenced(topic),
+      isPopClosed: closedPops({ isQueueClosed, isFenced }),
       offsetOf: ({ topic, group, queueId }) => offsets.get(topic, group, queueId),
       commit: (queue, queueOffset) => offsets.move(queue, queueOffset),
       offsetGrowth: ({ topic, group, queueId }) => offsets.growth(topic, group, [queueId]),
     }),
   }),
   services(given: PopDeps) {
-    const deps = closingFenced(given)
+    const deps = { ...given, isPopClosed: closedPops(given) }
     const { checkpoints, leadership, listen } = deps
     deps.progress.register({ unacknowledgedOf: (queue) => checkpoints.unacknowledgedOf(queue) })
     const acks = new AcksInFlight()

@@ -340,7 +340,7 @@ export class OrderedPops {
   #pop(args: ArgsOf<typeof orderChanges.pop>): readonly number[] | false {
     const [topic, group, queueId, popTimeMs, invisibleMs, from, offsets, attempt, holder] = args
     const queue = { topic, group, queueId }
-    if (this.#deps.isQueueClosed(queue.topic, queue.queueId)) return false
+    if (this.#deps.isPopClosed(queue)) return false
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
     if (this.isBlocked(queue, popTimeMs, attempt)) return false

@@ -8,3 +8,6 @@ export interface PopQueue {
 export function queueKey({ topic, group, queueId }: PopQueue): string {
   return `${topic}@${group}@${queueId}`
 }
+
+/** Whether the group must not pop the queue here, because the queue or its consumers are moving elsewhere. */
+export type IsPopClosed = (queue: PopQueue) => boolean

@@ -14,7 +14,6 @@ import { recordQueueOffset, recordSize, splitRecords } from '../../../message/re
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { MessageStore, PullRequest } from '../../../store/index.ts'
 import type { PopRecipient, PoppedQueue } from '../../foundation/api/shapes.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
@@ -27,7 +26,7 @@ import type { Claims } from '../../foundation/replication/claims.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, popChanges } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
-import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 
 export interface PopsDeps {
@@ -36,7 +35,7 @@ export interface PopsDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'has' | 'get'>
   readonly proposer: PopProposer
-  readonly isQueueClosed: IsQueueClosed
+  readonly isPopClosed: IsPopClosed
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
@@ -307,7 +306,7 @@ export class Pops {
   #queuesOf(topic: string, group: string): PopQueue[] {
     const count = consumableTopic(this.#deps.topics, topic)?.readQueueNums ?? 0
     const all = Array.from({ length: count }, (_, queueId) => ({ topic, group, queueId }))
-    return all.filter(({ queueId }) => !this.#deps.isQueueClosed(topic, queueId))
+    return all.filter((queue) => !this.#deps.isPopClosed(queue))
   }
 
   #remaining(queue: PopQueue): number {

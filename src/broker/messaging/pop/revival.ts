@@ -10,7 +10,7 @@ import { draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
-import type { IsQueueClosed, Proposals } from '../../foundation/common/ports.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
 import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
@@ -23,11 +23,12 @@ import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { IsPopClosed } from './pop-queue.ts'
 
 export interface PopRevivalDeps extends RetryTables {
   readonly checkpoints: PopCheckpoints
   /** The checkpoints of a closed queue are redelivered by its next home. */
-  readonly isQueueClosed: IsQueueClosed
+  readonly isPopClosed: IsPopClosed
   readonly owners: Pick<RowOwners, 'ownerOf'>
   /** Redeliveries that this leader has proposed, by `messageKey`. */
   readonly claims: Claims<string>
@@ -98,7 +99,7 @@ export class PopRevival {
     const { checkpoints, claims, acks, messageHomes, proposals, leadership, stats } = this.#deps
     // Checked again, because acknowledgements may have been proposed or applied during the disk read.
     const left = due.filter(({ checkpoint, offset }) => {
-      if (this.#deps.isQueueClosed(checkpoint.topic, checkpoint.queueId)) return false
+      if (this.#deps.isPopClosed(checkpoint)) return false
       const isPending = checkpoints.get(checkpoint.key)?.pending.has(offset) === true
       return isPending && !claims.has(messageKey(checkpoint.key, offset)) && !acks.has(checkpoint.key, offset)
     })

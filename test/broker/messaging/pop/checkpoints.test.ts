@@ -5,7 +5,7 @@ const queue = { topic: 'T', group: 'CG', queueId: 3 }
 
 test('finds a moved message without scanning the checkpoints of other queues', () => {
   const table = new PopCheckpoints({
-    isQueueClosed: () => false,
+    isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => undefined,
     commit: () => {},
@@ -30,7 +30,7 @@ test('finds a moved message without scanning the checkpoints of other queues', (
 
 test('reports the first in-flight offset, from which consumer lag is computed', () => {
   const table = new PopCheckpoints({
-    isQueueClosed: () => false,
+    isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => undefined,
     commit: () => {},

@@ -3,7 +3,7 @@ import { OrderedPops, orderChanges } from '../../../../src/broker/messaging/pop/
 
 test("rejects a deposed leader's ordered pop while the next leader's pop blocks the queue", () => {
   const ordered = new OrderedPops({
-    isQueueClosed: () => false,
+    isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => 6,
     commit: () => undefined,

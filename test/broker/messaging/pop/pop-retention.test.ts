@@ -13,7 +13,12 @@ test.each([
 ])('only an old checkpoint of a closed queue does not pin the log: %o', async ({ isClosed, ageMs, isPinned }) => {
   const clock = new ManualClock()
   const isQueueClosed = (): boolean => isClosed
-  const checkpoints = new PopCheckpoints({ isQueueClosed, offsetOf: () => 0, commit() {}, offsetGrowth: () => 0 })
+  const checkpoints = new PopCheckpoints({
+    isPopClosed: isQueueClosed,
+    offsetOf: () => 0,
+    commit() {},
+    offsetGrowth: () => 0,
+  })
   const popped = { start: 0, popTimeMs: clock.nowMs() - ageMs, invisibleMs: 1_000, isUncounted: false, offsets: [0] }
   checkpoints.restore({ topic: 'tasks', group: 'workers', queueId: 0 }, popped)
   let isRead = false

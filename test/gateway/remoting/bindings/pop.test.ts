@@ -463,7 +463,7 @@ test('the checkpoint table survives a snapshot and is cleared when its group is 
   await ack(harness, one)
   await pop(harness, { queueId: 1, order: true })
   const copy = new PopCheckpoints({
-    isQueueClosed: () => false,
+    isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => 0,
     commit: () => undefined,

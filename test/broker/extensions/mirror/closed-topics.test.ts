@@ -1,0 +1,16 @@
+import { expect, test } from 'vitest'
+import { mirrorCommands } from '../../../../src/broker/extensions/mirror/tables.ts'
+import { featureLevelCommands } from '../../../../src/broker/foundation/metadata/feature-level.ts'
+import { createHarness } from '../../../gateway/remoting/bindings/harness.ts'
+
+test('a fence covers the POP retries of its own topic only, once pops can be applied that way', async () => {
+  const { log, closedTopics } = createHarness()
+  await log.command(mirrorCommands.close({ kind: 'fence', id: 'id', name: 'dr' }, ['orders']))
+  const groups = ['g_eu', 'g', 'g_eu_orders']
+  const fenced = () => groups.filter((group) => closedTopics.isFenced('%RETRY%g_eu_orders', group))
+  expect(groups.filter((group) => closedTopics.fencedOrigin('%RETRY%g_eu_orders', group))).toEqual(['g_eu'])
+  // A node of level 1 would refuse the entries of the other groups' pops.
+  expect(fenced()).toEqual(groups)
+  await log.command(featureLevelCommands.finalize(2))
+  expect(fenced()).toEqual(['g_eu'])
+})
