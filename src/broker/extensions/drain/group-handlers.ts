@@ -60,14 +60,15 @@ export function groupHandlers(deps: GroupHandlersDeps) {
       if (cluster.ownState !== 'draining')
         throw brokerError('BROKER_ILLEGAL_OPERATION', `${identity.brokerName} is not draining`)
       await proposals.command(drainCommands.close())
-      // A command may overtake sends that were admitted before it. The second one follows all of them in the log.
+      // A command can overtake sends that were admitted before it. Wait for those, and then repeat the command, which follows them in the
+      // log.
       for (let polls = 0; deps.admission.count > 0; polls++) {
         if (polls === IDLE_POLLS) throw brokerError('BROKER_BUSY', 'sends are still in flight')
         await sleep(clock, IDLE_POLL_MS)
       }
       await proposals.command(drainCommands.close())
-      // A count takes several turns, and misses a message that moves to a kind that is already counted. Such a move stores a record,
-      // or is a delivery, which the second count sees.
+      // Counting is asynchronous, so it can miss a message that changes its kind meanwhile, such as a timer that becomes due. Such a change
+      // either stores a record, which `arrivals` detects, or is a delivery to a consumer, which the second count sees.
       const arrivals = deps.arrivals.count
       const first = await currentRemains()
       const remains = first.length > 0 ? first : await currentRemains()
