@@ -107,7 +107,8 @@ export class MqttServices implements Lifecycle {
 
   applied(command: Command): void {
     if (!holdingCommands.change.is(command)) return
-    // The gateways must get the full state, because events may have been missed while another group held it.
+    // The MQTT state has moved to or from this group. Gateways may have missed events meanwhile, so they get the full state, as after an
+    // election.
     this.roleChanged()
   }
 
