@@ -73,7 +73,7 @@ export interface PagePart {
 }
 
 export const holdingCommands = defineCommands('holdings', {
-  /** Returns false unless the row is `from`. */
+  /** Compare-and-set: replaces the row with `to` if it is still `from`, and otherwise returns false. */
   change: command<
     [
       {

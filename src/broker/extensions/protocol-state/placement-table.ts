@@ -50,7 +50,8 @@ export class PlacementTable extends RowTable<Placement> implements ReplicatedTab
       const row = this.stored.get(name)
       if (row === undefined) this.stored.set(name, { brokerName, epoch, origin, target: brokerName })
       else if (origin === row.origin && epoch > row.epoch) {
-        // A shard becomes the holder only after the sessions were lost, and then nobody waits for its messages.
+        // A shard's group becomes the holder only if the previous holder was lost with all sessions. No subscriber waits for the shard's
+      // messages then, so the shard is dropped.
         const shards = row.shards && { shards: row.shards.filter((shard) => shard.brokerName !== brokerName) }
         this.stored.set(name, { ...row, brokerName, epoch, ...shards })
       }
