@@ -51,7 +51,7 @@ export class PlacementTable extends RowTable<Placement> implements ReplicatedTab
       if (row === undefined) this.stored.set(name, { brokerName, epoch, origin, target: brokerName })
       else if (origin === row.origin && epoch > row.epoch) {
         // A shard's group becomes the holder only if the previous holder was lost with all sessions. No subscriber waits for the shard's
-      // messages then, so the shard is dropped.
+        // messages then, so the shard is dropped.
         const shards = row.shards && { shards: row.shards.filter((shard) => shard.brokerName !== brokerName) }
         this.stored.set(name, { ...row, brokerName, epoch, ...shards })
       }

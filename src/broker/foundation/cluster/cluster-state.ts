@@ -74,9 +74,11 @@ const commands = defineCommands(TABLE, {
 
 export const clusterCommands = {
   ...commands,
-  /** In the metadata group. It accepts no change after this entry. */
+  /** Proposed in the current metadata group, which accepts no change after this entry. */
   handOver: (to: string, logId: string) => commands.move(null, to, logId, 1),
-  /** Skips an epoch, so that it prevails over a handover that only the lost groups know of. */
+  /**
+   * Raises the epoch by two, because the lost metadata group may have used the next epoch for a handover that no reachable group has seen.
+   */
   takeOver: (stamp: string, ownName: string, logId: string) => commands.move(stamp, ownName, logId, 2),
 }
 
