@@ -281,7 +281,8 @@ export class QueueFollower {
     let page = await source.read(queue, readsLast ? end - 1 : end, maxCount)
     const config = topics.get(queue.topic)
     const allowsGaps = config !== undefined && isCompacted(config)
-    // A source redirects pulls after a reset of offsets or the deletion of the topic, which must not skip the comparison.
+    // After an offset reset or the deletion of the topic, a source redirects pulls to another queue offset. The page then lacks the message
+    // to compare, and must be read again.
     const lacksLast = (): boolean => readsLast && page.min < end && page.next < end && page.max >= end
     if (lacksLast()) {
       // A pull at another queue offset ends the redirection.
@@ -293,7 +294,7 @@ export class QueueFollower {
     const [first] = (readsLast || last === undefined ? page : await source.read(queue, comparedAt, 1)).messages
     const theirs = first?.queueOffset === comparedAt ? first : undefined
     const isConfirmed = theirs !== undefined && fingerprintOf(theirs) === last?.fingerprint
-    // A node that lags reports a short queue too, so only the source's own end counts.
+    // A lagging replica of the source also reports a short queue, so the end is confirmed with its master before the queue is stopped.
     if (
       (theirs !== undefined && last !== undefined && !isConfirmed) ||
       (page.max < end && (await source.end(queue)) < end)
@@ -361,7 +362,10 @@ export class QueueFollower {
     return last !== undefined && last.queueOffset <= queueOffset ? last : undefined
   }
 
-  /** The oldest message that both sides have tells a lost tail from a new topic. */
+  /**
+   * Finds out why the queue differs from the source's. If the oldest message that both have is the same, the source has lost its latest
+   * messages; otherwise it has a new topic of that name.
+   */
   async #divergence({ min, max }: SourcePage): Promise<Divergence> {
     const own = this.bounds
     const common = Math.max(min, own.min)
