@@ -31,6 +31,8 @@ export const LOST_FILES_MAX = 64
 export interface LostFile {
   readonly name: string
   readonly term: number
+  /** The CommitLog offset at which the log was truncated. */
+  readonly offset: number
   readonly messages: readonly StoredMessage[]
   /** Whether the file is empty or has bytes that are not valid frames, so that `messages` is incomplete. */
   readonly isCorrupt: boolean
@@ -148,22 +150,31 @@ export class LostMessages {
   /** Yields the completed files, oldest first, optionally for one term. */
   async *#completedFiles(ofTerm?: number): AsyncGenerator<Omit<LostFile, 'resent'>> {
     for (const name of await this.#names()) {
-      const [, , digits, scope, state] = NAME.exec(name) ?? []
+      const [, offset, digits, scope, state] = NAME.exec(name) ?? []
       const term = Number(digits)
       if (digits === undefined || state === 'pending' || (ofTerm !== undefined && term !== ofTerm)) continue
       const bytes = (await readFile(this.#fileSystem, `${this.#directory}/${name}`)) ?? Buffer.alloc(0)
       const frames = validFrames(bytes)
       const isCorrupt = frames.length === 0 || frames.reduce((sum, { length }) => sum + length, 0) < bytes.length
-      yield { name, term, isCorrupt, messages: frames.flatMap((frame) => messagesOf(frame, scope === 'all')) }
+      yield {
+        name,
+        term,
+        offset: Number(offset),
+        isCorrupt,
+        messages: frames.flatMap((frame) => messagesOf(frame, scope === 'all')),
+      }
     }
   }
 
   /** Records that the message at `offset` in the file `name` was resent. */
-  async markResent(name: string, offset: number): Promise<void> {
+  async markResent(name: string, offsets: readonly number[]): Promise<void> {
     const file = await this.#fileSystem.open(this.#resentPath(name), 'create')
     try {
       const size = await file.size()
-      await file.writev([Buffer.from(`${offsetText(offset)}\n`)], size - (size % LINE_BYTES))
+      await file.writev(
+        [Buffer.from(offsets.map((offset) => `${offsetText(offset)}\n`).join(''))],
+        size - (size % LINE_BYTES),
+      )
       await file.fdatasync()
     } finally {
       await file.close()

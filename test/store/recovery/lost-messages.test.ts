@@ -36,12 +36,12 @@ test('tracks resent messages individually, even after a torn write', async () =>
   const [file] = await lost.list()
   const [one = 0, two = 0, three = 0] = file?.messages.map(({ offset }) => offset) ?? []
   const name = file?.name ?? ''
-  await lost.markResent(name, one)
+  await lost.markResent(name, [one])
   const marks = await disk.open(`data/lost/${name.replace('frames', 'resent')}`, 'write')
   await marks.writev([Buffer.from('0000')], await marks.size())
   await marks.close()
   expect((await lost.list())[0]?.resent).toEqual(new Set([one]))
-  await lost.markResent(name, three)
+  await lost.markResent(name, [three])
   disk.crash(seededRandom(1), 0)
   await lost.resolvePending(() => true)
   expect((await lost.list())[0]?.resent).toEqual(new Set([one, three]))

@@ -3,13 +3,9 @@ import { directoryArgument } from '../../support/arguments.ts'
 import { groupOfDirectory, lostMessagesIn } from '../../../broker/foundation/group/lost-directory.ts'
 import { decodeProperties, PropertyName } from '../../../message/properties.ts'
 import type { StoredMessage } from '../../../message/record.ts'
-import { confirmed } from '../../../client/core/errors.ts'
-import { Producer } from '../../../client/producer/producer.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import {
   clientCommand,
   type ClientIo,
-  findTopic,
   formatTable,
   jsonOption,
   pluralize,
@@ -20,7 +16,11 @@ import {
   reportChange,
 } from '../../support/client-io.ts'
 import type { LostFile } from '../../../store/index.ts'
-import { isInSystemTopic, originalDestination, messageToResend } from './lost-message.ts'
+import { isInSystemTopic, originalDestination } from './lost-message.ts'
+import { LostMessageSender } from './lost-sender.ts'
+
+const BATCH_MESSAGES = 256
+const BATCH_BYTES = 4 * 1024 * 1024
 
 interface LostFlags {
   readonly dir: string
@@ -44,7 +44,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', directoryArgument)
     .addOption(jsonOption())
     .action((flags: LostFlags) => list(flags, io))
-  clientCommand(lost, 'resend', 'resend lost messages and mark them as resent')
+  clientCommand(
+    lost,
+    'resend',
+    'resend the lost messages that their producers have not retried, and mark them as resent',
+  )
     .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', directoryArgument)
     .action((flags: ResendFlags) => resend(flags, io))
 }
@@ -107,98 +111,55 @@ function toRow(message: StoredMessage, isResent: boolean): Row {
 
 async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
   const lost = await lostMessagesIn(flags.dir)
-  const pending = warnOfCorruption(await lost.list(), flags, io).flatMap(({ name, messages, resent }) =>
-    messages.filter(({ offset }) => !resent.has(offset)).map((message) => ({ name, message })),
-  )
+  const files = warnOfCorruption(await lost.list(), flags, io).map((file) => ({
+    ...file,
+    messages: file.messages.filter(({ offset }) => !file.resent.has(offset)),
+  }))
   const sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)
   const rejections = new Map<string, number>()
-  let count = 0
-  await sender.start()
+  const counts = { sent: 0, stored: 0 }
   try {
-    // Send in log order and mark each message after sending, so that an interruption duplicates at most one message and
-    // skips none.
-    for (const { name, message } of pending) {
-      const rejection = await sender.send(message)
-      if (rejection === undefined) {
-        await lost.markResent(name, message.offset)
-        count++
-      } else {
-        rejections.set(rejection, (rejections.get(rejection) ?? 0) + 1)
+    await sender.start()
+    // A batch is marked after it is sent, so an interruption skips nothing. The next run finds what was sent but not marked.
+    for (const file of files) {
+      for (const batch of batchesOf(file.messages)) {
+        const outcomes = await sender.send(batch, file.offset)
+        const done: number[] = []
+        for (const outcome of outcomes) {
+          if (outcome.kind === 'rejected') rejections.set(outcome.reason, (rejections.get(outcome.reason) ?? 0) + 1)
+          else if (outcome.kind !== 'failed') {
+            counts[outcome.kind]++
+            done.push(outcome.offset)
+          }
+        }
+        if (done.length > 0) await lost.markResent(file.name, done)
+        for (const outcome of outcomes) if (outcome.kind === 'failed') throw outcome.error
       }
     }
   } catch (error) {
-    printStatus(io, `resent ${count} of ${pluralize(pending.length, 'message')}; repeat the command to resend the rest`)
+    const pending = files.reduce((sum, { messages }) => sum + messages.length, 0) - counts.stored
+    printStatus(io, `resent ${counts.sent} of ${pluralize(pending, 'message')}; repeat the command to resend the rest`)
     throw error
   } finally {
     await sender.close()
   }
-  await reportChange(io, flags, `resent ${pluralize(count, 'message')}`, { command: 'lost resend', count })
+  const { sent: count, stored: skipped } = counts
+  const skips = skipped === 0 ? '' : `; skipped ${skipped} that ${skipped === 1 ? 'is' : 'are'} already stored`
+  await reportChange(io, flags, `resent ${pluralize(count, 'message')}${skips}`, {
+    command: 'lost resend',
+    count,
+    skipped,
+  })
   if (rejections.size === 0) return
   const reasons = [...rejections].map(([reason, times]) => `${pluralize(times, 'message')} not sent: ${reason}`)
   throw new Error(reasons.join('; '))
 }
 
-interface LostMessageSenderDeps {
-  readonly namesrv: string
-  /** The broker group that originally stored the messages, if known. */
-  readonly group: string | undefined
-}
-
-/** Errors specific to one message. Resending continues with the next message. */
-const permanentErrors: ReadonlySet<string | undefined> = new Set([
-  'CLIENT_REJECTED',
-  'CLIENT_MESSAGE_ILLEGAL',
-  'MESSAGE_BAD_COMPRESSION',
-  'MESSAGE_COMPRESSION_UNSUPPORTED',
-])
-
-class LostMessageSender {
-  readonly #producer: Producer
-  readonly #deps: LostMessageSenderDeps
-  readonly #io: ClientIo
-  /** Caches whether topics exist. Sending to a deleted topic would auto-create it. */
-  readonly #topics = new Map<string, boolean>()
-
-  constructor(deps: LostMessageSenderDeps, io: ClientIo) {
-    this.#deps = deps
-    this.#io = io
-    this.#producer = new Producer({
-      namesrv: deps.namesrv,
-      group: 'raftmq_lost',
-      clock: io.clock,
-      ...io.connectionOptions,
-    })
-  }
-
-  start(): Promise<void> {
-    return this.#producer.start()
-  }
-
-  close(): Promise<void> {
-    return this.#producer.close()
-  }
-
-  /** Resolves with undefined on success, or with the reason for a permanent rejection. Throws on transient errors. */
-  async send(message: StoredMessage): Promise<string | undefined> {
-    const { topic, queueId } = originalDestination(message)
-    if (!(await this.#topicExists(topic))) return `topic ${topic} does not exist`
-    try {
-      // Use the original queue to preserve message order.
-      const queues = await this.#producer.queues(topic)
-      const queue = queues.find(
-        (candidate) => candidate.brokerName === this.#deps.group && candidate.queueId === queueId,
-      )
-      confirmed(await this.#producer.send({ ...messageToResend(message), ...(queue && { queue }) }))
-      return undefined
-    } catch (error) {
-      if (permanentErrors.has(errorCode(error))) return errorMessage(error)
-      throw error
-    }
-  }
-
-  async #topicExists(topic: string): Promise<boolean> {
-    const exists = this.#topics.get(topic) ?? (await findTopic({ ...this.#deps, topic }, this.#io)) !== undefined
-    this.#topics.set(topic, exists)
-    return exists
+function* batchesOf(messages: readonly StoredMessage[]): Generator<readonly StoredMessage[]> {
+  let [start, bytes] = [0, 0]
+  for (const [at, { size }] of messages.entries()) {
+    if (at + 1 - start < BATCH_MESSAGES && (bytes += size) < BATCH_BYTES && at + 1 < messages.length) continue
+    yield messages.slice(start, at + 1)
+    ;[start, bytes] = [at + 1, 0]
   }
 }

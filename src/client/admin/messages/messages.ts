@@ -8,7 +8,7 @@ import { clientErrors } from '../../core/errors.ts'
 import { compareQueues, type MessageQueue } from '../../core/message-queue.ts'
 import { pulledMessages, receivedMessages, type ReceivedMessage } from '../../core/received-message.ts'
 import { subscriptionOf } from '../../core/subscription.ts'
-import type { BrokerGroup } from '../../core/topic-route.ts'
+import type { BrokerGroup, TopicRoute } from '../../core/topic-route.ts'
 import {
   checkArgument,
   checkQueue,
@@ -193,24 +193,33 @@ export class Messages {
   }
 
   async #query(query: Query, key: string, index: keyof typeof indexes): Promise<ReceivedMessage[]> {
-    const { topic, fromMs = 0, toMs = LATEST_MS, max = MAX_DEFAULT } = query
-    const route = await this.#connection.requireRoute(topic)
-    const { fields, matches } = indexes[index]
-    const header = { topic, key, maxNum: max, beginTimestamp: fromMs, endTimestamp: toMs, ...fields }
-    const request = { code: RequestCode.QUERY_MESSAGE, header }
-    const found = await Promise.all(
-      [...route.brokers.values()].map(async (group) => {
-        const response = await this.#connection.invoke(readAddress(group), request)
-        if (response.code === ResponseCode.QUERY_NOT_FOUND) return []
-        if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
-        return receivedMessages(response.body, group, true)
-      }),
-    )
-    return found
-      .flat()
-      .filter((message) => message.storedTopic === topic && matches(message, key))
-      .sort((a, b) => a.storeTimestampMs - b.storeTimestampMs || a.queueOffset - b.queueOffset)
+    return queryIndex(this.#connection, await this.#connection.requireRoute(query.topic), query, key, index)
   }
+}
+
+/** Queries an index in every broker group of the route. The messages are sorted, oldest first. */
+export async function queryIndex(
+  connection: AdminConnection,
+  route: TopicRoute,
+  { topic, fromMs = 0, toMs = LATEST_MS, max = MAX_DEFAULT }: Query,
+  key: string,
+  index: keyof typeof indexes,
+): Promise<ReceivedMessage[]> {
+  const { fields, matches } = indexes[index]
+  const header = { topic, key, maxNum: max, beginTimestamp: fromMs, endTimestamp: toMs, ...fields }
+  const request = { code: RequestCode.QUERY_MESSAGE, header }
+  const found = await Promise.all(
+    [...route.brokers.values()].map(async (group) => {
+      const response = await connection.invoke(readAddress(group), request)
+      if (response.code === ResponseCode.QUERY_NOT_FOUND) return []
+      if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
+      return receivedMessages(response.body, group, true)
+    }),
+  )
+  return found
+    .flat()
+    .filter((message) => message.storedTopic === topic && matches(message, key))
+    .sort((a, b) => a.storeTimestampMs - b.storeTimestampMs || a.queueOffset - b.queueOffset)
 }
 
 /** Reads up to `max` messages from queue offset `from`, or from the oldest if that one was deleted. */
