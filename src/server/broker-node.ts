@@ -101,6 +101,8 @@ export class BrokerNode implements RunningBroker {
       readIndex: () => this.#openCore().replica.readIndex(),
       whenApplied: (index) => this.#openCore().machine.whenApplied(index),
       isSlave: options.role === 'slave',
+      clock: parts.clock,
+      electionTimeoutMaxMs: options.raftElectionTimeoutMaxMs,
     })
     const replicated = (this.#replicated = this.#newTables())
     const { quotas, featureLevel } = replicated.tables

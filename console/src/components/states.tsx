@@ -125,3 +125,8 @@ export class ErrorBoundary extends Component<{ readonly children: ReactNode }, {
     return error === null ? this.props.children : <Failure error={error} retry={() => location.reload()} />
   }
 }
+
+export function StaleWarning({ brokers }: { readonly brokers: readonly string[] | undefined }) {
+  if (brokers === undefined) return null
+  return <Warning title={t('The data of {brokers} is possibly stale or incomplete', { brokers: brokers.join(', ') })} />
+}

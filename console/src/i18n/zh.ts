@@ -57,6 +57,7 @@ export const zh = {
   Denied: '被拒绝',
   Unknown: '未知',
   'Not verified': '未验证',
+  'The data of {brokers} is possibly stale or incomplete': '{brokers} 的数据可能已过时或不完整',
   'These numbers omit the queues of {brokers}': '这些数字不包含 {brokers} 的队列',
   'The entries of {brokers} are missing': '缺少 {brokers} 的记录',
   'Older entries of this kind that were evicted: {count}': '已淘汰 {count} 条更早的同类记录',

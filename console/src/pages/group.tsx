@@ -4,7 +4,7 @@ import { Link, useNavigate, useParams } from 'react-router'
 import { call, useApi, useCluster, type Group, type GroupClients } from '../api.ts'
 import { Action, SMALL } from '../components/action.tsx'
 import { Facts, Page, Panel, Stat, TabRoutes } from '../components/page.tsx'
-import { Empty, Loaded, Warning } from '../components/states.tsx'
+import { Empty, Loaded, StaleWarning, Warning } from '../components/states.tsx'
 import { DataTable } from '../components/table.tsx'
 import { GroupCharts } from '../components/traffic.tsx'
 import { count, lagAge, NONE, visible } from '../format.ts'
@@ -39,6 +39,7 @@ export function GroupPage() {
       <Loaded query={query}>
         {(data) => (
           <>
+            <StaleWarning brokers={data.stale} />
             {missing.length > 0 && (
               <Warning title={t('These numbers omit the queues of {brokers}', { brokers: missing.join(', ') })} />
             )}

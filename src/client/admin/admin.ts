@@ -57,7 +57,7 @@ import {
 } from './topics/static-topics.ts'
 import { groupsThatDefine, topicSettings } from './topics/topic-configs.ts'
 import { callOperation, type ClusterDescription, describeClusters } from './base/cluster.ts'
-import { define, withLeaders } from './base/change-clusters.ts'
+import { define, readableGroups, withLeaders } from './base/change-clusters.ts'
 import { defaultGroupConfig, defineGroup } from './consumer-groups/group-settings.ts'
 import { leaderOf } from '../core/topic-route.ts'
 import { type DrainOptions, Drains, type DrainStatus, type Remainder, type RemoveOptions } from './brokers/drain.ts'
@@ -430,8 +430,9 @@ export class Admin {
 
   /** Lists the consumer groups of all broker groups, sorted by name. */
   async groups(): Promise<GroupConfig[]> {
-    const brokers = withLeaders(await this.brokers())
-    const tables = await Promise.all(brokers.map((broker) => allGroupConfigs(this.#connection, broker)))
+    const connection = this.#connection
+    const brokers = readableGroups(connection, await this.brokers())
+    const tables = await connection.fromEach(brokers, (broker) => allGroupConfigs(connection, broker))
     const groups = new Map<string, GroupConfig>()
     for (const [group, { retryMaxTimes, consumeEnable, attributes }] of tables.flatMap((table) => [
       ...table.subscriptionGroupTable,

@@ -44,6 +44,7 @@ import { PullFlag, RaftmqCode, RequestCode, ResponseCode, responseCodeName } fro
 import type { RemotingCommand } from '../../remoting/command.ts'
 import { OffsetResponseHeader } from '../../remoting/headers/offset.ts'
 import { PullMessageResponseHeader } from '../../remoting/headers/pull.ts'
+import { STALE } from '../../remoting/stale-reads.ts'
 import { groupFromBody, topicFromBody } from '../remoting/bindings/admin.ts'
 
 export interface RemotingSourceDeps {
@@ -368,6 +369,7 @@ export class RemotingSource implements MirrorSource, StockBroker {
 
   async #succeed(request: Request, timeoutMs = TRANSFER_TIMEOUT_MS, address = this.#address): Promise<RemotingCommand> {
     const response = await this.#client.invoke(address, request, timeoutMs)
+    if (response.fields.get(STALE) === 'true') throw new Error(`${address} has no leader, so its response may be stale`)
     if (response.code !== ResponseCode.SUCCESS) throw failureOf(address, response)
     if (address === this.#master) this.respondedMs = this.#clock.monotonicMs()
     return response

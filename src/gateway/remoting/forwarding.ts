@@ -52,7 +52,7 @@ export interface CallForwarderDeps {
   readonly forwarder: Pick<Forwarder, 'forward' | 'serve'>
   readonly retrier: Pick<Retrier, 'run'>
   /** Whether this node can answer a request of this kind itself by now. */
-  readonly servesHere: (policy: OperationPolicy) => boolean
+  readonly servesHere: (policy: OperationPolicy, call: Call) => boolean
   readonly dispatch: (call: Call) => void
 }
 
@@ -156,7 +156,7 @@ export class CallForwarder {
       request,
       respond,
       (attempt, current, done) => {
-        const isHere = servesHere(policy)
+        const isHere = servesHere(policy, call)
         const settle: Callback<Reply> = (...outcome) => {
           if (outcome[0] !== undefined) return done(isHere ? afterDelivery(policy, outcome[0]) : outcome[0])
           // `forwarded` signals to the RaftMQ producer that its route is stale. Stock clients ignore it.

@@ -17,6 +17,8 @@ import { isRelayCode, ResponseCode } from '../../remoting/codes.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
 import type { AccessCheck } from './access-check.ts'
 import { refuseExcessConnection } from './bindings/binding.ts'
+import type { Leadership } from '../../broker/foundation/replication/leadership.ts'
+import { allowsStale, STALE } from '../../remoting/stale-reads.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
@@ -28,7 +30,7 @@ import { unsupportedReason } from './unsupported-requests.ts'
 export interface RequestDispatcherDeps {
   /** Whether a client that reconnects to the same address can reach another node. */
   readonly hasStableAddress?: boolean
-  readonly leadership: LeadershipState
+  readonly leadership: LeadershipState & Partial<Pick<Leadership, 'isLeaderless'>>
   readonly forwarder: CallForwarderDeps['forwarder']
   readonly retrier: CallForwarderDeps['retrier']
   readonly clock: Clock
@@ -48,6 +50,9 @@ const NOT_LEADER: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 't
 const STOPPING: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is stopping' }
 /** The Java client reconnects and repeats the request, even one that it would not retry (NettyRemotingClient.invokeImpl). */
 const GO_AWAY: Reply = { ...STOPPING, code: ResponseCode.GO_AWAY }
+
+/** A diagnostic request that this node answers from its own state. It has passed the access check. */
+class StaleCall extends AttemptedCall {}
 
 export class RequestDispatcher {
   /** For the `RemotingServer`. */
@@ -78,8 +83,10 @@ export class RequestDispatcher {
     })
     this.#forwarder = new CallForwarder({
       ...deps,
-      servesHere: (policy) =>
-        this.#isClosed || (this.#routes !== undefined && dispositionOf(policy, deps.leadership) !== 'forward'),
+      servesHere: (policy, call) =>
+        this.#isClosed ||
+        (this.#routes !== undefined &&
+          (dispositionOf(policy, deps.leadership) !== 'forward' || this.#servesStale(call))),
       dispatch: (call) => this.#dispatch(call),
     })
   }
@@ -137,16 +144,30 @@ export class RequestDispatcher {
 
   /** True if the call does not reach its binding now, because it was rejected, delayed or forwarded. */
   #intercept(call: Call): boolean {
+    if (call instanceof StaleCall) return false
     if (this.#access !== undefined && this.#reject(call, this.#access)) return true
     const { leadership } = this.#deps
     const policy = leadership.isReady ? undefined : policyOf(call.code)
     const disposition = policy === undefined ? 'execute' : dispositionOf(policy, leadership)
     if (disposition === 'execute') return false
     if (disposition === 'diskFull') call.respond(errorReply(diskFull()))
+    else if (this.#servesStale(call)) this.#answerStale(call)
     // A request is forwarded only once: the node that sent it looks for the leader again.
     else if (call instanceof AttemptedCall) call.respond(NOT_LEADER)
     else this.#forward(call)
     return true
+  }
+
+  #servesStale(call: Call): boolean {
+    return this.#deps.leadership.isLeaderless === true && allowsStale(call)
+  }
+
+  #answerStale(call: Call): void {
+    call.hold()
+    const stale = new StaleCall(call, undefined, (...[error, reply]) =>
+      call.respond(reply === undefined ? errorReply(error) : { ...reply, header: { [STALE]: true, ...reply.header } }),
+    )
+    this.#dispatch(stale)
   }
 
   /**

@@ -282,7 +282,13 @@ export const Purged = z.object({
   ),
 })
 
+const stale = z
+  .array(text)
+  .optional()
+  .describe('The broker groups whose leader is unavailable. Their data is possibly stale, or left out.')
+
 export const Topic = z.object({
+  stale,
   topic: text,
   kind: TopicKind,
   settings: z.array(
@@ -349,6 +355,7 @@ export const LiteTopicLag = z.object({
 })
 
 export const Group = z.object({
+  stale,
   group: text,
   lite: LiteBinding.nullable().describe('Set if the group consumes lite topics. It then has no queues.'),
   settings: GroupSettings,

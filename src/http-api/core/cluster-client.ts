@@ -43,6 +43,13 @@ export class ConsoleClient {
     return client
   }
 
+  /** A client for one report, which adds the broker groups whose state may be stale or is left out to `stale`. Do not close it. */
+  allowingStale(stale: Set<string>): ConsoleClient {
+    const client = new ConsoleClient(this.#options, this.connection)
+    client.connection.onStale = (broker) => stale.add(broker)
+    return client
+  }
+
   get user(): string | undefined {
     return this.#options.accessKey
   }

@@ -142,10 +142,14 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
       }
       try {
         const pending = new Set<string>()
-        const acting = route.output === changed ? client.reportingTo(pending) : client
+        const stale = new Set<string>()
+        const isReport = route === routes.getTopic || route === routes.getGroup
+        const acting =
+          route.output === changed ? client.reportingTo(pending) : isReport ? client.allowingStale(stale) : client
         const context = { client: acting, monitor, traffic: deps.traffic, clock, signal: c.req.raw.signal, http: c }
         const output = await limited<object>(owner, async () => Reflect.apply(handler, undefined, [input, context]))
         record(null)
+        if (stale.size > 0) return c.json({ ...output, stale: [...stale] })
         return c.json(pending.size === 0 ? output : { ...output, pending: [...pending] })
       } catch (error) {
         record(errorMessage(error))

@@ -2,6 +2,7 @@
  * This node's view of the leader, and whether it may serve as one. A leader is *ready* once it has applied an entry of
  * its own term, because only then does it know every queue end, offset and lock (Raft §8, thesis §6.4).
  */
+import type { Clock } from '../../../lib/clock.ts'
 import { brokerErrors } from '../common/errors.ts'
 
 export interface LeaderView {
@@ -17,7 +18,12 @@ export interface LeadershipDeps {
   readonly whenApplied: (index: number) => Promise<void>
   /** A slave never leads, and has no node to forward to while its master is down. */
   readonly isSlave: boolean
+  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly electionTimeoutMaxMs: number
 }
+
+/** Allows for one split vote. */
+const LEADERLESS_ELECTION_TIMEOUTS = 2
 
 export class Leadership {
   readonly #deps: LeadershipDeps
@@ -25,9 +31,11 @@ export class Leadership {
   #view: LeaderView = { role: 'follower', term: 0, leader: null }
   #appliedTerm = 0
   #isReadOnly = false
+  #leaderLostAtMs: number
 
   constructor(deps: LeadershipDeps) {
     this.#deps = deps
+    this.#leaderLostAtMs = deps.clock.monotonicMs()
   }
 
   /** Whether this node is the leader and has applied an entry of its own term. */
@@ -53,6 +61,13 @@ export class Leadership {
     return this.#deps.isSlave && this.#view.leader === null
   }
 
+  /** Whether this node has known no leader for longer than an election takes, or is a slave without a master. */
+  get isLeaderless(): boolean {
+    const { clock, electionTimeoutMaxMs } = this.#deps
+    const isOverdue = clock.monotonicMs() - this.#leaderLostAtMs > LEADERLESS_ELECTION_TIMEOUTS * electionTimeoutMaxMs
+    return this.isAlone || (this.#view.leader === null && isOverdue)
+  }
+
   get term(): number {
     return this.#view.term
   }
@@ -67,6 +82,7 @@ export class Leadership {
   }
 
   roleChanged(view: LeaderView): void {
+    if (this.#view.leader !== null) this.#leaderLostAtMs = this.#deps.clock.monotonicMs()
     this.#view = view
     this.#notify()
   }
@@ -98,6 +114,11 @@ export class Leadership {
       throw brokerErrors.create('BROKER_NOT_LEADER', 'no quorum confirmed that this node is the leader', error)
     }
     await this.#deps.whenApplied(index)
+  }
+
+  /** Like `readBarrier`, for a report that a leaderless node may give from its own state (`remoting/stale-reads.ts`). */
+  reportBarrier(): Promise<void> {
+    return this.isLeaderless ? Promise.resolve() : this.readBarrier()
   }
 
   #notify(): void {

@@ -46,7 +46,7 @@ export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
   readonly isQueueClosed: IsQueueClosed
   readonly forbidden: GroupForbidden
   readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier' | 'reportBarrier'>
   readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'timeOfQueueOffset'>
   readonly stats: Pick<BrokerStats, 'tps'>
   readonly identity: BrokerIdentity
@@ -130,7 +130,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     },
 
     async getGroupProgress({ group, topic, topics: listed }, context) {
-      await leadership.readBarrier()
+      await leadership.reportBarrier()
       const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group, topic)
       const required = names.flatMap((name) => onSubscription({ topic: name, group }, 'Get'))
       deps.authorizer.require(adminOperations.getGroupProgress, context, required)
@@ -162,7 +162,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     },
 
     async listGroupProgress({ orderedOnly }) {
-      await leadership.readBarrier()
+      await leadership.reportBarrier()
       const byGroup: (readonly [string, GroupProgress[]])[] = []
       let lag = 0
       let inFlight = 0

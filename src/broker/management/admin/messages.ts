@@ -14,7 +14,7 @@ export interface MessageAdminDeps {
   readonly authorizer: Authorizer
   readonly clients: Pick<Clients, 'subscription'>
   readonly store: Pick<MessageStore, 'byKey' | 'anyRecordAt' | 'isVisible' | 'queueBounds' | 'units'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly leadership: Pick<Leadership, 'reportBarrier'>
   /** The address that routes list as the master of this group, if it is known. */
   readonly masterHost: () => Promise<Host | undefined>
   readonly options: { readonly defaultQueryMaxNum: number }
@@ -68,7 +68,7 @@ export function messageAdminHandlers({
     },
 
     async readConsumeQueue({ topic, queueId, queueOffset, count, group }) {
-      await leadership.readBarrier()
+      await leadership.reportBarrier()
       const bounds = store.queueBounds(topic, queueId)
       if (bounds === undefined) throw brokerError('BROKER_REJECTED', `${queueId}@${topic} is not exist!`)
       const subscription = group === undefined ? undefined : clients.subscription(group, topic)?.data

@@ -48,7 +48,7 @@ export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
   readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly leadership: Pick<Leadership, 'readBarrier' | 'reportBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime' | 'timeOfQueueOffset'>
   readonly clock: Clock
   readonly options: { readonly useServerSideResetOffset: boolean; readonly slaveReadEnable: boolean }
@@ -141,7 +141,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
     listDelayOffsets: () => [...deps.delayOffsets.all()],
 
     async getConsumeTimeSpans({ topic, group }) {
-      await leadership.readBarrier()
+      await leadership.reportBarrier()
       const config = consumableTopic(topics, topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       const spans = []

@@ -37,7 +37,7 @@ export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly offsets: ConsumerOffsets
   readonly commits: Pick<OffsetCommits, 'forget' | 'flushed'>
   readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly leadership: Pick<Leadership, 'term' | 'reportBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
   readonly stats: Pick<BrokerStats, 'tps'>
   readonly identity: BrokerIdentity
@@ -104,7 +104,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     },
 
     async getTopic({ topic }) {
-      await leadership.readBarrier()
+      await leadership.reportBarrier()
       const config = topics.get(topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
       const { brokerName } = identity
@@ -136,7 +136,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     },
 
     async getTopicStats({ topic }) {
-      await leadership.readBarrier()
+      await leadership.reportBarrier()
       const config = consumableTopic(topics, topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       const spend = workMeter(deps.clock)

@@ -1,16 +1,16 @@
-import { InvalidArgumentError, Option } from 'commander'
-import type { Command } from 'commander'
+import { InvalidArgumentError, Option, type Command } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
 import { groupMembers } from '../../../client/admin/consumer-groups/group-members.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
-import { GroupOffsets } from '../../../client/admin/consumer-groups/group-offsets.ts'
-import type { ResetTo } from '../../../client/admin/consumer-groups/group-offsets.ts'
+import { GroupOffsets, type ResetTo } from '../../../client/admin/consumer-groups/group-offsets.ts'
 import { GroupSettings } from '../../../client/admin/consumer-groups/group-settings.ts'
 import { integerArgument, parseTime, type Setting, settingsArgument, usageError } from '../../support/arguments.ts'
-import { brokerLags } from '../../../client/admin/consumer-groups/broker-lags.ts'
-import type { QueueLag } from '../../../client/admin/consumer-groups/broker-lags.ts'
-import { groupClients, haveSameSubscriptions } from '../../../client/admin/consumer-groups/group-clients.ts'
-import type { ClientState } from '../../../client/admin/consumer-groups/group-clients.ts'
+import { brokerLags, type QueueLag } from '../../../client/admin/consumer-groups/broker-lags.ts'
+import {
+  groupClients,
+  haveSameSubscriptions,
+  type ClientState,
+} from '../../../client/admin/consumer-groups/group-clients.ts'
 import { setRequestMode } from '../../../client/admin/consumer-groups/request-modes.ts'
 import {
   clientCommand,
@@ -40,6 +40,7 @@ import { warnOfMissingGroups } from '../../support/missing-groups.ts'
 import { RESEND_GROUP } from '../../../client/admin/dead-letters.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
 import { DEFAULT_GROUP } from './consume.ts'
+import { allowStaleReads } from '../../support/stale-reads.ts'
 
 interface GroupFlags extends ClientFlags {
   readonly all?: boolean
@@ -66,7 +67,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description('Manage consumer groups, their offsets and filters, and list producer groups.')
   clientCommand(group, 'list', 'list consumer groups')
     .option('--all', 'include system groups')
-    .action((flags: GroupFlags) => withAdmin(flags, io, (admin) => list(admin, flags, io)))
+    .action((flags: GroupFlags) => withConnection(flags, io, (connection) => list(connection, flags, io)))
   clientCommand(group, 'show <group>', 'show the members of a group and its lag per queue').action(
     (name: string, flags: GroupFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
   )
@@ -176,8 +177,13 @@ async function requireGroup(admin: Admin, group: string): Promise<void> {
     throw new Error(`consumer group ${group} does not exist`)
 }
 
-async function list(admin: Admin, { json = false, all = false }: GroupFlags, io: ClientIo): Promise<void> {
-  const groups = (await admin.groups()).filter(({ group }) => all || !isBuiltIn(group))
+async function list(
+  connection: AdminConnection,
+  { json = false, all = false }: GroupFlags,
+  io: ClientIo,
+): Promise<void> {
+  allowStaleReads(connection, io)
+  const groups = (await new Admin(connection).groups()).filter(({ group }) => all || !isBuiltIn(group))
   await print(io, json ? `${JSON.stringify(groups)}\n` : groups.map(({ group }) => `${group}\n`).join(''))
 }
 
@@ -187,6 +193,7 @@ async function show(
   { json = false }: GroupFlags,
   io: ClientIo,
 ): Promise<void> {
+  const stale = allowStaleReads(connection, io)
   const admin = new Admin(connection)
   await requireGroup(admin, group)
   const members = await groupMembers(connection, group)
@@ -198,7 +205,7 @@ async function show(
   const lag = lite?.lag ?? stats.reduce((sum, row) => sum + row.lag, 0)
   if (json) {
     const queues = stats.map(({ queue, ...row }) => ({ ...queue, ...row }))
-    return printJson(io, { group, lag, members, queues, lite })
+    return printJson(io, { group, lag, members, queues, lite, stale: stale.size === 0 ? undefined : [...stale] })
   }
   await print(io, `${group}: ${pluralize(members.length, 'member')}, lag ${lag}\n`)
   for (const { clientId, address, language } of members) await print(io, `  ${clientId} at ${address} (${language})\n`)
@@ -319,6 +326,7 @@ function rateTable({ rates }: ClientState): string {
 
 function showLag({ broker, minLag, ordered = false, json = false, ...flags }: LagFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {
+    allowStaleReads(connection, io)
     const all = await brokerLags(connection, broker, ordered, (other, error) =>
       printStatus(io, `warning: consumer groups with offsets only on ${other} are not listed: ${errorMessage(error)}`),
     )

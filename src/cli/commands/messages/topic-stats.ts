@@ -14,6 +14,7 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { warnOfMissingGroups } from '../../support/missing-groups.ts'
+import { allowStaleReads } from '../../support/stale-reads.ts'
 
 interface StatsFlags extends ClientFlags {
   readonly topic?: string
@@ -48,6 +49,7 @@ async function stats(
   { topic, all = false, json = false }: StatsFlags,
   io: ClientIo,
 ): Promise<void> {
+  allowStaleReads(connection, io)
   await warnOfMissingGroups(connection, io, topic)
   if (topic !== undefined) await connection.requireRoute(topic)
   const brokers = await connection.brokers()

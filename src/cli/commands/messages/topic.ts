@@ -1,5 +1,4 @@
-import { Option, InvalidArgumentError } from 'commander'
-import type { Command } from 'commander'
+import { Option, InvalidArgumentError, type Command } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { OrderedTopics } from '../../../client/admin/topics/ordered-topics.ts'
@@ -44,6 +43,7 @@ import {
   storageTable,
   withLimitOptions,
 } from './topic-limits.ts'
+import { allowStaleReads } from '../../support/stale-reads.ts'
 
 interface TopicFlags extends ClientFlags {
   readonly all?: boolean
@@ -290,6 +290,7 @@ async function show(
   { json = false }: TopicFlags,
   io: ClientIo,
 ): Promise<void> {
+  const stale = allowStaleReads(connection, io)
   const admin = new Admin(connection)
   await warnOfMissingGroups(connection, io, topic)
   const stats = await admin.topicStats(topic)
@@ -299,8 +300,7 @@ async function show(
     cluster: group.cluster,
     leader: leaderOf(group) ?? null,
   }))
-  // The configuration is optional here, because reading it needs more permissions than the other requests, and a leader in
-  // every group.
+  // The configuration is optional here, because reading it needs more permissions than the other requests.
   const settings = await topicSettings(connection, topic, {}).catch(() => [])
   const deduplicationWindowMs = Math.max(0, ...settings.map((one) => one.deduplicationWindowMs)) || undefined
   const queueType = settings.find((one) => one.queueType !== 'SimpleCQ')?.queueType
@@ -326,6 +326,7 @@ async function show(
       cleanupPolicy,
       deduplicationWindowMs,
       storage,
+      stale: stale.size === 0 ? undefined : [...stale],
     })
   }
   const messages = stats.reduce((sum, row) => sum + row.maxOffset - row.minOffset, 0)

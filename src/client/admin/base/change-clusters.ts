@@ -41,6 +41,11 @@ export function withLeaders(groups: readonly BrokerGroup[]): readonly BrokerGrou
   return led.length === 0 ? groups : led
 }
 
+/** The groups to ask for a table that every group has: `withLeaders`, or all of them if stale answers are accepted. */
+export function readableGroups(connection: AdminConnection, groups: readonly BrokerGroup[]): readonly BrokerGroup[] {
+  return connection.onStale === undefined ? withLeaders(groups) : groups
+}
+
 async function changeClusters(
   connection: AdminConnection,
   groups: readonly BrokerGroup[],

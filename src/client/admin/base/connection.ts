@@ -1,9 +1,11 @@
 /** The connection to name servers and brokers that the administration classes share. */
 import * as z from 'zod/mini'
+import { errorCode } from '../../../lib/errors.ts'
 import { string } from '../../../lib/value-types.ts'
 import { STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import type { RemotingCommand } from '../../../remoting/command.ts'
+import { ALLOW_STALE, isDiagnostic, STALE } from '../../../remoting/stale-reads.ts'
 import {
   clusterInfoRequest,
   queryRoute,
@@ -61,10 +63,18 @@ export class AdminConnection {
   /** Called when a cluster-wide change is stored but some broker groups have yet to apply it. By default it logs a warning. */
   onPending = (change: ClusterChange): void =>
     this.options.log.warn(change, 'some broker groups have yet to apply a change')
+  /**
+   * If set, statistics and listings survive the loss of a leader. Another member answers from its own, possibly stale state, and
+   * this is called with the name of its broker group. A group in which no member answers is left out, and passed with the error.
+   * Set it only on a connection whose results are displayed, never on one whose results decide a change.
+   */
+  onStale: ((brokerName: string, error?: unknown) => void) | undefined
   readonly #core: ClientCore
+  /** By broker name: the member that last answered in place of the leader. */
+  readonly #standIns = new Map<string, string>()
 
   /**
-   * Connections are opened on first use. Given another `AdminConnection`, this one shares them, but has its own `onPending`.
+   * Connections are opened on first use. Given another `AdminConnection`, this one shares them, but has its own `onPending` and `onStale`.
    * @throws `CLIENT_OPTION` if an option is invalid.
    */
   constructor(options: ClientOptions | AdminConnection) {
@@ -215,7 +225,63 @@ export class AdminConnection {
   }
 
   /** Sends a request to the leader of a broker group and returns its successful response. */
-  async leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
+  leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
+    if (this.onStale === undefined || !isDiagnostic(request.code)) return this.#askLeader(group, request, options)
+    return this.#askAnyMember(group, { ...request, header: { [ALLOW_STALE]: true, ...request.header } }, options)
+  }
+
+  /**
+   * Calls `read` for each group. With `onStale`, the groups that are unavailable are left out, unless all are and `isOptional` is false.
+   * @internal
+   */
+  async fromEach<Result>(
+    groups: readonly BrokerGroup[],
+    read: (group: BrokerGroup) => Promise<Result>,
+    isOptional = false,
+  ): Promise<Result[]> {
+    const failures = new Map<string, unknown>()
+    const results = groups.map((group) =>
+      read(group).then(
+        (result) => [result],
+        (error: unknown) => {
+          if (this.onStale === undefined || !isUnavailable(error)) throw error
+          failures.set(group.brokerName, error)
+          return []
+        },
+      ),
+    )
+    const found = (await Promise.all(results)).flatMap((result) => result)
+    for (const [brokerName, error] of failures) {
+      if (found.length === 0 && !isOptional) throw error
+      this.onStale?.(brokerName, error)
+    }
+    return found
+  }
+
+  /** Tries the leader first, unless it has failed before. A stock slave does not mark its responses, so all others count as stale. */
+  async #askAnyMember(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
+    const { brokerName, addresses, stableAddress } = group
+    const candidates = [this.#standIns.get(brokerName), leaderOf(group), stableAddress, ...addresses.values()]
+    let failure: unknown
+    for (const address of new Set(candidates.flatMap((one) => one ?? []))) {
+      let response: RemotingCommand
+      try {
+        response = await this.invoke(address, request, options)
+        if (response.code === ResponseCode.SERVICE_NOT_AVAILABLE) throw rejection(response)
+      } catch (error) {
+        if (!isUnavailable(error)) throw error
+        failure = error
+        continue
+      }
+      if (address !== leaderOf(group)) this.#standIns.set(brokerName, address)
+      if (response.fields.get(STALE) === 'true' || (address !== leaderOf(group) && address !== stableAddress))
+        this.onStale?.(brokerName)
+      return succeeded(response)
+    }
+    throw failure ?? clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no member`)
+  }
+
+  async #askLeader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
     const { remoting, fallback } = this.#core
     const address = leaderAddress(group)
     // If the leader is unreachable, use a separate connection to the stable address or a follower. The connection for the
@@ -236,19 +302,27 @@ export class AdminConnection {
 
   /** Sends a request to each group's leader and returns the response bodies, skipping TOPIC_NOT_EXIST responses. */
   async bodies(groups: readonly BrokerGroup[], request: Request): Promise<Buffer[]> {
-    const bodies = await Promise.all(
-      groups.map(async (group) => {
-        try {
-          return [(await this.leader(group, request)).body]
-        } catch (error) {
-          if (responseCodeOf(error) === ResponseCode.TOPIC_NOT_EXIST) return []
-          throw error
-        }
-      }),
-    )
+    const bodies = await this.fromEach(groups, async (group) => {
+      try {
+        return [(await this.leader(group, request)).body]
+      } catch (error) {
+        if (responseCodeOf(error) === ResponseCode.TOPIC_NOT_EXIST) return []
+        throw error
+      }
+    })
     return bodies.flat()
   }
 }
+
+const UNAVAILABLE_CODES: ReadonlySet<unknown> = new Set([
+  'CLIENT_NO_LEADER',
+  'CLIENT_CONNECT',
+  'CLIENT_CONNECTION_LOST',
+  'CLIENT_TIMEOUT',
+])
+
+const isUnavailable = (error: unknown): boolean =>
+  UNAVAILABLE_CODES.has(errorCode(error)) || responseCodeOf(error) === ResponseCode.SERVICE_NOT_AVAILABLE
 
 /** @throws `CLIENT_NO_LEADER` */
 export function leaderAddress(group: BrokerGroup): string {

@@ -75,15 +75,17 @@ export class BrokerStats {
 
   async #throughput(statsName: string, statsKey: string): Promise<Throughput> {
     const request = { code: RequestCode.VIEW_BROKER_STATS_DATA, header: { statsName, statsKey } }
-    const throughputs = await Promise.all(
-      (await this.#connection.brokers()).map(async (broker) => {
+    const throughputs = await this.#connection.fromEach(
+      await this.#connection.brokers(),
+      async (broker) => {
         const response = await this.#connection.invoke(leaderAddress(broker), request)
         // Brokers return SYSTEM_ERROR for a key that has had no traffic.
         if (response.code === ResponseCode.SYSTEM_ERROR) return noTraffic
         if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
         const { statsMinute, statsDay } = decodeResponse(BrokerStatsData, response.body)
         return { perSecond: statsMinute.tps, last24h: statsDay.sum }
-      }),
+      },
+      true,
     )
     return throughputs.reduce(
       (a, b) => ({ perSecond: a.perSecond + b.perSecond, last24h: a.last24h + b.last24h }),

@@ -1,11 +1,11 @@
 /** Lists the members of a consumer group (GET_CONSUMER_CONNECTION_LIST). */
 import { ConsumerConnection } from '../../../remoting/bodies/client.ts'
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
-import { succeeded } from '../../core/broker-client.ts'
+import { responseCodeOf } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import { checkGroupName } from '../../core/names.ts'
 import { decodeResponse } from '../../core/responses.ts'
-import { leaderAddress, type AdminConnection } from '../base/connection.ts'
+import type { AdminConnection } from '../base/connection.ts'
 
 /** A connected consumer. */
 export interface GroupMember {
@@ -24,14 +24,17 @@ export interface GroupMember {
 export async function groupMembers(connection: AdminConnection, group: string): Promise<GroupMember[]> {
   checkGroupName(group)
   const members = new Map<string, GroupMember>()
-  for (const broker of await connection.brokers()) {
-    const request = { code: RequestCode.GET_CONSUMER_CONNECTION_LIST, header: { consumerGroup: group } }
-    const response = await connection.invoke(leaderAddress(broker), request)
-    if (response.code === ResponseCode.CONSUMER_NOT_ONLINE) continue
-    const { connectionSet } = decodeResponse(ConsumerConnection, succeeded(response).body)
-    for (const { clientId, clientAddr: address, language } of connectionSet) {
-      members.set(clientId, { clientId, address, language })
-    }
-  }
+  const request = { code: RequestCode.GET_CONSUMER_CONNECTION_LIST, header: { consumerGroup: group } }
+  const connections = await connection.fromEach(await connection.brokers(), (broker) =>
+    connection.leader(broker, request).then(
+      ({ body }) => decodeResponse(ConsumerConnection, body).connectionSet,
+      (error: unknown) => {
+        if (responseCodeOf(error) !== ResponseCode.CONSUMER_NOT_ONLINE) throw error
+        return []
+      },
+    ),
+  )
+  for (const { clientId, clientAddr: address, language } of connections.flat())
+    members.set(clientId, { clientId, address, language })
   return [...members.values()].sort((a, b) => compareText(a.clientId, b.clientId))
 }

@@ -18,9 +18,10 @@ export const lagOf = ({ lag, brokerOffset, consumerOffset }: ProgressRow[1]): nu
  * which the group has an offset there, although the group has yet to read its other queues too.
  */
 export async function groupProgress(connection: AdminConnection, group: string): Promise<ProgressRow[]> {
-  const reports = await Promise.all(
-    (await connection.brokers()).map(async (broker) => ({ broker, rows: await ask(connection, broker, group) })),
-  )
+  const reports = await connection.fromEach(await connection.brokers(), async (broker) => ({
+    broker,
+    rows: await ask(connection, broker, group),
+  }))
   const topics = [...new Set(reports.flatMap(({ rows }) => rows.map(([{ topic }]) => topic)))]
   const completed = reports.map(async ({ broker, rows }) => {
     const reported = new Set(rows.map(([{ topic }]) => topic))

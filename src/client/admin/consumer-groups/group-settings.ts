@@ -8,7 +8,7 @@ import { checkGroupName } from '../../core/names.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { checkStringRecord } from '../../core/validation.ts'
-import { define, withLeaders } from '../base/change-clusters.ts'
+import { define, readableGroups, withLeaders } from '../base/change-clusters.ts'
 import { checkSelector, type AdminConnection, type BrokerSelector } from '../base/connection.ts'
 import { bindingChanges, type LiteBinding } from './lite-groups.ts'
 import { topicSettings } from '../topics/topic-configs.ts'
@@ -52,8 +52,15 @@ export class GroupSettings {
   async get(group: string, selector: BrokerSelector = {}): Promise<SubscriptionGroupConfig> {
     checkGroupName(group)
     checkSelector('get', selector)
-    for (const broker of withLeaders(await this.#connection.brokersOf(selector))) {
-      const found = await this.#configOf(broker, group)
+    const connection = this.#connection
+    const brokers = readableGroups(connection, await connection.brokersOf(selector))
+    if (connection.onStale === undefined) {
+      for (const broker of brokers) {
+        const found = await this.#configOf(broker, group)
+        if (found !== undefined) return found
+      }
+    } else {
+      const found = (await connection.fromEach(brokers, (broker) => this.#configOf(broker, group))).find(Boolean)
       if (found !== undefined) return found
     }
     const remark = `No group in this broker. group: ${group}`

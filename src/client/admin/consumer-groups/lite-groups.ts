@@ -104,27 +104,25 @@ export async function liteLag(connection: AdminConnection, query: LiteLagQuery):
   const request = { code: RequestCode.GET_LITE_GROUP_INFO, header: { group, liteTopic, topK: limit } }
   // A group outlives its topic.
   const brokers = (await connection.route(topic))?.brokers.values() ?? []
-  const parts = await Promise.all(
-    Array.from(brokers, async (broker) => {
-      const info = decodeResponse(GetLiteGroupInfoResponseBody, (await connection.leader(broker, request)).body)
-      const { totalLagCount: lagCount, earliestUnconsumedTimestamp } = info
-      const listed = sort === 'lag' ? info.lagCountTopK : info.lagTimestampTopK
-      // The response for one lite topic has its figures in the totals, with a lag of -1 if it has no messages here.
-      const isInTotals = liteTopic !== undefined && listed.length === 0 && lagCount >= 0
-      const totals = { lagCount, earliestUnconsumedTimestamp, raftmqInFlight: 0, raftmqReconsumeTimes: 0 }
-      const liteTopics = (isInTotals ? [{ liteTopic, ...totals }] : listed).map(
-        (row): LiteTopicLag => ({
-          liteTopic: row.liteTopic,
-          broker: broker.brokerName,
-          lag: row.lagCount,
-          oldestMs: row.earliestUnconsumedTimestamp > 0 ? row.earliestUnconsumedTimestamp : undefined,
-          inFlight: row.raftmqInFlight,
-          retries: row.raftmqReconsumeTimes,
-        }),
-      )
-      return { lag: Math.max(0, lagCount), liteTopics }
-    }),
-  )
+  const parts = await connection.fromEach([...brokers], async (broker) => {
+    const info = decodeResponse(GetLiteGroupInfoResponseBody, (await connection.leader(broker, request)).body)
+    const { totalLagCount: lagCount, earliestUnconsumedTimestamp } = info
+    const listed = sort === 'lag' ? info.lagCountTopK : info.lagTimestampTopK
+    // The response for one lite topic has its figures in the totals, with a lag of -1 if it has no messages here.
+    const isInTotals = liteTopic !== undefined && listed.length === 0 && lagCount >= 0
+    const totals = { lagCount, earliestUnconsumedTimestamp, raftmqInFlight: 0, raftmqReconsumeTimes: 0 }
+    const liteTopics = (isInTotals ? [{ liteTopic, ...totals }] : listed).map(
+      (row): LiteTopicLag => ({
+        liteTopic: row.liteTopic,
+        broker: broker.brokerName,
+        lag: row.lagCount,
+        oldestMs: row.earliestUnconsumedTimestamp > 0 ? row.earliestUnconsumedTimestamp : undefined,
+        inFlight: row.raftmqInFlight,
+        retries: row.raftmqReconsumeTimes,
+      }),
+    )
+    return { lag: Math.max(0, lagCount), liteTopics }
+  })
   const rank = ({ lag, oldestMs = Number.MAX_SAFE_INTEGER }: LiteTopicLag): number => (sort === 'lag' ? -lag : oldestMs)
   return {
     lag: parts.reduce((sum, { lag }) => sum + lag, 0),

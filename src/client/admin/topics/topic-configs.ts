@@ -67,7 +67,9 @@ export async function topicSettings(
 ): Promise<TopicSettings[]> {
   checkTopicName(topic)
   const groups = await connection.brokersOf(selector)
-  return (await Promise.all(groups.map((group) => settingsIn(connection, topic, group)))).flatMap((one) => one ?? [])
+  return (await connection.fromEach(groups, (group) => settingsIn(connection, topic, group))).flatMap(
+    (one) => one ?? [],
+  )
 }
 
 const isDefinition = arrayOf(

@@ -12,7 +12,7 @@ import type { AdminConnection } from '../base/connection.ts'
 export async function topicConsumers(connection: AdminConnection, topic: string): Promise<string[]> {
   const route = await connection.requireRoute(topic)
   const request = { code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, header: { topic } }
-  const responses = await Promise.all([...route.brokers.values()].map((group) => connection.leader(group, request)))
+  const responses = await connection.fromEach([...route.brokers.values()], (group) => connection.leader(group, request))
   const groups = responses.flatMap(({ body }) => decodeResponse(GroupList, body).groupList)
   return [...new Set(groups)].sort(compareText)
 }

@@ -166,7 +166,13 @@ export async function topicStorage(
     }
     return rows
   }
-  return (await Promise.all(groups.toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1)).map(inGroup))).flat()
+  return (
+    await connection.fromEach(
+      groups.toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1)),
+      inGroup,
+      true,
+    )
+  ).flat()
 }
 
 export async function purgeTopic(

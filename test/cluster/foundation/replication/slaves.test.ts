@@ -18,6 +18,8 @@ import {
 } from '../../../../src/client/index.ts'
 import type { FaultyDisk } from '../../../../src/local-cluster/faults/faulty-disk.ts'
 import { machineDisk } from '../../../../src/local-cluster/faults/machine-disk.ts'
+import { register as groupCommands } from '../../../../src/cli/commands/messages/group.ts'
+import { register as topicCommands } from '../../../../src/cli/commands/messages/topic.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
 import { ClusterSecret } from '../../../../src/lib/cluster-secret.ts'
@@ -28,6 +30,9 @@ import { decodeRecords } from '../../../../src/message/record.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import type { Namesrv } from '../../../../src/namesrv/namesrv.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
+import { runWith } from '../../../support/terminal.ts'
+import { Api, consoleOf } from '../../http-api/harness.ts'
+import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { unpadded } from '../../../../sim/node/unpadded.ts'
 import { runtime, tablesState, withRemoting } from '../../support/admin-calls.ts'
@@ -315,6 +320,41 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n1')
     expect((await send('d')).status).toBe('SEND_OK')
     expect(await bodies('all-readers', 4)).toEqual(['a', 'b', 'c', 'd'])
+  })
+
+  test('reports come from the slave while the master is down, and are marked as stale', {
+    timeout: 60_000,
+  }, async () => {
+    const master = await startNode('ASYNC_MASTER')
+    const slave = await startNode('SLAVE')
+    await untilFollowing('n1')
+    const { topic } = (await send('a')).queue
+    await send('b')
+    await bodies('readers', 2)
+    await untilCommitted(master, slave)
+    await kill(master)
+    await until('the slave detects the missing master', () => slave.running?.status.leader === null)
+    await until('only the slave is registered', async () => ((await admin?.nodes()) ?? []).length === 1)
+    for (const [line, shown] of [
+      ['group show readers', 'consumer offset'],
+      ['group show readers --json', '"stale":["broker-a"]'],
+      ['group list', 'readers'],
+      ['group lag --broker broker-a', 'readers'],
+      [`topic show ${topic}`, '2 messages'],
+      [`topic stats -t ${topic}`, 'readers'],
+    ] as const) {
+      const args = [...line.split(' '), '-n', namesrvAddress()]
+      const { error, out, notes } = await runWith([groupCommands, topicCommands])(args)
+      expect({ line, error, out, notes }).toEqual({
+        line,
+        error: undefined,
+        out: expect.stringContaining(shown),
+        notes: expect.stringContaining('possibly stale'),
+      })
+    }
+    const api = new Api(opened(await consoleOf(namesrvAddress())))
+    expect(await api.call('getTopic', { topic })).toMatchObject({ stale: ['broker-a'] })
+    expect(await api.call('getGroup', { group: 'readers' })).toMatchObject({ stale: ['broker-a'] })
   })
 
   test('a consumer continues on the slave while the master is down, and commits when it returns', {

@@ -100,6 +100,7 @@ export function createHarness(
     view: { role: 'leader' },
     onChange: () => undefined,
     readBarrier: () => Promise.resolve(),
+    reportBarrier: (): Promise<void> => leadership.readBarrier(),
   }
   const timerIndex = new MemoryTimers()
   const replicated = createTables({
