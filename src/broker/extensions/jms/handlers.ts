@@ -207,10 +207,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leadership.readBarrier()
       const group = durableGroup(name, context)
       if (table.subscriptions.get(group)?.topic !== topic) return
-      if (
-        (await proposals.command(chargedTo(ownerOf(context), destinationCommands.deleteSubscription({ group })))) !==
-        true
-      )
+      if (!(await proposals.command(chargedTo(ownerOf(context), destinationCommands.deleteSubscription({ group })))))
         throw brokerError('BROKER_ILLEGAL_OPERATION', 'the subscription cannot be deleted while it has consumers')
     },
 

@@ -100,7 +100,7 @@ export class LiteClients implements Lifecycle {
     const id = subscriberId(request)
     // A client id may contain the separator of the row key, but these names must not.
     if ((topic + group).includes('@')) checkedGroup(groups, group, topic)
-    if (action === 'clear') return void (await proposals.command(subscriptionCommands.delete(id)))
+    if (action === 'clear') return proposals.command(subscriptionCommands.delete(id))
     const { readQueueNums: queues } = checkedParent(topics, topic)
     const { config } = checkedGroup(groups, group, topic)
     if (action !== 'remove' && !config.consumeEnable)

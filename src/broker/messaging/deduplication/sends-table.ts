@@ -80,8 +80,8 @@ export class SendsTable implements ReplicatedTable {
 
   readonly apply = commandHandlers(sendsCommands, {
     stored: (receipts, at) => this.#stored(receipts, at),
-    forgetProducer: ([producerId]) => void this.sessions.delete(producerId),
-    forgetKeys: ([rowKey]) => void this.windows.forgetThrough(rowKey),
+    forgetProducer: ([producerId]) => this.sessions.delete(producerId),
+    forgetKeys: ([rowKey]) => this.windows.forgetThrough(rowKey),
   })
 
   #stored(receipts: readonly PlacedReceipt<Receipt>[], at: AppliedAt): void {

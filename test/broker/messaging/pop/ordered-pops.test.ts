@@ -12,7 +12,7 @@ test("rejects a deposed leader's ordered pop while the next leader's pop blocks 
   const apply = (popTimeMs: number, attemptId?: string): unknown => {
     const taken = { popTimeMs, invisibleMs: 1_500, from: 6, offsets: [6, 7], attemptId }
     const [kind, ...rest] = orderChanges.pop(queue, taken)
-    return ordered.change(String(kind), rest)
+    return ordered.change(kind, rest)
   }
   expect(apply(1_000)).toEqual([0, 0])
   expect(apply(1_001)).toBe(false)
