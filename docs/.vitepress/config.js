@@ -23,6 +23,7 @@ const guides = [
     Overview: '/docs/concepts/overview',
     Durability: '/docs/concepts/durability',
     Failover: '/docs/concepts/failover',
+    'When messages are deleted': '/docs/concepts/deletion',
     'Idempotent sends': '/docs/concepts/deduplication',
     'Batch queues': '/docs/concepts/batch-queues',
     Glossary: '/docs/concepts/glossary',

@@ -76,6 +76,7 @@ import type { ClientRelay } from './foundation/sessions/client-relay.ts'
 import type { Clients } from './foundation/sessions/clients.ts'
 import { sessionFeature } from './foundation/sessions/feature.ts'
 import { staticTopicFeature } from './extensions/static-topics/feature.ts'
+import { settingsFeature } from './foundation/settings/feature.ts'
 import { statsFeature } from './foundation/stats/feature.ts'
 import { taskFeature } from './foundation/tasks/feature.ts'
 import { transactionFeature } from './messaging/transaction/feature.ts'
@@ -87,6 +88,7 @@ import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
 export const features = [
   taskFeature,
   upgradeFeature,
+  settingsFeature,
   metadataFeature,
   clusterFeature,
   statsFeature,

@@ -13,8 +13,11 @@ export const optionErrors = defineErrors({
   },
 })
 
-/** `group`: must be equal on all nodes of a group. `process`: set per node, and may change on restart. */
-type OptionScope = 'group' | 'process'
+/**
+ * `replicated`: a broker group has one value, whatever the file of a node says. `group`: must be equal on all nodes of a group.
+ * `process`: set per node, and may change on restart.
+ */
+type OptionScope = 'replicated' | 'group' | 'process'
 
 /** What a table declares about an option, apart from the type of its value. */
 export interface OptionSpec<T> {

@@ -15,6 +15,7 @@ import type { BrokerStats } from '../broker/foundation/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
 import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
 import type { Tasks } from '../broker/foundation/tasks/tasks.ts'
+import type { GroupSettings } from '../broker/foundation/settings/group-settings.ts'
 
 export interface NodeRuntimeDeps {
   /** `raftmq doctor` compares the clocks of the machines, not the group's time. */
@@ -32,6 +33,7 @@ export interface NodeRuntimeDeps {
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
   readonly declared: Pick<Declared, 'runtimeInfo'>
+  readonly groupSettings: Pick<GroupSettings, 'overridden'>
   readonly tasks: Pick<Tasks, 'failing'>
 }
 
@@ -121,6 +123,7 @@ function raftRows(
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
     fullBudgets: JSON.stringify({ budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
     peerRejections: JSON.stringify(deps.peerRejections),
+    overriddenSettings: JSON.stringify(deps.groupSettings.overridden),
     failingTasks: JSON.stringify(deps.tasks.failing()),
     diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),

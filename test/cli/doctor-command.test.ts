@@ -91,6 +91,11 @@ describe('checks', () => {
     ['no flush yet', { rows: { fsyncP50Ms: '' } }, { 'fsync latency': 'skipped' }],
     ['a full disk', { rows: { diskFull: 'true' } }, { 'disk space': 'error' }],
     ['another retention', { settings: { fileReservedTime: '1' } }, { 'configuration drift': 'warning' }],
+    [
+      'a file that the group overrides',
+      { rows: { overriddenSettings: '{"fileReservedTime":"1"}' } },
+      { 'configuration drift': 'warning' },
+    ],
     ['another version', { rows: { version: '0.9.0' } }, { 'configuration drift': 'warning' }],
     ['an open client port', { isOpen: true }, { 'unauthenticated ports': 'error' }],
     ['an open port on loopback', { isOpen: true, settings: { bindAddress: '127.0.0.1' } }, {}],

@@ -19,6 +19,7 @@ import { liteChanges, liteCommands } from '../../src/broker/extensions/lite/keys
 import { subscriberId, subscriptionCommands } from '../../src/broker/extensions/lite/subscriptions.ts'
 import { encodeCommand } from '../../src/broker/foundation/metadata/command-codec.ts'
 import { offsetCommands } from '../../src/broker/foundation/metadata/consumer-offsets.ts'
+import { settingCommands } from '../../src/broker/foundation/metadata/settings-table.ts'
 import { FEATURE_LEVEL, featureLevelCommands } from '../../src/broker/foundation/metadata/feature-level.ts'
 import { forbiddenCommands } from '../../src/broker/foundation/metadata/group-forbidden.ts'
 import { modeCommands } from '../../src/broker/foundation/metadata/group-mode.ts'
@@ -178,6 +179,12 @@ const offsets = (queueOffset: number) => [{ topic: 'Gone', group: 'g', offsets: 
 
 function metadata(log: Log): void {
   log.add(featureLevelCommands.initialize(1), featureLevelCommands.finalize(FEATURE_LEVEL))
+  log.add(
+    settingCommands.survey({ key: 'fileReservedTime', value: '72', files: ['', '72'], isUnanimous: true }),
+    settingCommands.set({ key: 'fileReservedTime', value: '720', files: ['48'] }),
+    settingCommands.survey({ key: 'fileReservedTime', value: '48', files: ['48'], isUnanimous: true }),
+    settingCommands.survey({ key: 'fileReservedTime', value: '72', files: ['72'], isUnanimous: true }),
+  )
   log.add(modeCommands.initialize({ flush: 'sync', replication: 'sync' }), modeCommands.set({ replication: 'async' }))
   log.add(
     lossCommands.early({ term: 1, maxBytes: 100 }),

@@ -6,6 +6,7 @@ import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { FollowerList } from '../../remoting/bodies/members.ts'
 import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
+import { OverriddenSettings } from '../../remoting/bodies/settings.ts'
 import { FailingTasks } from '../../remoting/bodies/tasks.ts'
 import { certificates } from './certificates.ts'
 import type { Observation, ObservedNode } from './observe.ts'
@@ -382,7 +383,15 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
   for (const [group, members] of groupBy(nodes, ({ brokerName }) => brokerName)) {
     const upgrade = pendingUpgrade(group, members)
     if (upgrade !== undefined) yield warning(upgrade.problem, upgrade.remedy)
-    for (const [key, values] of differences(members, nameOf)) {
+    const inEffect = new Map(differences(members, nameOf))
+    for (const [key, values] of differences(members.map(withOwnFile), nameOf)) {
+      if (inEffect.has(key)) continue
+      yield warning(
+        `${key} differs between the files of ${group}: ${values}; the group uses ${members.map((node) => setting(node, key))[0]}`,
+        'Set the same value in all files and restart the nodes one at a time.',
+      )
+    }
+    for (const [key, values] of inEffect) {
       const option = Object.hasOwn(table, key) ? table[key] : undefined
       yield (option?.scope === 'group' ? error : warning)(
         `${key} differs within ${group}, so behavior changes with the leader: ${values}`,
@@ -397,6 +406,12 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
   }
   const versions = describeValues(nodes, (node) => row(node, 'version'), nameOf)
   if (versions !== undefined) yield warning(`nodes run different versions: ${versions}`, 'Finish the rolling upgrade.')
+}
+
+/** A node with the settings of its file instead of those of its group. */
+function withOwnFile(node: ObservedNode): ObservedNode {
+  const overridden = OverriddenSettings.decode(Buffer.from(row(node, 'overriddenSettings') || '{}'))
+  return { ...node, config: node.config && new Map([...node.config, ...overridden]) }
 }
 
 /** The keys whose values differ between the servers that know them. */

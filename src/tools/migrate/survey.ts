@@ -101,7 +101,7 @@ export class Survey {
     this.#deps = deps
     const { store, definitions, options } = deps
     this.#log = new StockLog(store.files, (damage) => this.#damage.push(describeDamage(damage)))
-    this.#pending = new PendingState(store, delayLevels(options.messageDelayLevel))
+    this.#pending = new PendingState(store, delayLevels(options))
     this.#dispatchedOffset = [...store.queueEnds.values()].reduce((last, end) => Math.max(last, end.lastOffset), -1)
     for (const [key, end] of store.queueEnds)
       if (!end.topic.startsWith(LMQ_PREFIX)) this.#queues.set(key, new SourceQueue(end.topic, end.queueId, end))
@@ -279,7 +279,7 @@ export class Survey {
     const mayHaveTimers = store.properties === undefined || store.isEnabled('timerRocksDBEnable')
     if (mayHaveTimers && count(SystemTopic.timer) > 0 && store.hasRocksDb('rocksdbstore'))
       findings.add('rocksdb-timers', `timers may be in ${store.root}/rocksdbstore (timerRocksDBEnable)`)
-    const levels = delayLevels(options.messageDelayLevel)
+    const levels = delayLevels(options)
     const differing = [...this.#queues.values()].flatMap(({ topic, queueId, listed, lastOffset, lastStoreMs }) => {
       if (topic !== SystemTopic.schedule || listed?.lastOffset !== lastOffset || !(listed.lastTagsCode > 0)) return []
       const [delayMs, ownMs] = [listed.lastTagsCode - lastStoreMs, levels.delayMs(queueId + 1)]

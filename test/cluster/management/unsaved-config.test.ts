@@ -37,7 +37,7 @@ test('a configuration change that cannot be saved is reported as a failure', { t
   const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), machine)
   const broker = opened(await startBroker(configuration, { ...parts, saveSettings }))
   await until('the broker is registered', () => broker.status.isReady)
-  await expect(opened(new Admin({ namesrv })).updateConfig('read-only', { fileReservedTime: '1' })).rejects.toThrow(
+  await expect(opened(new Admin({ namesrv })).updateConfig('read-only', { slaveReadEnable: 'true' })).rejects.toThrow(
     'lost on restart: read-only file system',
   )
 })

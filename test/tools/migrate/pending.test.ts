@@ -35,7 +35,7 @@ test.each([
   'a $kind message stays pending when one that differs only in its due time is delivered',
   ({ near, far, delivered }) => {
     const store = { offsets: new Map(), delayOffsets: new Map(), timerProgress: { readMs: 0, queueOffset: 0 } }
-    const state = new PendingState(store, delayLevels([1_000, 3_600_000]))
+    const state = new PendingState(store, delayLevels({ messageDelayLevel: [1_000, 3_600_000] }))
     for (const record of [near, far, delivered]) state.observe(record, decodeRecord(record, 0).topic)
     expect(state.pendingProperties(decodeRecord(near, 0))).toBeUndefined()
     expect(state.pendingProperties(decodeRecord(far, 0))).toBeDefined()

@@ -1,7 +1,7 @@
 /**
  * The configuration of a running node, for GET_BROKER_CONFIG and UPDATE_BROKER_CONFIG (RocketMQ Configuration). Options
- * that are read on every use can be changed at runtime. A change applies only to this node, and is saved to its
- * configuration file if it has one.
+ * that are read on every use can be changed at runtime. A change of a replicated option goes to the log (`GroupSettings`).
+ * Any other applies only to this node, and is saved to its configuration file if it has one.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
@@ -13,17 +13,40 @@ import { type Mode, modeOf } from './mode.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { brokerKeys, type BrokerConfiguration, type BrokerOptions } from './options.ts'
 
-/** Keys that belong to the group. Changes to them are replicated through the log. */
-const groupKeys = ['flushDiskType', 'raftReplication'] as const satisfies readonly (keyof typeof brokerOptionTable)[]
+const table: OptionTable = brokerOptionTable
 
-/** Keys for which the log overrides the configuration file. */
-const replicatedKeys: readonly string[] = [...groupKeys, 'dLegerPeers']
-const sharedKeys: readonly string[] = Object.entries(brokerOptionTable)
-  .filter(([key, { scope }]) => scope === 'group' && !replicatedKeys.includes(key))
-  .map(([key]) => key)
+/** The durability mode, which has a replicated table of its own. */
+const modeKeys = ['flushDiskType', 'raftReplication'] as const satisfies readonly (keyof typeof brokerOptionTable)[]
 
-/** The part of an update that must be replicated. */
-export type GroupChange = Partial<Pick<BrokerOptions, (typeof groupKeys)[number]>>
+const keysOf = (wanted: Option<unknown>['scope']): string[] =>
+  Object.entries(brokerOptionTable).flatMap(([key, { scope }]) => (scope === wanted ? key : []))
+
+export const replicatedKeys: ReadonlySet<string> = new Set(keysOf('replicated'))
+/** The log also has the members, so their list may differ between files. */
+const comparedKeys = [...replicatedKeys, ...keysOf('group')].filter(
+  (key) => ![...modeKeys, 'dLegerPeers'].includes(key),
+)
+
+type ModeChange = Partial<Pick<BrokerOptions, (typeof modeKeys)[number]>>
+
+export interface Update extends ModeChange {
+  /** The replicated options, in file syntax. */
+  readonly settings: Readonly<Record<string, string>>
+  /** Whether anything was applied to this node alone. */
+  readonly isLocal: boolean
+  /** Set if that will be lost on restart. */
+  readonly unsaved: string | undefined
+}
+
+/** A setting of one node, whether or not the group uses it. */
+export interface FileSetting {
+  /** In file syntax. Passwords are masked. */
+  readonly value: string
+  /** The file omits the key. */
+  readonly isDefault: boolean
+  /** It was set at run time, in a group that cannot replicate it yet. */
+  readonly isChanged?: boolean
+}
 
 export interface LiveConfigurationDeps {
   readonly clock: Clock
@@ -38,6 +61,7 @@ export class LiveConfiguration {
   /** The durability mode set in the node's configuration file. */
   readonly fileMode: Partial<Mode>
   readonly #effective: Map<string, string>
+  readonly #file: Map<string, FileSetting>
   readonly #deps: LiveConfigurationDeps
   #counter = 0
   #changedMs: number
@@ -51,6 +75,9 @@ export class LiveConfiguration {
       ...(explicit.has('raftReplication') && { replication }),
     }
     this.#effective = new Map(effective)
+    this.#file = new Map(
+      comparedKeys.map((key) => [key, { value: this.#effective.get(key) ?? '', isDefault: !explicit.has(key) }]),
+    )
     this.#deps = deps
     this.#changedMs = deps.clock.nowMs()
   }
@@ -72,9 +99,9 @@ export class LiveConfiguration {
     return formatProperties(this.#effective)
   }
 
-  /** The settings that must match on all nodes of a group. Passwords are masked. */
-  get groupSettings(): Readonly<Record<string, string>> {
-    return Object.fromEntries(sharedKeys.map((key) => [key, this.#effective.get(key) ?? '']))
+  /** This node's settings of the options that are replicated, or must match on all nodes of a group. */
+  get file(): ReadonlyMap<string, FileSetting> {
+    return this.#file
   }
 
   get version(): { readonly counter: number; readonly stateVersion: number; readonly timestamp: number } {
@@ -82,19 +109,27 @@ export class LiveConfiguration {
   }
 
   /** Reports the replicated durability mode instead of the configured one. */
-  setReportedMode(values: Required<GroupChange>): void {
-    for (const key of groupKeys) this.#effective.set(key, values[key])
+  setReportedMode(values: Required<ModeChange>): void {
+    for (const key of modeKeys) this.#effective.set(key, values[key])
+  }
+
+  /** Applies the group's values of replicated options, in file syntax. */
+  adopt(values: ReadonlyMap<string, string>): void {
+    const changes = [...values].filter(
+      ([key, value]) => this.#effective.get(key) !== value && isValidSetting(key, value),
+    )
+    if (changes.length > 0) this.#apply(changes)
   }
 
   /**
-   * Applies all entries of a `.properties` text, or none. Throws `BROKER_INVALID_PARAMETER`. Group-level keys are not
-   * applied but returned, for the caller to replicate. `unsaved` is set if the change will be lost on restart.
+   * Applies all entries of a `.properties` text, or none. Throws `BROKER_INVALID_PARAMETER`. The durability mode and, if the group
+   * `canReplicate` them, the replicated options are not applied but returned, for the caller to commit.
    */
-  update(text: string): GroupChange & { readonly unsaved?: string } {
-    const { entries } = parse(text)
-    const values: Record<string, unknown> = {}
-    const group: Record<string, unknown> = {}
-    for (const { key, value } of entries) {
+  update(text: string, canReplicate: boolean): Update {
+    const mode: Record<string, unknown> = {}
+    const settings: Record<string, string> = {}
+    const local = new Map<string, string>()
+    for (const { key, value } of parse(text).entries) {
       if (this.options.configBlackList.split(';').some((listed) => listed.trim() === key)) {
         throw brokerError('BROKER_NO_PERMISSION', `${key} cannot be changed remotely: it is in configBlackList`)
       }
@@ -103,20 +138,28 @@ export class LiveConfiguration {
       if (parsed === undefined) {
         throw brokerError('BROKER_INVALID_PARAMETER', `${key}=${value} is invalid: it must be ${option.allowed}`)
       }
-      if (groupKeys.some((name) => name === key)) group[key] = parsed
-      else values[key] = parsed
+      if (key === 'maxMessageSize') this.#checkSize(parsed)
+      if (modeKeys.some((name) => name === key)) mode[key] = parsed
+      else if (!replicatedKeys.has(key)) local.set(key, value)
+      else if (canReplicate) settings[key] = option.toText(parsed)
+      else local.set(key, option.toText(parsed))
     }
-    this.#checkSize(values['maxMessageSize'])
-    Object.assign(this.options, values)
-    const changes = entries
-      .filter(({ key }) => Object.hasOwn(values, key))
-      .map(({ key, value }) => [key, value] as const)
-    for (const [key, value] of changes) this.#effective.set(key, value)
+    for (const [key, value] of local)
+      if (this.#file.has(key)) this.#file.set(key, { value, isDefault: false, isChanged: true })
+    const isLocal = local.size > 0
+    const unsaved = isLocal ? this.#save(local) : undefined
+    if (isLocal) this.#apply(local)
+    return { ...mode, settings, isLocal, unsaved }
+  }
+
+  #apply(changes: Iterable<readonly [key: string, value: string]>): void {
+    for (const [key, value] of changes) {
+      Object.assign(this.options, { [key]: table[key]?.fromText(value) })
+      this.#effective.set(key, value)
+    }
     this.#counter++
     this.#changedMs = this.#deps.clock.nowMs()
-    const unsaved = changes.length > 0 ? this.#save(new Map(changes)) : undefined
     this.#listener()
-    return unsaved === undefined ? group : { ...group, unsaved }
   }
 
   /**
@@ -148,7 +191,6 @@ export class LiveConfiguration {
 
 /** The settings of an update, for the audit log. A value is shown only if it is valid for an option that is not secret. */
 export function shownSettings(text: string): Readonly<Record<string, string>> {
-  const table: OptionTable = brokerOptionTable
   try {
     // A line that is not a known setting may be a part of a secret.
     const known = parse(text).entries.filter(({ key }) => Object.hasOwn(table, key))
@@ -164,8 +206,11 @@ export function shownSettings(text: string): Readonly<Record<string, string>> {
   }
 }
 
+/** Whether this build can use `value`, if `key` is a replicated option. Those of other options are only compared. */
+export const isValidSetting = (key: string, value: string): boolean =>
+  !replicatedKeys.has(key) || table[key]?.fromText(value) !== undefined
+
 function optionOf(key: string): Option<unknown> {
-  const table: OptionTable = brokerOptionTable
   const option = Object.hasOwn(table, key) ? table[key] : undefined
   if (option?.isLive === true) return option
   throw brokerError('BROKER_INVALID_PARAMETER', rejectionReason(key))

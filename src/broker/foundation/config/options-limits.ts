@@ -7,31 +7,31 @@ const MiB = 1024 * 1024
 export const limitOptions = {
   maxStateBytes: option(integer(MiB), {
     default: 192 * MiB,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'Memory for the replicated state that clients create, such as topics, offsets, locks and MQTT sessions. The budget of each table is a fraction of it (docs/operations/limits.md).',
   }),
   maxOwnerSharePercent: option(integer(1, 100), {
     default: 66,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'How much of a budget one user (without authentication, one address) may hold, in percent of what the others leave. Lower it if there are many tenants.',
   }),
   maxCompactedBytes: option(integer(0), {
     default: 0,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: "Size of the messages in all compacted topics, which never expire. It is shared between the topics' owners like maxStateBytes, and sends beyond it are rejected. 0 means a quarter of the leader's CommitLog disk.",
   }),
   maxLogicalQueueBytes: option(integer(0), {
     default: 192 * MiB,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: "Memory for the keys of lite topics and the light message queues that have messages, at 80 bytes plus the length of each. It is shared between the topics' owners like maxStateBytes, and sends that would create more are rejected.",
   }),
   compactionScheduleInternal: option(integer(1_000), {
     default: 900_000,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'Interval between compactions, in milliseconds. Younger messages are not compacted, so a consumer that lags less than this receives every message.',
   }),

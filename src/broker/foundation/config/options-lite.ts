@@ -5,19 +5,19 @@ import { integer } from '../../../lib/value-types.ts'
 export const liteOptions = {
   liteSubscriptionCheckTimeoutMills: option(integer(1_000), {
     default: 180_000,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'A client loses its subscriptions to lite topics when it has neither popped nor synchronized them for this long, in milliseconds. The official SDKs synchronize every 30 s.',
   }),
   liteTtlCheckInterval: option(integer(1_000), {
     default: 120_000,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'Interval between the checks for idle lite topics, in milliseconds.',
   }),
   minLiteTTl: option(integer(0), {
     default: 900_000,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'A lite topic never expires within this many milliseconds of its last message, whatever its lite.topic.expiration.',
   }),

@@ -37,13 +37,13 @@ export const mqttOptions = {
   }),
   mqttMaxRetainedBytes: option(integer(0), {
     default: 448 * MiB,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'Memory for all retained MQTT messages, each about 100 bytes more than its topic, client id and payload. It is shared between users like maxStateBytes, but is not part of it.',
   }),
   mqttMaxSessionExpirySeconds: option(integer(1, 2 ** 32 - 1), {
     default: 7 * 86_400,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'Longest time for which the session of a disconnected MQTT client is kept; by default 7 days. A lower value also applies to existing sessions. 4294967295 means forever.',
   }),

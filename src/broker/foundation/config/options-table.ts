@@ -169,26 +169,31 @@ const store = {
   }),
   deleteWhen: option(hours, {
     default: [4],
+    scope: 'replicated',
     isLive: true,
     doc: 'Hours of the day, in local time, at which expired segments are deleted.',
   }),
   fileReservedTime: option(integer(0, 876_000), {
     default: 72,
+    scope: 'replicated',
     isLive: true,
     doc: 'Hours to retain a segment after its last write.',
   }),
   diskMaxUsedSpaceRatio: option(integer(10, 95), {
     default: 75,
+    scope: 'replicated',
     isLive: true,
     doc: 'Disk usage percentage above which expired segments are deleted without waiting for deleteWhen.',
   }),
   diskSpaceCleanForciblyRatio: option(integer(30, 99), {
     default: 85,
+    scope: 'replicated',
     isLive: true,
     doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable). A full disk on one node does not trigger this if a quorum can write without it.',
   }),
   cleanFileForciblyEnable: option(boolean, {
     default: true,
+    scope: 'replicated',
     isLive: true,
     doc: 'Allows deleting unexpired segments when disk usage exceeds diskSpaceCleanForciblyRatio.',
   }),

@@ -30,7 +30,7 @@ export const tierOptions = {
   }),
   tierBackupHoldHours: option(integer(0, 876_000), {
     default: 168,
-    scope: 'group',
+    scope: 'replicated',
     isLive: true,
     doc: 'Hours after a backup for which the objects that it refers to are not deleted from tiered storage. Set it to the time for which you keep backups.',
   }),

@@ -25,6 +25,8 @@ import { modeCommands } from '../metadata/group-mode.ts'
 import { lossCommands } from '../metadata/losses.ts'
 import type { Command } from '../common/ports.ts'
 import { groupCommands, subscriptionGroup } from '../metadata/subscription-groups.ts'
+import { isValidSetting, replicatedKeys } from '../config/live-configuration.ts'
+import { isSetting, type Setting, settingCommands } from '../metadata/settings-table.ts'
 import { digestRows } from '../metadata/table-rows.ts'
 import { TOPIC_QUEUES_MAX, topicCommands, type TopicConfig } from '../metadata/topics.ts'
 
@@ -59,6 +61,9 @@ function isOffsetCommit(commit: unknown): commit is unknown {
 
 const isModeChange = literal('sync', 'async', null)
 
+const isKnownSetting: Guard<Setting> = (setting): setting is Setting =>
+  isSetting(setting) && replicatedKeys.has(setting.key) && isValidSetting(setting.key, setting.value)
+
 /** `[term, node, messages, bytes, corruptBytes?]`. */
 const isLossReport = either(
   tupleOf(isCount, isNodeId, isCount, isCount),
@@ -71,6 +76,7 @@ const forwardable = [
   [groupCommands.create, arrayOf(isDefaultGroup)],
   [offsetCommands.commit, tupleOf(arrayOf(isOffsetCommit))],
   [modeCommands.set, tupleOf(isModeChange, isModeChange)],
+  [settingCommands.set, arrayOf(isKnownSetting)],
   [lossCommands.seen, isLossReport],
 ] as const
 

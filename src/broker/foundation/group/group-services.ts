@@ -32,7 +32,6 @@ import { PreferredLeader } from './preferred-leader.ts'
 import { PromotionCheck, type PromotionCheckDeps } from './promotion-check.ts'
 import { LeaderBalancer, type LeaderBalancerDeps } from './leader-balancer.ts'
 import { Readiness } from './readiness.ts'
-import { ConfigDrift } from './config-drift.ts'
 import { SlaveJoins } from './slave-joins.ts'
 import { SlowDiskStepDown, type SlowDiskStepDownDeps } from './slow-disk-step-down.ts'
 import { flushDiskTypeOf, type Mode, modeOf } from '../config/mode.ts'
@@ -92,7 +91,6 @@ export class GroupServices implements Lifecycle {
       new LeaderBalancer({ ...common, prefer: (ids) => preferredLeader.check(ids) }),
       new SlowDiskStepDown(common),
       new ApplyLagStepDown(common),
-      new ConfigDrift(common),
       // A master has no successor, and a slave logs its own warning when it cannot find its master.
       ...(options.role === undefined ? [new LeaderlessMonitor(common), new IsolationStepDown(common)] : []),
     ]

@@ -20,6 +20,7 @@ export type MaintenanceDeps = BasicDeps &
       CorruptionRepairDeps['replica'],
       'setHealth'
     >
+    readonly groupSettings: RetentionServiceDeps['groupSettings']
     readonly logStart: LogStartTable
     readonly logHolds: LogHolds
     readonly options: BrokerOptions

@@ -26,6 +26,7 @@ import { logStartCommands, type LogStartTable } from '../metadata/log-start-tabl
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import type { GroupSettings } from '../settings/group-settings.ts'
 import { reservedHeadroom, DiskHeadroom } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
 import {
@@ -59,6 +60,7 @@ export interface RetentionServiceDeps {
   readonly table: Pick<LogStartTable, 'offset'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
+  readonly groupSettings: Pick<GroupSettings, 'isKnown'>
   readonly peers: PeerServices
   readonly logHolds: LogHolds
   /** The current leader and, on the leader, the followers' progress. */
@@ -185,7 +187,7 @@ export class RetentionService {
 
   async #decide(isManual: boolean): Promise<void> {
     const { leadership, proposals, logger } = this.#deps
-    this.#isUnderPressure = !leadership.isReady
+    this.#isUnderPressure = !leadership.isReady || !this.#deps.groupSettings.isKnown
     if (this.#isUnderPressure) {
       this.#knownDisks = undefined
       return this.#updateLocalHeadroom()

@@ -5,19 +5,21 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { type LiveConfiguration, shownSettings } from '../../foundation/config/live-configuration.ts'
 import { flushOf } from '../../foundation/config/mode.ts'
 import type { GroupServices } from '../../foundation/group/group-services.ts'
+import type { GroupSettings } from '../../foundation/settings/group-settings.ts'
 import { type RuntimeTableDeps, type NodeRuntime, runtimeTable } from '../metrics/runtime-table.ts'
 import type { AdminHandlers, adminOperations } from './operations.ts'
 
 export interface NodeAdminDeps extends RuntimeTableDeps {
   readonly configuration: Pick<LiveConfiguration, 'text' | 'version' | 'update'>
   readonly authorizer: Pick<Authorizer, 'isUnrestricted'>
+  readonly groupSettings: Pick<GroupSettings, 'isReplicated' | 'change' | 'fileChanged'>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly group: Pick<GroupServices, 'changeMode'>
   readonly metadataDigest: () => Promise<ResultOf<typeof adminOperations.getMetadataDigest>>
 }
 
 export function nodeAdminHandlers(deps: NodeAdminDeps) {
-  const { configuration } = deps
+  const { configuration, groupSettings } = deps
   /** Shared by concurrent requests, so that a flood of them costs no more than one. */
   let runtimeInfo: Promise<ResultOf<typeof adminOperations.getRuntimeInfo>> | undefined
 
@@ -28,11 +30,19 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
       // A node proves its identity to the brokers that its name servers list, so a forged name server could borrow that identity.
       if (Object.hasOwn(shownSettings(text), 'namesrvAddr') && !deps.authorizer.isUnrestricted(principal))
         throw brokerError('BROKER_NO_PERMISSION', 'namesrvAddr can be changed only by a super user')
-      const { flushDiskType, raftReplication: replication, unsaved } = configuration.update(text)
+      const {
+        flushDiskType,
+        raftReplication: replication,
+        settings,
+        isLocal,
+        unsaved,
+      } = configuration.update(text, groupSettings.isReplicated)
+      if (isLocal) groupSettings.fileChanged()
+      if (Object.keys(settings).length > 0) await groupSettings.change(settings)
       const flush = flushDiskType === undefined ? undefined : flushOf(flushDiskType)
       if (flush !== undefined || replication !== undefined)
         await deps.group.changeMode({ ...(flush && { flush }), ...(replication && { replication }) })
-      return { saveError: unsaved }
+      return { saveError: unsaved, isReplicated: isLocal ? undefined : true }
     },
 
     getRuntimeInfo() {

@@ -455,7 +455,7 @@ export const adminOperations = defineOperations({
   /** Applies settings in properties format. `saveError`: they are in effect but could not be written to the file. */
   updateConfig: operation({
     request: shape({ text: field.longText }),
-    result: shape({ saveError: maybe(isString) }),
+    result: shape({ saveError: maybe(isString), isReplicated: maybe(isBoolean) }),
     runsOn: 'node',
     permissions: onCluster('Update'),
     audit: ({ text }) => ['configuration changed', { settings: shownSettings(text) }],

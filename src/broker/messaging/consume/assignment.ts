@@ -51,16 +51,16 @@ const PULL_MODE: RequestMode = { mode: 'PULL', popShareQueueNum: 0 }
 
 export function assignmentHandlers(deps: AssignmentDeps) {
   const { topics, requestModes, clients, options } = deps
-  const defaultMode: RequestMode = {
+  const defaultMode = (): RequestMode => ({
     mode: options.defaultMessageRequestMode,
     popShareQueueNum: options.defaultPopShareQueueNum,
-  }
+  })
 
   return {
     async getAssignment(request) {
       await deps.leadership.readBarrier()
       const mode =
-        requestModes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode)
+        requestModes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode())
       const { topic } = request
       const config = deps.queueLocations.staticConfigOf(topic)
       if (config === undefined)

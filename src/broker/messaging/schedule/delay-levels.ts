@@ -17,10 +17,15 @@ export interface DelayLevels {
   delayMs(level: number): number
 }
 
-/** `delaysMs[0]` is the delay of level 1. */
-export function delayLevels(delaysMs: readonly number[]): DelayLevels {
+/** `messageDelayLevel[0]` is the delay of level 1. It is read on every use, because the group can change it. */
+export function delayLevels(options: { readonly messageDelayLevel: readonly number[] }): DelayLevels {
   // As in RocketMQ ScheduleMessageService.computeDeliverTimestamp, a level that is no longer configured delays by 1 s.
-  return { max: delaysMs.length, delayMs: (level) => delaysMs[level - 1] ?? 1_000 }
+  return {
+    get max() {
+      return options.messageDelayLevel.length
+    },
+    delayMs: (level) => options.messageDelayLevel[level - 1] ?? 1_000,
+  }
 }
 
 /** The highest level that may have pending messages, including levels that are no longer configured. */

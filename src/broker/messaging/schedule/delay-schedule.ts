@@ -35,6 +35,8 @@ interface Level {
   readonly level: number
   /** A delivery or a rewrite is in progress. */
   isBusy: boolean
+  /** The delay for which `head` and `seen` were computed. */
+  delayMs: number
   /** The first message that is not yet due, with its due time on the monotonic clock. */
   head: { readonly queueOffset: number; readonly dueMs: number } | undefined
   seen: MessageAgeTracker
@@ -88,17 +90,19 @@ export class DelaySchedule {
 
   #tick(): void {
     const { leadership } = this.#deps
-    if (this.#term !== leadership.term) {
-      this.#term = leadership.term
-      const { levels, store } = this.#deps
-      const seenOf = (level: number): MessageAgeTracker => new MessageAgeTracker(levels.delayMs(level))
-      for (const level of this.#levels) Object.assign(level, { unresolved: undefined, seen: seenOf(level.level) })
-      const highest = highestLevel(levels, store)
-      for (let level = this.#levels.length + 1; level <= highest; level++) {
-        this.#levels.push({ level, isBusy: false, head: undefined, seen: seenOf(level), unresolved: undefined })
-      }
+    const { levels, store } = this.#deps
+    const timingOf = (level: number) => {
+      const delayMs = levels.delayMs(level)
+      return { delayMs, head: undefined, seen: new MessageAgeTracker(delayMs) }
     }
+    const isNewTerm = this.#term !== leadership.term
+    this.#term = leadership.term
+    const highest = isNewTerm ? highestLevel(levels, store) : levels.max
+    for (let level = this.#levels.length + 1; level <= highest; level++)
+      this.#levels.push({ level, isBusy: false, unresolved: undefined, ...timingOf(level) })
     for (const level of this.#levels) {
+      if (isNewTerm) level.unresolved = undefined
+      if (isNewTerm || level.delayMs !== levels.delayMs(level.level)) Object.assign(level, timingOf(level.level))
       if (level.isBusy || !this.#mayBeDue(level)) continue
       const select: Select = (pending) => this.#due(level, pending)
       const deliver = (): Promise<void> => this.#whileBusy(level, select, (message) => this.#delivered(message))

@@ -69,7 +69,7 @@ export class ScheduleServices {
 
   constructor(deps: ScheduleServicesDeps) {
     const { delayOffsets, options, identity } = deps
-    this.levels = delayLevels(options.messageDelayLevel)
+    this.levels = delayLevels(options)
     const delays = { offsets: delayOffsets, levels: this.levels }
     const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
     this.scheduled = scheduled

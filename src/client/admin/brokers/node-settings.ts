@@ -1,6 +1,6 @@
 /**
- * Updates the configuration of running brokers (UPDATE_BROKER_CONFIG). Configuration is per node, so followers are
- * updated too.
+ * Updates the configuration of running brokers (UPDATE_BROKER_CONFIG). Followers are updated too, unless the leader has
+ * replicated the change.
  */
 import { sleep, withKeepAlive } from '../../../lib/clock.ts'
 import { KvTable } from '../../../remoting/bodies/broker.ts'
@@ -12,8 +12,8 @@ import type { BrokerGroup } from '../../core/topic-route.ts'
 import { applyToEach, type Target } from '../base/apply-to-each.ts'
 import { leaderAddress, type AdminConnection } from '../base/connection.ts'
 
-/** Keys replicated through the Raft log, which only need to be sent to the leader. */
-const replicatedKeys: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'])
+/** Every release replicates the durability mode, so it is sent only to the leader. */
+const modeKeys: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'])
 
 /** A member that has just started registers within a second. */
 const [REGISTRATION_WAITS, REGISTRATION_WAIT_MS] = [8, 250]
@@ -28,27 +28,29 @@ export async function changeSettings(
   broker: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<void> {
-  const perNode = Object.entries(settings).filter(([key]) => !replicatedKeys.has(key))
   let group = await connection.brokerOf(broker)
-  let unregistered = perNode.length === 0 ? [] : await unregisteredMembers(connection, group)
+  const leader = leaderAddress(group)
+  const unsaved: string[] = []
+  /** Resolves with whether the whole change is in the group's log. */
+  const update = async (address: string, request: Request): Promise<boolean> => {
+    const response = await connection.invoke(address, request)
+    if (response.fields.get('applied') === 'true') unsaved.push(`${address}: ${response.remark}`)
+    else succeeded(response)
+    return response.fields.get('replicated') === 'true'
+  }
+  const perNode = Object.entries(settings).filter(([key]) => !modeKeys.has(key))
+  if ((await update(leader, requestOf(Object.entries(settings)))) || perNode.length === 0) return
+  let unregistered = await unregisteredMembers(connection, group)
   for (let waits = 0; unregistered.length > 0 && waits < REGISTRATION_WAITS; waits++) {
     const { clock } = connection.options
     await withKeepAlive(clock, () => sleep(clock, REGISTRATION_WAIT_MS))
     group = await connection.brokerOf(broker)
     unregistered = await unregisteredMembers(connection, group)
   }
-  const leader = leaderAddress(group)
-  const unsaved: string[] = []
-  const update = async (address: string, request: Request): Promise<void> => {
-    const response = await connection.invoke(address, request)
-    if (response.fields.get('applied') === 'true') unsaved.push(`${address}: ${response.remark}`)
-    else succeeded(response)
-  }
-  await update(leader, requestOf(Object.entries(settings)))
-  const followers = perNode.length === 0 ? [] : [...group.addresses.values()].filter((address) => address !== leader)
+  const followers = [...group.addresses.values()].filter((address) => address !== leader)
   const targets = [
-    ...followers.map((address): Target<void> => [address, () => update(address, requestOf(perNode))]),
-    ...unregistered.map((id): Target<void> => [id, isAbsent]),
+    ...followers.map((address): Target<boolean> => [address, () => update(address, requestOf(perNode))]),
+    ...unregistered.map((id): Target<boolean> => [id, isAbsent]),
   ]
   await applyToEach(targets, [leader]).catch((error: Error) => {
     throw Object.assign(error, { message: [error.message, ...unsaved].join('; ') })

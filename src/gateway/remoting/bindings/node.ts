@@ -147,10 +147,11 @@ export const nodeBindings: readonly Binding[] = [
     code: RequestCode.UPDATE_BROKER_CONFIG,
     header: EmptyHeader,
     decode: (_header, { body }) => ({ text: body.toString() }),
-    encode: ({ saveError }) =>
-      saveError === undefined
-        ? SUCCESS
-        : { code: ResponseCode.SYSTEM_ERROR, remark: saveError, header: { applied: 'true' } },
+    encode({ saveError, isReplicated }) {
+      if (saveError !== undefined)
+        return { code: ResponseCode.SYSTEM_ERROR, remark: saveError, header: { applied: 'true' } }
+      return isReplicated === true ? withHeader({ replicated: 'true' }) : SUCCESS
+    },
   }),
   bind(adminOperations.getRuntimeInfo, {
     code: RequestCode.GET_BROKER_RUNTIME_INFO,

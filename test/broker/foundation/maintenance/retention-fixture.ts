@@ -110,6 +110,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
   })
   const service = new RetentionService({
     tasks: testTasks({ clock }),
+    groupSettings: { isKnown: true },
     state: {
       log: {
         get start() {

@@ -58,7 +58,7 @@ describe('a delayed message', () => {
     const harness = scheduled()
     await send(harness, 'left over', 3)
     harness.schedule.close()
-    scheduleOf({ ...harness, delayLevels: delayLevels([60_000]) })
+    scheduleOf({ ...harness, delayLevels: delayLevels({ messageDelayLevel: [60_000] }) })
     await wait(harness, 1_500)
     expect(delivered(harness)).toEqual(['left over'])
   })

@@ -84,7 +84,7 @@ test('a runtime configuration change reaches every node', {
   try {
     const known = async (): Promise<boolean> => (await admin.brokers())[0]?.addresses.size === 3
     await until('the group is registered', known)
-    await admin.updateConfig('broker-a', { maxMessageSize: '1024', flushDiskType: 'ASYNC_FLUSH' })
+    await admin.updateConfig('broker-a', { shortPollingTimeMills: '1024', flushDiskType: 'ASYNC_FLUSH' })
     const configs = await withRemoting((client) =>
       Promise.all(
         cluster.nodes.map(async ({ address }) => {
@@ -93,7 +93,7 @@ test('a runtime configuration change reaches every node', {
         }),
       ),
     )
-    for (const config of configs) expect(config).toContain('maxMessageSize=1024\n')
+    for (const config of configs) expect(config).toContain('shortPollingTimeMills=1024\n')
   } finally {
     admin.close()
   }
@@ -129,15 +129,15 @@ test('`config set` names the nodes that were down and missed the change', {
   await until('the group is registered', known(3))
   const set = (...args: string[]): Promise<Outcome> =>
     runWith([config])(['config', 'set', ...args, '--broker', 'broker-a', '-n', cluster.namesrv])
-  expect((await set('transactionCheckMax=7')).error).toBeUndefined()
+  expect((await set('shortPollingTimeMills=7')).error).toBeUndefined()
   const down = cluster.nodes.find((node) => node !== cluster.leader())
   if (down === undefined) throw new Error('expected a follower')
   cluster.kill(down)
   await until('the node is unregistered', known(2))
-  const { notes, error } = await set('transactionCheckMax=8')
+  const { notes, error } = await set('shortPollingTimeMills=8')
   expect(notes).toBe('')
   expect(error).toContain(`the change was applied to ${cluster.leader()?.address}, `)
   expect(error).toContain(`but failed on ${down.id} (not registered with the name server)`)
-  // The mode is replicated through the log, so no node misses it.
-  expect((await set('flushDiskType=ASYNC_FLUSH')).error).toBeUndefined()
+  // These are replicated through the log, so no node misses them.
+  expect((await set('flushDiskType=ASYNC_FLUSH', 'transactionCheckMax=8')).error).toBeUndefined()
 })

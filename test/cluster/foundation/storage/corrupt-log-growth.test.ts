@@ -143,10 +143,7 @@ test('a corrupt topic creation blocks the initial sync until the operator delete
   aheadMs += 60_000
   await until('the leader logs the reason', () => warnings.some((text) => text.includes('may have changed topics')))
   expect(await group.isSynced('n1')).toBe(false)
-  // The new member is not registered yet, and retention needs only the leader.
-  await expect(group.admin.updateConfig('broker-a', { fileReservedTime: '0' })).rejects.toMatchObject({
-    failed: ['n1'],
-  })
+  await group.admin.updateConfig('broker-a', { fileReservedTime: '0' })
   expect((await cli(['clean', 'log', '-n', group.namesrv, '--broker', 'broker-a'])).error).toBeUndefined()
   await until('the new member has caught up', () => group.isSynced('n1'))
 })

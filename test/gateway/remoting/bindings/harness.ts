@@ -4,6 +4,7 @@ import { createTables, features, type Services, type Tables } from '../../../../
 import { groupFeature } from '../../../../src/broker/foundation/group/feature.ts'
 import { groupHandlers } from '../../../../src/broker/foundation/group/handlers.ts'
 import { groupOperations } from '../../../../src/broker/foundation/group/operations.ts'
+import { settingsFeature } from '../../../../src/broker/foundation/settings/feature.ts'
 import { maintenanceFeature } from '../../../../src/broker/foundation/maintenance/feature.ts'
 import { maintenanceOperations } from '../../../../src/broker/foundation/maintenance/operations.ts'
 import { RunningFeatures } from '../../../../src/broker/foundation/node/running-features.ts'
@@ -198,7 +199,7 @@ export function createHarness(
   const configuration = {
     text: 'a=b\n',
     version: { counter: 1, stateVersion: 0, timestamp: 2 },
-    update: () => ({}),
+    update: () => ({ settings: {}, isLocal: true }),
   }
   const runtime = {
     bootTimestampMs: clock.nowMs() - 90_061_000,
@@ -225,6 +226,7 @@ export function createHarness(
     services: () => ({
       retention: { rejectsSends: false },
       backups: {},
+      groupSettings: { isReplicated: false, fileChanged() {} },
       group: { changeMode: () => Promise.resolve() },
     }),
     handlers: () => ({
@@ -284,7 +286,7 @@ export function createHarness(
     nodeRuntime: () => Promise.resolve(runtime),
     ...overrides.context,
   }
-  const replaced: readonly AnyFeature[] = [maintenanceFeature, groupFeature]
+  const replaced: readonly AnyFeature[] = [maintenanceFeature, groupFeature, settingsFeature]
   // Not started: tests start and stop the scheduled jobs individually.
   const services = new RunningFeatures<Tables & Services>(
     [standIns, ...features.filter((one) => !replaced.includes(one))],

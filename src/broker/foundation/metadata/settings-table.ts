@@ -1,0 +1,89 @@
+/** The values of the options whose scope is `replicated`, by key (docs/concepts/deletion.md). */
+import { assert } from '../../../lib/assert.ts'
+import { arrayOf, isBoolean, isString, struct } from '../../../lib/guards.ts'
+import { commandHandlers, defineCommands, listCommand } from '../common/commands.ts'
+import type { ReplicatedTable } from '../common/ports.ts'
+import { RowTable } from './table-rows.ts'
+
+export interface SettingRow {
+  /** In file syntax. */
+  readonly value: string
+  /**
+   * What the voters' files said when the value was chosen, with '' for a file that omits the key. These texts are not an edit, so
+   * neither a restart nor a new member with a copy of an old file undoes `raftmq config set`.
+   */
+  readonly files: readonly string[]
+}
+
+export interface Setting extends SettingRow {
+  readonly key: string
+}
+
+/** What the files of the voters say about a key. `files` is empty unless all have answered. */
+export interface FileSurvey extends Setting {
+  readonly isUnanimous: boolean
+}
+
+const TABLE = 'settings'
+const EXEMPTION = { exempt: 'it has one row for each replicated option' }
+
+const rowFields = { value: isString, files: arrayOf(isString) }
+const isRow = struct<SettingRow>(rowFields)
+export const isSetting = struct<Setting>({ key: isString, ...rowFields })
+
+export const settingCommands = defineCommands(TABLE, {
+  /** An administrator's change. */
+  set: listCommand(isSetting).since(2),
+  /** See `afterSurvey`. */
+  survey: listCommand(struct<FileSurvey>({ key: isString, ...rowFields, isUnanimous: isBoolean })).since(2),
+})
+
+/** The files decide the first value of a key, and later values only if every one of them was edited. Returns `row` if nothing changes. */
+export function afterSurvey(row: SettingRow | undefined, { value, files, isUnanimous }: FileSurvey): SettingRow {
+  if (row === undefined) return { value, files: isUnanimous ? files : [] }
+  const old = files.filter((text) => row.files.includes(text))
+  if (isUnanimous && old.length === 0) return { value, files }
+  // A text that no file has any more counts as an edit when it returns.
+  const isReduced = old.length > 0 && old.length === files.length && old.length < row.files.length
+  return isReduced ? { value: row.value, files } : row
+}
+
+export class SettingsTable extends RowTable<SettingRow> implements ReplicatedTable {
+  readonly name = TABLE
+  readonly budget = EXEMPTION
+  /** Changes with every row. It differs between replicas. */
+  version = 0
+
+  constructor() {
+    super(EXEMPTION, { decode })
+  }
+
+  get(key: string): SettingRow | undefined {
+    return this.stored.get(key)
+  }
+
+  readonly apply = commandHandlers(settingCommands, {
+    set: (settings) => {
+      for (const { key, value, files } of settings)
+        this.#write(key, { value, files: [...new Set([...(this.get(key)?.files ?? []), ...files])] })
+    },
+    survey: (surveys) => {
+      for (const survey of surveys) this.#write(survey.key, afterSurvey(this.get(survey.key), survey))
+    },
+  })
+
+  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    super.load(rows)
+    this.version++
+  }
+
+  #write(key: string, row: SettingRow): void {
+    this.stored.set(key, row)
+    this.version++
+  }
+}
+
+function decode(value: unknown): SettingRow {
+  assert(isRow(value), 'a setting must have a value and the texts of the files')
+  return value
+}

@@ -1,0 +1,66 @@
+/** Chooses the value of a replicated option from its row and from the configuration files of the voters. */
+import type { FileSetting } from '../config/live-configuration.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import { afterSurvey, type FileSurvey, type SettingRow } from '../metadata/settings-table.ts'
+
+/** For the options that can delete messages: a value with a higher rank keeps more of them. */
+const RANKS: Readonly<Record<string, (value: string) => number>> = {
+  fileReservedTime: Number,
+  diskMaxUsedSpaceRatio: Number,
+  diskSpaceCleanForciblyRatio: Number,
+  cleanFileForciblyEnable: (value) => ['true', 'consumed', 'false'].indexOf(value),
+  tierBackupHoldHours: Number,
+  compactionScheduleInternal: Number,
+  minLiteTTl: Number,
+  mqttMaxSessionExpirySeconds: Number,
+  transactionTimeOut: Number,
+  transactionCheckInterval: Number,
+  transactionCheckMax: Number,
+} satisfies { [Key in keyof BrokerOptions]?: (value: string) => number }
+
+export interface Evidence {
+  readonly key: string
+  readonly row: SettingRow | undefined
+  readonly own: FileSetting
+  /** Of the voters that have answered, including this node if it is one. */
+  readonly files: readonly FileSetting[]
+  readonly voters: number
+  /** The group is or was at feature level 1, where one file may be the only record of a change at run time. */
+  readonly hasLocalChanges: boolean
+}
+
+export interface Choice {
+  readonly value: string
+  /** What the leader should record, if anything. */
+  readonly survey: FileSurvey | undefined
+}
+
+export const textsOf = (files: readonly FileSetting[]): string[] =>
+  [...new Set(files.map(({ value, isDefault }) => (isDefault ? '' : value)))].sort()
+
+function safest(key: string, values: readonly string[]): string | undefined {
+  const rank = RANKS[key]
+  return rank && values.toSorted((a, b) => rank(b) - rank(a))[0]
+}
+
+/** An edit of every file counts before it is in the log, so that a restarted group never acts on the value that it replaces. */
+export function choose({ key, row, own, files, voters, hasLocalChanges }: Evidence): Choice {
+  const values = files.map(({ value }) => value)
+  const common = values.find((value) => values.filter((other) => other === value).length > voters / 2)
+  const isComplete = voters > 0 && files.length === voters
+  const isUnanimous = isComplete && values.every((value) => value === common)
+  const seen = { key, files: isComplete ? textsOf(files) : [], isUnanimous }
+  if (row === undefined) {
+    const preferred = hasLocalChanges ? (safest(key, values) ?? common) : (common ?? safest(key, values))
+    const value = own.isChanged === true ? own.value : (preferred ?? own.value)
+    return { value, survey: isComplete || common !== undefined ? { value, ...seen } : undefined }
+  }
+  if (!isComplete) {
+    // The voter that is missing may have the same edit, so the messages that it would keep are not deleted meanwhile.
+    const mayBeEdit = common !== undefined && textsOf(files).every((text) => !row.files.includes(text))
+    return { value: (mayBeEdit ? safest(key, [row.value, common]) : undefined) ?? row.value, survey: undefined }
+  }
+  const survey = { value: common ?? row.value, ...seen }
+  const next = afterSurvey(row, survey)
+  return { value: next.value, survey: next === row ? undefined : survey }
+}

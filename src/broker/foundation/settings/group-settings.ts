@@ -1,0 +1,186 @@
+/**
+ * Keeps the replicated options of this node at the group's values. From feature level 2 on they are in the log. Before that, every
+ * node derives them from the files of the voters. See `choice.ts`.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { Replica } from '../../../raft/driver/replica.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import type { Proposals } from '../common/ports.ts'
+import { type FileSetting, type LiveConfiguration, replicatedKeys } from '../config/live-configuration.ts'
+import type { FeatureLevel } from '../metadata/feature-level.ts'
+import type { Draft } from '../replication/proposal-flight.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { choose, textsOf } from './choice.ts'
+import { MemberFiles, type MemberFilesDeps } from './member-files.ts'
+import { type FileSurvey, settingCommands, type SettingsTable } from '../metadata/settings-table.ts'
+
+export interface GroupSettingsDeps extends Pick<MemberFilesDeps, 'peers'> {
+  readonly clock: Clock
+  readonly settingsTable: SettingsTable
+  readonly featureLevel: Pick<FeatureLevel, 'current' | 'isInitialized'>
+  readonly configuration: Pick<LiveConfiguration, 'file' | 'options' | 'adopt'>
+  readonly replica: Pick<Replica<Draft>, 'status'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly tasks: Pick<Tasks, 'every'>
+  readonly log: Log
+}
+
+const PERIOD_MS = 1_000
+/** Long enough for a rolling restart to bring an edit to every member. */
+const DRIFT_WARNING_MS = 120_000
+
+export class GroupSettings implements Lifecycle {
+  readonly #deps: GroupSettingsDeps
+  readonly #members: MemberFiles
+  readonly #recorder: PeriodicTask
+  /** What the current values were chosen from. */
+  #seen = { version: -1, level: 0, voters: '' }
+  #surveys: readonly FileSurvey[] = []
+  #wasAtLevel1 = false
+  #isKnown = false
+  #overridden: Readonly<Record<string, string>> = {}
+  #warning = ''
+  #drifts = new Map<string, { readonly differs: string; readonly warnAtMs: number }>()
+
+  constructor(deps: GroupSettingsDeps) {
+    this.#deps = deps
+    this.#members = new MemberFiles({ ...deps, changed: () => this.#choose() })
+    this.#recorder = deps.tasks.every(
+      { name: 'record-settings', periodMs: PERIOD_MS, isLeaderOnly: true },
+      async () => {
+        if (this.#surveys.length > 0) await deps.proposals.command(settingCommands.survey(...this.#surveys))
+      },
+    )
+    deps.tasks.every({ name: 'compare-settings', periodMs: PERIOD_MS }, () => {
+      this.#members.refresh()
+      if (this.#voters().join() !== this.#seen.voters) this.#choose()
+      else this.entryApplied()
+      this.#warnOfDrift()
+    })
+    this.#choose()
+  }
+
+  /** Whether `change` is available. Otherwise a change at run time applies to one node, and is saved to its file. */
+  get isReplicated(): boolean {
+    return this.#deps.featureLevel.current >= settingCommands.set.featureLevel
+  }
+
+  /** False while the values rest on the files of a minority, which must not delete anything. */
+  get isKnown(): boolean {
+    return this.#isKnown
+  }
+
+  /** The values of this node's file that are not in effect. */
+  get overridden(): Readonly<Record<string, string>> {
+    return this.#overridden
+  }
+
+  start(): void {
+    this.#members.refresh()
+  }
+
+  /** Installing a snapshot reports no command, so this is checked after every entry. */
+  entryApplied(): void {
+    if (this.#deps.settingsTable.version !== this.#seen.version || this.#level !== this.#seen.level) this.#choose()
+  }
+
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady) this.#choose()
+  }
+
+  /** Commits values in file syntax. Rejects like `Proposals.command`. */
+  async change(values: Readonly<Record<string, string>>): Promise<void> {
+    const files = this.#filesOf(this.#voters())
+    const settings = Object.entries(values).map(([key, value]) => ({
+      key,
+      value,
+      files: textsOf(files.flatMap((file) => file.get(key) ?? [])),
+    }))
+    await this.#deps.proposals.command(settingCommands.set(...settings))
+  }
+
+  /** Called after a change at run time that applies to this node only. */
+  fileChanged(): void {
+    this.#choose()
+    this.#members.refresh(true)
+  }
+
+  /** 0 until the group's first leader has set it. */
+  get #level(): number {
+    const { featureLevel } = this.#deps
+    return featureLevel.isInitialized ? featureLevel.current : 0
+  }
+
+  #voters(): readonly string[] {
+    return this.#deps.replica.status().members.voters
+  }
+
+  #filesOf(members: readonly string[]): ReadonlyMap<string, FileSetting>[] {
+    const { file, options } = this.#deps.configuration
+    return members.flatMap((id) => (id === options.nodeId ? file : (this.#members.all.get(id) ?? [])))
+  }
+
+  #choose(): void {
+    const { settingsTable: table, configuration, leadership, clock } = this.#deps
+    const voters = this.#voters()
+    const answers = this.#filesOf(voters)
+    this.#seen = { version: table.version, level: this.#level, voters: voters.join() }
+    this.#wasAtLevel1 ||= this.#level === 1
+    const choices = [...configuration.file].flatMap(([key, own]) => {
+      if (!replicatedKeys.has(key)) return []
+      const files = answers.flatMap((file) => file.get(key) ?? [])
+      const evidence = {
+        key,
+        own,
+        files,
+        row: table.get(key),
+        voters: voters.length,
+        hasLocalChanges: this.#wasAtLevel1,
+      }
+      return { ...evidence, ...choose(evidence) }
+    })
+    configuration.adopt(new Map(choices.map(({ key, value }) => [key, value])))
+    this.#isKnown = answers.length > voters.length / 2 || choices.every(({ row }) => row !== undefined)
+    const overridden = choices.filter(({ own, value }) => own.value !== value)
+    this.#overridden = Object.fromEntries(overridden.map(({ key, own }) => [key, own.value]))
+    this.#warn(overridden.map(({ key, own, value }) => `${key} is ${value}, but ${own.value} in this node's file`))
+    this.#surveys = this.isReplicated ? choices.flatMap(({ survey }) => survey ?? []) : []
+    if (this.#surveys.length > 0 && leadership.isReady) clock.endOfTurn(() => void this.#recorder.run())
+  }
+
+  #warn(differences: readonly string[]): void {
+    const text = differences.join('; ')
+    if (text !== '' && text !== this.#warning) {
+      const remedy = "change them with raftmq config set, or edit every member's file"
+      this.#deps.log.warn({}, `using the group's settings: ${text}; ${remedy}`)
+    }
+    this.#warning = text
+  }
+
+  /** The other options of the scope `group` come from each node's own file, so a difference changes behavior at a failover. */
+  #warnOfDrift(): void {
+    const { configuration, leadership, clock, log } = this.#deps
+    const previous = this.#drifts
+    this.#drifts = new Map()
+    if (!leadership.isReady) return
+    for (const [member, file] of this.#members.all) {
+      const differs = [...configuration.file]
+        .filter(([key, { value }]) => !replicatedKeys.has(key) && (file.get(key)?.value ?? value) !== value)
+        .map(([key, { value }]) => `${key} is ${value} on this node and ${file.get(key)?.value} on the member`)
+        .join('; ')
+      if (differs === '') continue
+      const last = previous.get(member)
+      const warnAtMs = last?.differs === differs ? last.warnAtMs : clock.monotonicMs() + DRIFT_WARNING_MS
+      const isDue = warnAtMs <= clock.monotonicMs()
+      if (isDue)
+        log.warn(
+          { member, differs },
+          'group-wide settings differ on a member; its values will take effect if it becomes leader',
+        )
+      this.#drifts.set(member, { differs, warnAtMs: isDue ? Infinity : warnAtMs })
+    }
+  }
+}

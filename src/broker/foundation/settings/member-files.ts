@@ -1,0 +1,81 @@
+/** Exchanges the settings of the members' configuration files. */
+import type { Clock } from '../../../lib/clock.ts'
+import { isString, recordOf } from '../../../lib/guards.ts'
+import { type FileSetting, isValidSetting, type LiveConfiguration } from '../config/live-configuration.ts'
+import type { Peers } from '../peers/peers.ts'
+
+export interface MemberFilesDeps {
+  readonly configuration: Pick<LiveConfiguration, 'file'>
+  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'onOpened' | 'supportedLevelOf'>
+  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly changed: () => void
+}
+
+/** The response has the value of each key. From `TWO_WAY_LEVEL` on, the request has the sender's. */
+const METHOD = 'settings'
+const TWO_WAY_LEVEL = 2
+/** Lists the keys that the file omits. Earlier builds ignore it, like every key that they do not know. */
+const DEFAULTS = 'defaults'
+const isReport = recordOf(isString)
+
+const TIMEOUT_MS = 5_000
+const REFRESH_MS = 30_000
+
+export class MemberFiles {
+  readonly #deps: MemberFilesDeps
+  /** The file of a member that is down still counts. */
+  readonly #files = new Map<string, ReadonlyMap<string, FileSetting>>()
+  /** When each member is asked again; Infinity while a request is in flight. */
+  readonly #dueMs = new Map<string, number>()
+
+  constructor(deps: MemberFilesDeps) {
+    this.#deps = deps
+    deps.peers.handle(METHOD, (from, report) => {
+      this.#record(from, report)
+      return Promise.resolve({ meta: this.#report() })
+    })
+    deps.peers.onOpened((peer) => this.#ask(peer))
+  }
+
+  /** By member, except this node. */
+  get all(): ReadonlyMap<string, ReadonlyMap<string, FileSetting>> {
+    return this.#files
+  }
+
+  /** Asks the members that have not answered recently, or all of them. */
+  refresh(isForced = false): void {
+    const { peers, clock } = this.#deps
+    const { ids } = peers
+    for (const known of [this.#files, this.#dueMs])
+      for (const id of known.keys()) if (!ids.includes(id)) known.delete(id)
+    for (const id of ids) if (isForced || (this.#dueMs.get(id) ?? 0) <= clock.monotonicMs()) this.#ask(id)
+  }
+
+  #ask(peer: string): void {
+    const { peers, clock } = this.#deps
+    const meta = (peers.supportedLevelOf(peer) ?? 1) < TWO_WAY_LEVEL ? null : this.#report()
+    this.#dueMs.set(peer, Infinity)
+    peers.request(peer, { method: METHOD, meta, timeoutMs: TIMEOUT_MS }, (_error, response) => {
+      this.#dueMs.set(peer, response === undefined ? 0 : clock.monotonicMs() + REFRESH_MS)
+      this.#record(peer, response?.meta)
+    })
+  }
+
+  #report(): Readonly<Record<string, string>> {
+    const file = [...this.#deps.configuration.file]
+    const defaults = file.flatMap(([key, { isDefault }]) => (isDefault ? key : [])).join(' ')
+    return Object.fromEntries([...file.map(([key, { value }]) => [key, value]), [DEFAULTS, defaults]])
+  }
+
+  #record(peer: string, report: unknown): void {
+    if (!isReport(report)) return
+    const defaults = new Set(report[DEFAULTS]?.split(' '))
+    const file = new Map<string, FileSetting>()
+    for (const key of this.#deps.configuration.file.keys()) {
+      const value = report[key]
+      if (value !== undefined && isValidSetting(key, value)) file.set(key, { value, isDefault: defaults.has(key) })
+    }
+    this.#files.set(peer, file)
+    this.#deps.changed()
+  }
+}
