@@ -145,7 +145,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
         if (popped.count > 0 || holder === undefined) return complete(pop, popped)
         continue
       }
-      // A standby is taking over the consumers of a fenced topic.
+      // A fenced topic delivers nothing, because a standby cluster is taking over its consumers.
       const isOpen = !deps.isFenced(topic, group)
       const scanning = isOpen ? dispatcher.scanAhead(owner) : undefined
       const ready = isOpen ? dispatcher.readyFor(id) : 0
