@@ -156,7 +156,7 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
         generation > row.generation ? { ...row, home, generation, target: row.target === home ? '' : row.target } : row,
       ),
     recover: ([homes]) => {
-      // The removed group may have handed the queue over without saying so, which used the next generation.
+      // The generation increases by two, because the removed group may have used the next one for a move that it never reported.
       for (const [key, id, generation, home] of homes)
         this.#change(key, id, (row) =>
           row.generation === generation ? { id, home, generation: generation + 2, target: '' } : row,
