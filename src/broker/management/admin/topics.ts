@@ -109,7 +109,8 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
       const { brokerName } = identity
       const epoch = deps.queueLocations.mappingOf(topic)?.epoch
-      // mqadmin refuses to work unless each queue is in exactly one group, so this is the view that all groups share.
+      // mqadmin refuses to work unless each queue is in exactly one group. The cluster-wide table guarantees that even during a move,
+      // unlike this group's own rows.
       const queueIds = deps.queueLocations
         .staticQueuesOf(topic)
         .flatMap((queue, queueId) => (queue?.home === brokerName ? queueId : []))
