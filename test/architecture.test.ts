@@ -2,9 +2,10 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { posix } from 'node:path'
 import { parseSync } from 'oxc-parser'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { features } from '../src/broker/features.ts'
 import { type Directory, type Located, mayUse } from '../src/broker/foundation/api/layers.ts'
+import { createHarness } from './gateway/remoting/bindings/harness.ts'
 
 interface Import {
   readonly from: string
@@ -193,6 +194,22 @@ describe('src', () => {
     const defined = sources.filter((path) => /= defineFeature\(/.test(read(path)))
     expect(defined.toSorted()).toEqual(features.map(({ directory }) => `src/broker/${directory}/feature.ts`).sort())
     for (const path of defined) expect(path).toBe(`src/broker/${/directory: '(.+)'/.exec(read(path))?.[1]}/feature.ts`)
+  })
+
+  test('types a table or service by its provider or its interface, so that "go to definition" reaches it', () => {
+    const { services } = createHarness()
+    onTestFinished(() => services.close())
+    // These are narrowed field by field, or a dependency of that name is not the one in the context.
+    const structural = new Set(['options', 'replica', 'store', 'log', 'group', 'arrivals'])
+    const inline = sources
+      .filter((path) => moduleOf(path) === 'broker')
+      .flatMap((path) =>
+        Array.from(read(path).matchAll(/(?:interface|type) \w*Deps\b.*?\n\n/gs), ([deps]) => deps)
+          .flatMap((deps) => Array.from(deps.matchAll(/^ {2,4}readonly (\w+)\??: \{/gm), ([, name = '']) => name))
+          .filter((name) => name in services.provided && !structural.has(name))
+          .map((name) => `${path} declares ${name} inline`),
+      )
+    expect(inline).toEqual([])
   })
 
   test('has no import cycles between directories', () => {

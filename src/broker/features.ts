@@ -25,7 +25,7 @@ import { auditFeature } from './foundation/audit/feature.ts'
 import type { AuthorizerDeps } from './foundation/auth/authorizer.ts'
 import { authFeature } from './foundation/auth/feature.ts'
 import type { BrokerIdentity } from './foundation/common/identity.ts'
-import type { IsQueueClosed, Proposals } from './foundation/common/ports.ts'
+import type { IsQueueClosed, Proposals, ResponseBacklog } from './foundation/common/ports.ts'
 import type { LiveConfiguration } from './foundation/config/live-configuration.ts'
 import type { BrokerOptions } from './foundation/config/options.ts'
 import type { ClusterMembershipDeps } from './foundation/cluster/cluster-membership.ts'
@@ -193,8 +193,7 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly locator: LeaderLocator
   readonly clients: Clients
   readonly relay: ClientRelay
-  /** Whether too many response bytes are waiting to be written to clients. */
-  readonly responses: { readonly isBackedUp: boolean }
+  readonly responses: ResponseBacklog
   readonly gateways: { connections(): Iterable<GatewayConnection> }
 
   // Lookups in the name servers and in other broker groups.

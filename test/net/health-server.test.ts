@@ -52,7 +52,7 @@ test('a node stays healthy through an election, but not through a long time with
   let nowMs = 0
   let changed: (() => void) | undefined
   const leadership = {
-    view: { leader: null as string | null },
+    view: { role: 'follower' as const, term: 1, leader: null as string | null },
     onChange: (listener: () => void) => (changed = listener),
   }
   const health = new ServingHealth({
@@ -63,7 +63,7 @@ test('a node stays healthy through an election, but not through a long time with
   })
   const at = (ms: number, leader: string | null): boolean => {
     nowMs = ms
-    leadership.view = { leader }
+    leadership.view = { ...leadership.view, leader }
     changed?.()
     return health.isHealthy
   }

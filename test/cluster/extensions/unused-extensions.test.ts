@@ -17,7 +17,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 
-/** During a measurement, it holds back the timers that were set before: their background work is not part of a send or a pull. */
+/** During a measurement, it holds back the timers that extensions have set before: their background work is not part of a send or a pull. */
 class MeasuringClock {
   #held: Set<() => void> | undefined
   readonly clock: Clock = {
@@ -27,6 +27,7 @@ class MeasuringClock {
   }
 
   #set(start: (run: () => void) => Timer, run: () => void): Timer {
+    if (new Error('a timer').stack?.includes('/src/broker/extensions/') !== true) return start(run)
     const measurement = this.#held
     const timer = start(() => (this.#held === undefined || this.#held === measurement ? run() : this.#held.add(run)))
     return {
@@ -37,8 +38,8 @@ class MeasuringClock {
     }
   }
 
-  /** The files under `src/broker` in which a function runs during `work`. */
-  async filesRunBy(work: () => Promise<void>): Promise<string[]> {
+  /** The functions under `src/broker` that run during `work`, each after the path of its file. */
+  async functionsRunBy(work: () => Promise<void>): Promise<string[]> {
     const session = new Session()
     session.connect()
     const held = (this.#held = new Set<() => void>())
@@ -48,9 +49,11 @@ class MeasuringClock {
       await session.post('Profiler.takePreciseCoverage')
       await work()
       const { result } = await session.post('Profiler.takePreciseCoverage')
-      return result
-        .filter(({ functions }) => functions.some(({ ranges }) => ranges.some(({ count }) => count > 0)))
-        .flatMap(({ url }) => /\/src\/broker\/(.+)/.exec(url)?.[1] ?? [])
+      return result.flatMap(({ url, functions }) => {
+        const file = /\/src\/broker\/(.+)/.exec(url)?.[1]
+        const names = functions.flatMap(({ functionName, ranges }) => (ranges[0]?.count === 0 ? [] : functionName))
+        return file === undefined ? [] : names.map((name) => `${file} ${name}`)
+      })
     } finally {
       session.disconnect()
       for (const run of held) run()
@@ -59,7 +62,8 @@ class MeasuringClock {
   }
 }
 
-const extensionsIn = (files: readonly string[]): string[] => files.filter((file) => file.startsWith('extensions/'))
+const extensionsIn = (functions: readonly string[]): string[] =>
+  functions.filter((one) => one.startsWith('extensions/'))
 
 test('a plain send and pull run no file of an extension that their topic does not use', async () => {
   const directory = temporaryDirectory()
@@ -98,10 +102,12 @@ test('a plain send and pull run no file of an extension that their topic does no
   }
   // The first round also looks up routes and connects.
   await sendAndPull('orders')()
-  const files = await measuring.filesRunBy(sendAndPull('orders'))
-  expect(files).toEqual(expect.arrayContaining(['messaging/produce/write-path.ts', 'messaging/consume/pull.ts']))
-  expect(extensionsIn(files)).toEqual([])
-  expect(extensionsIn(await measuring.filesRunBy(sendAndPull('orders-limited')))).toContain(
-    'extensions/topic-limits/gates.ts',
+  const functions = await measuring.functionsRunBy(sendAndPull('orders'))
+  expect(functions).toEqual(
+    expect.arrayContaining(['messaging/produce/write-path.ts write', 'messaging/consume/pull.ts pull']),
+  )
+  expect(extensionsIn(functions)).toEqual([])
+  expect(extensionsIn(await measuring.functionsRunBy(sendAndPull('orders-limited')))).toContain(
+    'extensions/topic-limits/gates.ts admit',
   )
 })

@@ -16,6 +16,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { CompactionBudget } from './budget.ts'
 import { OffsetMap } from './offset-map.ts'
 import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
@@ -31,7 +32,7 @@ export interface CleanerDeps {
   readonly compactionBudget: Pick<CompactionBudget, 'isNearlyFull' | 'maxBytes'>
   readonly topics: Pick<Topics, 'get'>
   readonly store: QueueSizes & Pick<MessageStore, 'queueOffsetByTime'>
-  readonly retention: { readonly rejectsSends: boolean }
+  readonly retention: Pick<RetentionService, 'rejectsSends'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly random: Random
   readonly clock: Clock

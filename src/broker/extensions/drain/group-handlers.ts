@@ -10,6 +10,7 @@ import { isWritable, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Admission } from '../../foundation/replication/admission.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { MovedTimers } from './moved-timers.ts'
 import type { DrainHandlers } from './operations.ts'
 import { drainCommands } from './table.ts'
@@ -28,7 +29,7 @@ export interface GroupHandlersDeps extends UnreadDeps {
   readonly admission: Pick<Admission, 'count'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly identity: { readonly clusterName: string; readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'clusterName' | 'brokerName'>
 }
 
 const LISTED_PER_KIND = 200

@@ -8,13 +8,14 @@ import { isDlqTopic, isRetryTopic, MQTT_TOPIC, replyTopic, isTemporaryTopic } fr
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { DrainTable } from './table.ts'
 
 export interface DrainGuardDeps {
   readonly cluster: Pick<Cluster, 'ownState' | 'isLeaving'>
   readonly drainTable: Pick<DrainTable, 'isClosed'>
   readonly queueLocations: Pick<QueueLocations, 'isStatic'>
-  readonly identity: { readonly brokerName: string; readonly clusterName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
 }
 
 export class DrainGuard {

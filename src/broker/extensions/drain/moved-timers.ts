@@ -7,6 +7,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { RecallTarget, TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
 import type { TimerLocator } from '../../foundation/metadata/queue-locations.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { drainOperations } from './operations.ts'
 import type { DrainTable } from './table.ts'
 
@@ -16,7 +17,7 @@ export interface MovedTimersDeps {
   readonly timers: Pick<TimerSchedule, 'recall'>
   readonly outbox: Pick<Outbox, 'watchShipping'>
   readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
 }
 

@@ -10,12 +10,13 @@ import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { GroupTopics } from '../../management/health/group-topics.ts'
 import { type DrainHandlers, drainOperations } from './operations.ts'
 
 export interface StateHandlersDeps {
   readonly cluster: Pick<Cluster, 'metadataGroup'>
   readonly brokerGroups: Pick<BrokerGroups, 'get' | 'namesIn'>
-  readonly groupTopics: { get(brokerName: string): { readonly names: readonly string[]; readonly count: number } }
+  readonly groupTopics: Pick<GroupTopics, 'get'>
   readonly queueLocations: Pick<QueueLocations, 'staticQueues'>
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly proposals: Pick<Proposals, 'command'>

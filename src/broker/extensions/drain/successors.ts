@@ -8,12 +8,13 @@ import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { drainOperations, TOPICS_PER_CALL } from './operations.ts'
 
 export interface SuccessorsDeps {
   readonly brokerGroups: Pick<BrokerGroups, 'namesIn' | 'get'>
   readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Pick<Clock, 'monotonicMs'>
 }
 

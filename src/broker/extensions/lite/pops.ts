@@ -9,7 +9,7 @@ import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import type { Proposals, ResponseBacklog } from '../../foundation/common/ports.ts'
 import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
@@ -47,7 +47,7 @@ export interface LitePopsDeps extends DispatcherDeps {
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly messageHomes: Pick<MessageHomes, 'place'>
   readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly responses: { readonly isBackedUp: boolean }
+  readonly responses: ResponseBacklog
   readonly tasks: Pick<Tasks, 'every'>
 }
 

@@ -14,6 +14,7 @@ import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/to
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import { NameBudget, type NameBudgetDeps } from './budget.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
@@ -22,7 +23,7 @@ export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> & {
 } & NameBudgetDeps & {
     readonly store: Pick<MessageStore, 'logical' | 'queueIds' | 'appliedIndex'>
     readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
-    readonly machine: { readonly appliedIndex: number }
+    readonly machine: Pick<StateMachine, 'appliedIndex'>
     readonly polls: Pick<LongPolls, 'arrived'>
     readonly writeGuards: Pick<WriteGuards, 'chargeListings'>
     readonly topicDependents: Pick<TopicDependents, 'add'>

@@ -14,6 +14,7 @@ import { isCompacted, isLiteTopic, type Topics } from '../../foundation/metadata
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue, QueueCopier, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { MirroredQueue, QueueHistory, Stop } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { type SourceBounds, type SourcePage, unreadable } from './source.ts'
@@ -24,7 +25,7 @@ export interface FollowerDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'pull'>
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly queueCopier: Pick<QueueCopier, 'append' | 'appendMerged' | 'exclusively'>
-  readonly retention: { readonly rejectsSends: boolean }
+  readonly retention: Pick<RetentionService, 'rejectsSends'>
   readonly clock: Clock
 }
 

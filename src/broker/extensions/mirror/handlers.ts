@@ -3,7 +3,7 @@ import { present } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { findingText, MIRROR_FINDINGS } from '../../../lib/findings.ts'
-import type { MirrorProgress, SourceAccess } from '../../../lib/mirrors.ts'
+import type { SourceAccess } from '../../../lib/mirrors.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
@@ -26,17 +26,14 @@ import { describeSource, MIRROR_GROUP, type MirrorSource, type OpenSource, type 
 import { stagingQueue } from './staging.ts'
 import { chunksOf, isOpened, type Mirror, mirrorCommands, type Mirrors, MIRRORS_MAX, selects } from './tables.ts'
 import { obstacleTo, type TopicSyncDeps } from './topic-sync.ts'
+import type { MirrorRunner } from './feature.ts'
 
 export interface MirrorHandlerDeps
   extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'>,
     SourceFindingsDeps {
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly mirrors: Mirrors
-  readonly mirrorRunner: {
-    readonly nonce: string
-    readonly running: ReadonlyMap<string, RunningMirror>
-    progressOf(mirror: Mirror): MirrorProgress
-  }
+  readonly mirrorRunner: MirrorRunner
   readonly fencedSource: FencedSource
   readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
   readonly openSource: OpenSource

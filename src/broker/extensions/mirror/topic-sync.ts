@@ -15,6 +15,7 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { StaticTopics } from '../static-topics/static-topics.ts'
 import { type FollowerDeps, QueueFollower } from './follower.ts'
 import { MergedCopy } from './merged-copy.ts'
 import type { QueueHistory } from './queue-history.ts'
@@ -26,7 +27,7 @@ export interface TopicSyncDeps extends FollowerDeps, LocalChangesDeps {
   readonly topics: Topics
   readonly store: FollowerDeps['store'] & Pick<MessageStore, 'queueIds'>
   readonly closedTopics: ClosedTopics
-  readonly staticTopics: { live(topic: string): unknown }
+  readonly staticTopics: Pick<StaticTopics, 'live'>
   readonly fatal: (error: Error) => void
 }
 

@@ -89,11 +89,11 @@ export class Chunks {
   #chunks: Chunk[] = []
   /** The chunks whose rows have changed since the last snapshot, by `from`. */
   readonly #changed = { [DATA]: new Set<number>(), [DEAD]: new Set<number>() }
-
-  /** As `BudgetedRows.changedCount`, in which a KiB counts as a row. */
-  get changedCount(): number {
-    return (CHUNK_BYTES >> 10) * this.#changed[DATA].size + this.#changed[DEAD].size
-  }
+  /** See `BudgetedRows.changes`. A KiB counts as a row. */
+  readonly changes = [
+    { keys: this.#changed[DATA], rowsEach: CHUNK_BYTES >> 10 },
+    { keys: this.#changed[DEAD], rowsEach: 1 },
+  ]
 
   get(queueOffset: number): Buffer | undefined {
     const chunk = this.#chunks[this.#indexOf(queueOffset)]

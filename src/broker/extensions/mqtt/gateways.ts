@@ -7,12 +7,13 @@ import type { Clock } from '../../../lib/clock.ts'
 import { deferred } from '../../../lib/deferred.ts'
 import { Liveness } from '../../../lib/liveness.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { MqttEvents } from './shapes.ts'
 import type { MqttTable, Owner } from './table.ts'
 
 export interface GatewayRegistryDeps {
   readonly table: MqttTable
-  readonly leadership: { readonly term: number; readBarrier(): Promise<void> }
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
   readonly polls: Pick<LongPolls, 'wait' | 'wake'>
   /** Called four times per second, with the gateways that hold sessions and have timed out. */
   readonly checked: (dead: readonly string[]) => void

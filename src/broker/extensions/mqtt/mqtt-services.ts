@@ -6,6 +6,7 @@ import { pollDeadline } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
 import { keysOf } from '../../foundation/common/scopes.ts'
+import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { MqttHandlers } from './operations.ts'
 import { hasIdempotencyKey, type MqttAction } from './shapes.ts'
 import { ShardHost, type ShardHostDeps } from './shard-host.ts'
@@ -39,7 +40,7 @@ export type MqttServicesDeps = MqttQueueDeps &
   Omit<ShardWatcherDeps, 'isActive' | 'onArrival'> &
   Omit<SessionRulesDeps, 'queue' | 'shards'> & {
     readonly cluster: Pick<Cluster, 'watch'>
-    readonly machine: { readonly appliedIndex: number }
+    readonly machine: Pick<StateMachine, 'appliedIndex'>
     readonly leadership: Pick<Leadership, 'isReady'>
     readonly writePath: WritePath
     readonly placements: Placements

@@ -10,6 +10,7 @@ import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { MqttHandlers } from './operations.ts'
 import { recordsIn } from './records.ts'
 import type { MqttTable } from './table.ts'
@@ -23,7 +24,7 @@ export interface MqttQueueDeps {
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly polls: Pick<LongPolls, 'wait'>
   readonly placements: Pick<Placements, 'reading' | 'allows' | 'ownShard'>
-  readonly leadership: { readBarrier(): Promise<void> }
+  readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly clock: Clock
 }
 

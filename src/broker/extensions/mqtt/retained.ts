@@ -87,15 +87,12 @@ export class RetainedMessages implements BudgetedRows {
     rows: () => this.#ownedRows(),
   }
   readonly #items = new Chunks()
+  readonly changes = this.#items.changes
   #byTopic = new ExactIndex()
   #byLevel = new LevelIndex()
 
   get size(): number {
     return this.#byTopic.size
-  }
-
-  get changedCount(): number {
-    return this.#items.changedCount
   }
 
   *keys(): Iterable<string> {

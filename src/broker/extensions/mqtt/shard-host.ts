@@ -22,6 +22,7 @@ import type { PreparedSend } from '../../messaging/produce/send-validator.ts'
 import { sendIdOf } from '../../messaging/produce/send.ts'
 import type { WritePath } from '../../messaging/produce/write-path.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { MqttHandlers, mqttOperations } from './operations.ts'
 import type { MqttQueue } from './queue.ts'
 import { afterProperty } from './records.ts'
@@ -35,7 +36,7 @@ export interface ShardHostDeps {
   readonly queue: Pick<MqttQueue, 'end' | 'start' | 'create'>
   readonly rules: Pick<SessionRules, 'preparePublish' | 'sessionKey'>
   readonly placements: Pick<Placements, 'ownShard'>
-  readonly topics: { has(topic: string): boolean }
+  readonly topics: Pick<Topics, 'has'>
   readonly authorizer: Pick<Authorizer, 'scopeOf'>
   readonly writePath: Pick<WritePath, 'writeAsync' | 'throttle'>
   readonly sends: Pick<SendsTable, 'sessions'>

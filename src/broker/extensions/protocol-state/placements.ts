@@ -3,6 +3,8 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { TopicLocator } from '../../foundation/metadata/queue-locations.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Holding, Holdings } from './holdings.ts'
 import type { PlacementTable } from './placement-table.ts'
 import type { Holder, Placement, PlacementName, Shard } from './shapes.ts'
@@ -10,8 +12,8 @@ import type { Holder, Placement, PlacementName, Shard } from './shapes.ts'
 export interface PlacementsDeps {
   readonly holdings: Holdings
   readonly placementTable: Pick<PlacementTable, 'get'>
-  readonly cluster: { readonly founder: string | undefined }
-  readonly leadership: { readonly isReady: boolean; readonly term: number }
+  readonly cluster: Pick<Cluster, 'founder'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly topics: Pick<Topics, 'namesWithPrefix'>
   readonly options: { readonly brokerName: string }
 }

@@ -10,6 +10,7 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Move, StaticTopicHandlers } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
 import { keyOfQueue, type StaticTopics } from './static-topics.ts'
@@ -25,7 +26,7 @@ export interface ReceiverDeps {
   readonly timers: Pick<TimerSchedule, 'recall'>
   readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
-  readonly retention: { readonly rejectsSends: boolean }
+  readonly retention: Pick<RetentionService, 'rejectsSends'>
 }
 
 type Steps = 'recallStaticMessage' | 'openQueueCopy' | 'copyQueueRecords' | 'copyQueueState' | 'activateQueue'

@@ -14,6 +14,7 @@ import type { Command } from '../../foundation/common/ports.ts'
 import { type LimitedTopic, limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import { isCompacted, isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
+import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import { type Claim, collectGarbage, otherClaims } from './claims.ts'
 import type { Change, ManifestTable, TieredTopics } from './manifest.ts'
 import { claimsDirectory } from './objects.ts'
@@ -30,7 +31,7 @@ export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state'
   readonly retentionPolicy: Pick<RetentionPolicy, 'logAgeMs' | 'maxAgeMs'>
   readonly store: UploaderDeps['store'] &
     Pick<MessageStore, 'logStart' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset'>
-  readonly logStart: { readonly offset: number }
+  readonly logStart: Pick<LogStartTable, 'offset'>
   readonly options: { readonly tierUrl: string | undefined; readonly maxUnflushedMs: number }
   readonly log: Log
   readonly tasks: Pick<Tasks, 'define' | 'every'>

@@ -14,6 +14,9 @@ import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import type { Release, RoomGuard } from '../../messaging/produce/write-guards.ts'
 import { keysOf, type Scope } from '../../foundation/common/scopes.ts'
+import type { StateMachine } from '../../foundation/replication/state-machine.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents } from './contents.ts'
 import type { Floors } from './floors.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
@@ -27,11 +30,11 @@ export interface GatesDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly contents: Contents
   readonly progress: ConsumerProgress
-  readonly retention: { nowMs(): number }
+  readonly retention: Pick<RetentionService, 'nowMs'>
   readonly store: Pick<MessageStore, 'queueIds' | 'nextQueueOffset' | 'appendedBytes'>
-  readonly machine: { whenApplied(index: number): Promise<void> }
+  readonly machine: Pick<StateMachine, 'whenApplied'>
   readonly replica: { status(): { readonly lastIndex: number } }
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
   readonly tasks: Pick<Tasks, 'define'>
 }

@@ -9,6 +9,7 @@ import type { Proposals } from '../../foundation/common/ports.ts'
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents, Tail } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
@@ -26,7 +27,7 @@ export interface RemoverDeps {
   readonly progress: ConsumerProgress
   readonly retentionPolicy: RetentionPolicy
   /** Its time does not follow a wall clock that jumps ahead. */
-  readonly retention: { nowMs(): number }
+  readonly retention: Pick<RetentionService, 'nowMs'>
   readonly store: Pick<MessageStore, 'queueOffsetByTime' | 'queueOffsetAt' | 'clockSteps' | 'olderPart'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>

@@ -2,12 +2,13 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import type { OtherGroups } from '../api/other-groups.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
 import { clusterOperations } from './operations.ts'
 import type { GroupStatus } from './shapes.ts'
 
 export interface GroupContactsDeps {
   readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
 }
 

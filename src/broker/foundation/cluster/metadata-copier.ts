@@ -5,6 +5,7 @@ import type { OtherGroups } from '../api/other-groups.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
 import { clusterCommands, type ClusterState } from './cluster-state.ts'
 import { clusterOperations } from './operations.ts'
 import type { GroupStatus, Position, SharedRow } from './shapes.ts'
@@ -14,7 +15,7 @@ export interface MetadataCopierDeps {
   readonly clusterState: ClusterState
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly proposals: Pick<Proposals, 'command'>
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly log: Log
 }
 

@@ -3,6 +3,7 @@ import { stringOf } from '../../../lib/guards.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
 import type { PeerServices } from '../peers/peers.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
 import type { BrokerGroups } from './broker-groups.ts'
 import type { GroupAddresses } from './shapes.ts'
 
@@ -10,7 +11,7 @@ export interface OwnAddressesDeps {
   readonly brokerGroups: Pick<BrokerGroups, 'get'>
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'members'> }
   readonly peers: PeerServices
-  readonly identity: { readonly brokerName: string; readonly address: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'address'>
   readonly nameServers: () => readonly string[]
 }
 

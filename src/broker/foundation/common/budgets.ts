@@ -57,8 +57,8 @@ export interface OwnAccounts {
 /** A `TableRows`, as the accounting sees it. */
 export interface BudgetedRows {
   readonly budgetName: string | undefined
-  /** The number of rows that the next snapshot must encode. */
-  readonly changedCount?: number
+  /** What the next snapshot must encode: sets of keys, and the number of typical rows that each key stands for. Read after every entry. */
+  readonly changes?: readonly { readonly keys: { readonly size: number }; readonly rowsEach: number }[]
   /** Most rows are deleted before the next snapshot, which then need not record their deletion. */
   readonly isShortLived?: boolean
   readonly dependents?: Readonly<Partial<Record<Parent, Dependents>>>

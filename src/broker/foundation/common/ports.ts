@@ -134,6 +134,12 @@ export interface TableListener {
 /** Whether any table closes the queue. A closed queue takes no messages, and delivers none to POP consumers. */
 export type IsQueueClosed = (topic: string, queueId: number) => boolean
 
+/** The responses of this node that wait to be written to clients. */
+export interface ResponseBacklog {
+  /** Whether they take too much memory, so that no more messages should be read. */
+  readonly isBackedUp: boolean
+}
+
 /** The rows of a cluster-wide table, as they are copied between broker groups (`RowTable.share`). */
 export interface SharedRows {
   readonly budgetName: string | undefined

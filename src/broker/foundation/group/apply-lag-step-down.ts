@@ -7,11 +7,12 @@
  * A node that has just started counts as lagging until it has caught up once, since its backlog is still unknown.
  */
 import type { NodeHealth } from '../../../raft/protocol/types.ts'
+import type { StateMachine } from '../replication/state-machine.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface ApplyLagStepDownDeps extends StepDownDeps {
-  readonly machine: { readonly appliedIndex: number; readonly committedIndex: number }
+  readonly machine: Pick<StateMachine, 'appliedIndex' | 'committedIndex'>
   readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'hasApplyLag'>): void }
   readonly tasks: Pick<Tasks, 'every'>
 }

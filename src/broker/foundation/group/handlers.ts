@@ -7,7 +7,7 @@ import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { formatAddress, NODE_ID, parseAddress } from '../config/options-values.ts'
 import type { GroupServices } from './group-services.ts'
-import type { MemberList } from './members.ts'
+import type { Members } from './members.ts'
 import type { GroupHandlers, groupOperations } from './operations.ts'
 import type { PromotionCheck } from './promotion-check.ts'
 import type { SlaveJoins } from './slave-joins.ts'
@@ -19,7 +19,7 @@ export interface GroupHandlersDeps {
     readonly slaves: Pick<SlaveJoins, 'join'>
   }
   readonly replica: { acceptUntrustedVotes(voters: readonly string[]): void }
-  readonly members: { list(): MemberList; change(change: MemberChange): Promise<void> }
+  readonly members: Pick<Members, 'list' | 'change'>
 }
 
 /** A master whose slaves have ephemeral disks may have removed tens of thousands of ids. */

@@ -5,13 +5,14 @@
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import type { Peers } from '../peers/peers.ts'
 import { UnreachableMembers } from './unreachable-members.ts'
 import { LogRegressionDetector } from './log-regression-detector.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface LeaderlessMonitorDeps {
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'term' | 'leader' | 'members' | 'progress'> }
-  readonly peers: { isConnected(peer: string): boolean }
+  readonly peers: Pick<Peers, 'isConnected'>
   readonly clock: Clock
   readonly log: Log
   readonly tasks: Pick<Tasks, 'every'>

@@ -12,6 +12,7 @@ import { raftErrors } from '../../../raft/protocol/errors.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import type { Index, Membership, MembershipEntry, MembershipTarget, RemovedIds } from '../../../raft/protocol/types.ts'
 import { brokerError } from '../common/errors.ts'
+import type { Leadership } from '../replication/leadership.ts'
 
 export interface MembersDeps {
   readonly ownId: string
@@ -20,7 +21,7 @@ export interface MembersDeps {
     status(): ReplicaStatus
     transferLeadership(to: string): Promise<void>
   }
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
   /** Peer addresses from this node's configuration file, used for members that have no address in the log. */
   readonly configuredAddresses: ReadonlyMap<string, string>
   /** True in a master/slave group: only the master votes, and slaves join dynamically instead of being configured. */

@@ -6,6 +6,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import { isFitToLead } from './step-down.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 import { isBug } from '../tasks/failures.ts'
@@ -14,7 +15,7 @@ export interface PreferredLeaderDeps {
   readonly ownId: string
   /** In order of preference. Empty means no preference. */
   readonly preferred: readonly string[]
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
   readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
   readonly clock: Clock
   readonly log: Log

@@ -3,9 +3,10 @@
  * otherwise every election would disconnect all clients, whose requests only need to wait for its result.
  */
 import type { Clock } from '../../../lib/clock.ts'
+import type { Leadership } from '../replication/leadership.ts'
 
 export interface ServingHealthDeps {
-  readonly leadership: { readonly view: { readonly leader: string | null }; onChange(listener: () => void): unknown }
+  readonly leadership: Pick<Leadership, 'view' | 'onChange'>
   /** False during recovery and the initial sync, when pulls would find nothing. */
   readonly hasData: () => boolean
   readonly clock: Pick<Clock, 'monotonicMs'>

@@ -6,16 +6,12 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
-import type { MemberChange } from '../../../raft/membership/member-change.ts'
 import { hasId, highestNumber } from '../../../raft/membership/removed-ids.ts'
 import { brokerError } from '../common/errors.ts'
-import type { MemberList } from './members.ts'
+import type { MemberList, Members } from './members.ts'
 
 export interface SlaveJoinsDeps {
-  readonly members: {
-    list(): MemberList
-    change(change: MemberChange): Promise<void>
-  }
+  readonly members: Pick<Members, 'list' | 'change'>
   /** The group's cluster id. */
   readonly clusterId: () => string | null
   /** False in a Raft group, where an operator adds members. */

@@ -7,6 +7,7 @@
  * members could store.
  */
 import type { NodeHealth } from '../../../raft/protocol/types.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
 import type { SlowDisk } from './slow-disk.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
@@ -16,7 +17,7 @@ export interface SlowDiskStepDownDeps extends StepDownDeps {
     readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'processPaused'>
     readonly reserve: { readonly isReleased: boolean }
   }
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
   readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'diskSlow'>): void }
   readonly tasks: Pick<Tasks, 'every'>
 }

@@ -9,6 +9,7 @@ import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Users } from '../auth/users.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { MaintenanceHandlers } from './operations.ts'
 
 export interface BackupRequest {
@@ -42,7 +43,7 @@ export interface BackupSource {
 export interface BackupDeps {
   /** `barrier` resolves when everything that was committed before its call is applied. */
   readonly openBackup: (request: BackupRequest, barrier: () => Promise<unknown>) => Promise<BackupSource>
-  readonly featureLevel: { readonly current: number }
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly users: Pick<Users, 'get' | 'size'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly identity: BrokerIdentity

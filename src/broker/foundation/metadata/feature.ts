@@ -3,7 +3,7 @@ import { isLightQueue, parseLiteQueueName } from '../../../message/logical-queue
 import { defineFeature, type TableDeps } from '../api/feature.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 import { AutoCreate, type AutoCreateDeps } from './auto-create.ts'
-import { ConsumerOffsets } from './consumer-offsets.ts'
+import { ConsumerOffsets, offsetCommands } from './consumer-offsets.ts'
 import { forbiddenCommands, GroupForbidden } from './group-forbidden.ts'
 import { MovedOffsets } from './moved-offsets.ts'
 import { QueueLocks, type QueueLocksDeps } from './queue-locks.ts'
@@ -27,7 +27,7 @@ export const metadataFeature = defineFeature({
     queueFloors: new QueueFloors(),
     topicDependents: new TopicDependents(),
   }),
-  routineTables: ['offsets'],
+  routineTables: [offsetCommands.reset.table],
   tables({ cascades, applying, proposals, clock }: TableDeps & Pick<QueueLocksDeps, 'proposals' | 'clock'>) {
     const topics = createTopics({
       changed: cascades.topicChanged,

@@ -32,6 +32,7 @@ export class TableRows<Row> implements BudgetedRows {
   readonly #parts: Pick<BudgetedRows, 'onChange'>[] = [this]
   readonly #rows = new Map<string, Row>()
   readonly #changed = new Set<string>()
+  readonly changes = [{ keys: this.#changed, rowsEach: 1 }]
   /** The short-lived rows that no snapshot has. */
   readonly #unsaved = new Set<string>()
   #sortedKeys: SortedKeys | undefined
@@ -91,10 +92,6 @@ export class TableRows<Row> implements BudgetedRows {
   /** Adds an index of all keys in order to an empty table. */
   indexKeys(): Pick<SortedKeys, 'length' | 'slice' | 'withPrefix' | 'after'> {
     return (this.#sortedKeys ??= new SortedKeys())
-  }
-
-  get changedCount(): number {
-    return this.#changed.size
   }
 
   get size(): number {

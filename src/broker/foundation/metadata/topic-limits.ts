@@ -3,6 +3,7 @@ import { LimitAttribute, type LimitPolicy } from '../../../lib/topic-flags.ts'
 import { isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
 import { onCluster, type Permission } from '../api/permissions.ts'
 import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
 import type { AttributeChanges, Attributes } from './attributes.ts'
 import { isLiteTopic } from './topics.ts'
 
@@ -94,7 +95,7 @@ export interface Keeper {
 
 export interface RetentionPolicyDeps {
   readonly options: { readonly fileReservedTime: number }
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
 }
 
 /** Returns what is wrong with a topic's new attributes and how to correct it, or undefined. */

@@ -51,7 +51,7 @@ export class ReplicatedState<Tables = unknown> {
   readonly #deps: ReplicatedStateDeps
   /** Each table, with the level of its feature. */
   readonly #levels = new Map<ReplicatedTable, number>()
-  readonly #parts: readonly BudgetedRows[]
+  readonly #changes: NonNullable<BudgetedRows['changes']>
   readonly #queueClosers: readonly ReplicatedTable[]
   readonly #recordRefusers: readonly ReplicatedTable[]
   #applying: EntryId = { index: 0, term: 0 }
@@ -85,7 +85,9 @@ export class ReplicatedState<Tables = unknown> {
     for (const table of tables) table.tablesCreated?.(tables, (name) => levels.get(name) ?? 1)
     const budgets = new Map(features.flatMap((feature) => Object.entries(feature.budgets ?? {})))
     owners.track({ ledger, tables, budgets, options: deps.options })
-    this.#parts = tables.flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
+    this.#changes = tables
+      .flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
+      .flatMap(({ changes = [] }) => changes)
     this.#queueClosers = tables.filter((table) => 'closesQueue' in table)
     this.#recordRefusers = tables.filter((table) => 'refusesRecords' in table)
     // `owners` comes last, because it must be loaded from a snapshot after all other tables.
@@ -127,7 +129,7 @@ export class ReplicatedState<Tables = unknown> {
   /** How many rows that clients create have changed since the last snapshot. */
   get changedRows(): number {
     let count = this.owners.changedBytes / TYPICAL_ROW_BYTES
-    for (const part of this.#parts) count += part.changedCount ?? 0
+    for (const { keys, rowsEach } of this.#changes) count += keys.size * rowsEach
     return count
   }
 

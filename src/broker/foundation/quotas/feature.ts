@@ -1,6 +1,7 @@
 /** Quotas on the rates and connections of users, topics and consumer groups (docs/operations/quotas.md). */
 import { callAsync } from '../api/broker-api.ts'
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import { DeliveryThrottle, type DeliveryThrottleDeps } from './delivery-throttle.ts'
 import { quotaHandlers } from './handlers.ts'
 import type { Cluster } from '../cluster/cluster.ts'
@@ -12,7 +13,7 @@ import { WriteThrottle } from './write-throttle.ts'
 export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrottleDeps, 'meters'> {
   readonly quotas: QuotaTable
   readonly cluster: Pick<Cluster, 'watch'>
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
 }
 
 export const quotaFeature = defineFeature({

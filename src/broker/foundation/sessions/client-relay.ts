@@ -11,6 +11,7 @@ import { brokerError } from '../common/errors.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import { isClientReport } from './client-reports.ts'
 import type { ClientReport, Clients, Member, ClientLocation } from './clients.ts'
 
@@ -18,7 +19,7 @@ export interface ClientRelayDeps {
   readonly ownId: string
   readonly clients: Clients
   readonly locator: Pick<LeaderLocator, 'current'>
-  readonly leadership: { readonly isServing: boolean }
+  readonly leadership: Pick<Leadership, 'isServing'>
   readonly peers: PeerServices & Pick<Peers, 'notify'>
 }
 

@@ -13,6 +13,7 @@ import { chargedTo, type Proposals } from '../common/ports.ts'
 import { type AutoCreate, retryTopicConfig } from '../metadata/auto-create.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import type { ClientRelay } from './client-relay.ts'
 import { type Clients, registrantOf } from './clients.ts'
 import type { sessionOperations } from './operations.ts'
@@ -28,7 +29,7 @@ export interface ClientSessionsDeps {
   readonly groups: SubscriptionGroups
   readonly proposals: Pick<Proposals, 'command'>
   /** A slave whose master is unreachable notifies its consumers itself. */
-  readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean; readonly isReadOnly: boolean }
+  readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly'>
   readonly clock: Clock
   readonly options: {
     readonly notifyConsumerIdsChangedEnable: boolean

@@ -1,12 +1,13 @@
 /** The statistics behind `mqadmin` and the metrics. */
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import type { RegistryBudgets } from '../limits/registries.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import { BrokerStats, type BrokerStatsDeps } from './broker-stats.ts'
 
 export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<BrokerStatsDeps, 'latencies' | 'tasks'> {
   readonly options: { readonly brokerClusterName: string }
   readonly budgets: Pick<RegistryBudgets, 'statistics'>
-  readonly leadership: { readonly view: Parameters<BrokerStats['roleChanged']>[0] }
+  readonly leadership: Pick<Leadership, 'view'>
 }
 
 export const statsFeature = defineFeature({

@@ -20,6 +20,7 @@ import { scriptFilterCommands } from '../../messaging/script-filters/table.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { type Applied, type AppliedChange, appliedCommands, type AppliedDefinitions } from './applied-table.ts'
 import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } from './definitions-table.ts'
 import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
@@ -37,7 +38,7 @@ export interface ApplierDeps extends LocalChangesDeps {
   readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
   readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
   readonly log: Log
   readonly tasks: Pick<Tasks, 'define'>

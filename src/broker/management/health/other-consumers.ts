@@ -11,6 +11,7 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { healthOperations } from './operations.ts'
 
 export interface OtherConsumersDeps {
@@ -18,7 +19,7 @@ export interface OtherConsumersDeps {
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly topics: Pick<Topics, 'has'>
   readonly offsets: Pick<ConsumerOffsets, 'ofTopic'>
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
 }
 

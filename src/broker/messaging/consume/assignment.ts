@@ -11,6 +11,7 @@ import { isReadable, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { ConsumeHandlers, consumeOperations } from './operations.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TopicQueues } from './topic-queues.ts'
@@ -23,7 +24,7 @@ export interface AssignmentDeps {
   readonly resets: Pick<PullResets, 'forget'>
   readonly topicQueues: Pick<TopicQueues, 'of'>
   readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
-  readonly brokerGroups: { namesIn(...states: readonly ('active' | 'draining')[]): string[] }
+  readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
   readonly clients: Pick<Clients, 'clientIds'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>

@@ -10,6 +10,7 @@ import type { Command } from '../../foundation/common/ports.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { fromPeer } from '../../foundation/peers/peer-wire.ts'
 import type { PeerServices } from '../../foundation/peers/peers.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { GroupOffset } from './offset-commits.ts'
 import type { PullResets } from './pull-resets.ts'
 
@@ -19,7 +20,7 @@ export interface FollowerResetsDeps {
   readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly peers: PeerServices
   readonly locator: Pick<LeaderLocator, 'current'>
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
 }
 
 const METHOD = 'pulls.resetTarget'

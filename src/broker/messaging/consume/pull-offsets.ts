@@ -8,6 +8,7 @@
 import type { Clock, Timer } from '../../../lib/clock.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { GroupQueueMap, type QueueScope } from './group-queue-map.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
@@ -17,7 +18,7 @@ interface Position extends GroupOffset {
 
 export interface PullOffsetsDeps {
   readonly budget: Budget
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
   readonly clock: Pick<Clock, 'after'>
   /** Sends positions to the leader. Delivery is best effort. */
   readonly report: (positions: readonly GroupOffset[]) => void

@@ -37,6 +37,8 @@ import {
 } from '../../foundation/sessions/subscription.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { Members } from '../../foundation/group/members.ts'
+import type { ResponseBacklog } from '../../foundation/common/ports.ts'
 import { FilterCache } from './filter-cache.ts'
 import type { FollowerResets } from './follower-resets.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
@@ -69,9 +71,9 @@ export interface PullDeps {
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
   readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
   readonly deliveryThrottle: DeliveryThrottle
-  readonly members: { followerFor(brokerId: number): number }
+  readonly members: Pick<Members, 'followerFor'>
   /** Whether too many response bytes are waiting to be written to clients. */
-  readonly responses: { readonly isBackedUp: boolean }
+  readonly responses: ResponseBacklog
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly identity: BrokerIdentity
   readonly stats: Pick<BrokerStats, 'got' | 'getMissed' | 'started' | 'finished'>

@@ -9,6 +9,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import type { TopicQueueCount } from '../../foundation/common/ports.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { isResetByNotification, type PullingGroupsDeps } from './pulling-groups.ts'
 import { type QueueOffsets, notifyOffsetReset, type OffsetResetNotifierDeps } from './offset-reset-notifier.ts'
 
@@ -16,7 +17,7 @@ export interface RecreatedTopicNotifierDeps extends PullingGroupsDeps, OffsetRes
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'consumers'>
   readonly topics: Pick<Topics, 'has'>
   readonly store: Pick<MessageStore, 'queueBounds'>
-  readonly leadership: { readonly isReady: boolean; readonly view: { readonly role: string } }
+  readonly leadership: Pick<Leadership, 'isReady' | 'view'>
 }
 
 /** Maximum number of deferred notifications; the oldest are evicted first. */

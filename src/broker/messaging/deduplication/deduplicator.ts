@@ -12,16 +12,22 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { SendReceipt, Stored } from '../../foundation/common/ports.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { type MessageKey, recallDigest } from './message-key.ts'
 import type { StoredSend } from './producer-sessions.ts'
 import { NO_RECORD, type Receipt, type ReceiptKey, type ReceiptRun, type SendsTable } from './sends-table.ts'
 import { IN_OTHER_LOG, type WindowEntry } from './topic-windows.ts'
 
+export interface OpenTransactions {
+  /** Whether the half message at this position has been neither committed nor rolled back. */
+  isPending(queueOffset: number): boolean
+}
+
 export interface DeduplicatorDeps {
   readonly table: Pick<SendsTable, 'sessions' | 'windows'>
-  readonly halfMessages: { isPending(queueOffset: number): boolean }
+  readonly halfMessages: OpenTransactions
   readonly leadership: Pick<Leadership, 'term'>
-  readonly clock: { nowMs(): number }
+  readonly clock: Pick<Clock, 'nowMs'>
   readonly options: { readonly deduplicationMaxKeys: number }
 }
 

@@ -1,13 +1,14 @@
 /** Recognizes retried sends, and repeated keys within the window of a topic (docs/concepts/deduplication.md). */
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import { SENDS_TABLE } from '../../../message/send-id.ts'
 import { Deduplicator, type DeduplicatorDeps } from './deduplicator.ts'
 import { sendsCommands, SendsTable } from './sends-table.ts'
 
 export const deduplicationFeature = defineFeature({
   directory: 'messaging/deduplication',
   featureLevel: 1,
-  routineTables: ['sends'],
+  routineTables: [SENDS_TABLE],
   tables: ({ topics, owners }: TableDeps & { readonly topics: Topics }) => ({
     sends: new SendsTable((topic) => topics.has(topic), undefined, {
       chargeTo: (owner) => owners.chargeTo(owner),

@@ -3,7 +3,7 @@
  * batch is recognized and each message is stored once.
  */
 import { realDestination } from '../../../message/real-destination.ts'
-import type { Host, RecordDraft } from '../../../message/record.ts'
+import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -15,6 +15,8 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { SlaveAcks } from '../../foundation/replication/slave-acks.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { StateMachine } from '../../foundation/replication/state-machine.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
 import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
@@ -32,9 +34,9 @@ export interface InboxDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   /** Present on a SYNC_MASTER. */
   readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-  readonly machine: { readonly appliedIndex: number }
+  readonly machine: Pick<StateMachine, 'appliedIndex'>
   readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly identity: { readonly storeHost: Host }
+  readonly identity: Pick<BrokerIdentity, 'storeHost'>
 }
 
 export class Inbox {

@@ -17,6 +17,7 @@ import { OneProposalEach } from './one-proposal-each.ts'
 import { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 
 export interface OutboxDeps {
   readonly outboxTable: OutboxTable
@@ -29,7 +30,7 @@ export interface OutboxDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   /** `clusterId` identifies this group's log. */
   readonly replica: { readonly clusterId: string | null }
-  readonly identity: { readonly brokerName: string }
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly tasks: Pick<Tasks, 'every'>
 }
 

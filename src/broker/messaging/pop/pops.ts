@@ -28,6 +28,7 @@ import { type PopCheckpoints, popChanges } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
+import type { ResponseBacklog } from '../../foundation/common/ports.ts'
 
 export interface PopsDeps {
   readonly checkpoints: PopCheckpoints
@@ -42,7 +43,7 @@ export interface PopsDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'isRecentQueue'>
   readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
   /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
-  readonly responses: { readonly isBackedUp: boolean }
+  readonly responses: ResponseBacklog
   readonly random: Random
   readonly clock: Clock
   readonly options: {

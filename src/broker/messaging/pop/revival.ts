@@ -18,6 +18,7 @@ import type { MessageHomes } from '../outbox/homes.ts'
 import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { MessageStore } from '../../../store/index.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
@@ -36,7 +37,7 @@ export interface PopRevivalDeps extends RetryTables {
   readonly acks: Pick<AcksInFlight, 'has'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
-  readonly store: { localMin(topic: string, queueId: number): number }
+  readonly store: Pick<MessageStore, 'localMin'>
   readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
   readonly messageHomes: Pick<MessageHomes, 'place'>
   readonly leadership: Pick<Leadership, 'isReady'>

@@ -1,6 +1,8 @@
 /** The write path, and the operations that store messages through it. */
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { Admission } from '../../foundation/replication/admission.ts'
+import type { StateMachine } from '../../foundation/replication/state-machine.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { produceOperations } from './operations.ts'
 import { type RecallDeps, recallHandlers } from './recall.ts'
 import { type ReplyDeps, replyHandlers } from './reply.ts'
@@ -11,8 +13,8 @@ import { WritePath, type WritePathDeps } from './write-path.ts'
 import { WriteGuards } from './write-guards.ts'
 
 type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
-  readonly retention: { readonly rejectsSends: boolean }
-  readonly machine: { readonly appliedIndex: number }
+  readonly retention: Pick<RetentionService, 'rejectsSends'>
+  readonly machine: Pick<StateMachine, 'appliedIndex'>
   readonly options: { readonly maxWaitingSends: number }
 }
 

@@ -22,6 +22,7 @@ import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.t
 import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { PopCheckpoints } from '../pop/checkpoints.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
@@ -29,9 +30,7 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 export interface SendBackDeps {
   readonly authorizer: Authorizer
   readonly autoCreate: AutoCreate
-  readonly checkpoints: {
-    popTimeOf(queue: { topic: string; group: string; queueId: number }, queueOffset: number): number | undefined
-  }
+  readonly checkpoints: Pick<PopCheckpoints, 'popTimeOf'>
   readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
   readonly writePath: Pick<WritePath, 'writeCopy'>
   readonly queueLocations: Pick<QueueLocations, 'isStatic'>

@@ -33,6 +33,7 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, outcomeUnknown } from '../../foundation/replication/proposal-outcomes.ts'
 import type { SlaveAckResult, SlaveAcks } from '../../foundation/replication/slave-acks.ts'
 import { type BrokerStats, putCountsOf } from '../../foundation/stats/broker-stats.ts'
+import type { CopyWriter } from '../transaction/handlers.ts'
 import { countListings } from './listings.ts'
 import { produceOperations } from './operations.ts'
 import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send-validator.ts'
@@ -118,7 +119,7 @@ const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
   ['BROKER_OUTCOME_UNKNOWN', 'sends timed out with an unknown outcome'],
 ])
 
-export class WritePath {
+export class WritePath implements CopyWriter {
   readonly validator: SendValidator
   readonly throttle: WriteThrottle
   readonly #deps: WritePathDeps

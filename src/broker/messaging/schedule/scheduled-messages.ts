@@ -2,13 +2,14 @@
 import { decodeProperties, PropertyName, removeProperty, replaceProperty } from '../../../message/properties.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { SysFlag, transactionType } from '../../../message/sys-flag.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { delayedDraft, type DelayLevels } from './delay-levels.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { timerDraft } from './timer-messages.ts'
 
 export interface ScheduledMessagesDeps {
   readonly delayLevels: DelayLevels
-  readonly clock: { nowMs(): number }
+  readonly clock: Pick<Clock, 'nowMs'>
   readonly options: { readonly timerWheelEnable: boolean; readonly timerMaxDelaySec: number }
 }
 

@@ -16,6 +16,11 @@ import type { QueueLocations } from '../../foundation/metadata/queue-locations.t
 import { type TransactionHandlers, transactionOperations } from './operations.ts'
 import type { Transactions } from './transactions.ts'
 
+export interface CopyWriter {
+  /** Stores a copy of a message that is already in the log. */
+  writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void>
+}
+
 export interface TransactionHandlersDeps {
   readonly authorizer: Authorizer
   readonly transactions: Pick<Transactions, 'end'>
@@ -23,7 +28,7 @@ export interface TransactionHandlersDeps {
   readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
   readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   readonly deduplicator: Pick<Deduplicator, 'whileEnding'>
-  readonly writePath: { writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void> }
+  readonly writePath: CopyWriter
 }
 
 export function transactionHandlers(

@@ -11,6 +11,7 @@ import { command, commandHandlers, defineCommands, isAnyNumber } from '../../fou
 import { arrayOf } from '../../../lib/guards.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
+import type { OpenTransactions } from '../deduplication/deduplicator.ts'
 
 /** The serialized name of the half message table. */
 const TABLE = 'halfMessages'
@@ -24,7 +25,7 @@ export const halfMessageCommands = defineCommands(TABLE, {
   end: command<[queueOffsets: readonly number[]]>(arrayOf(isAnyNumber)),
 })
 
-export class PendingHalfMessages extends RowTable<Buffer | number> implements ReplicatedTable {
+export class PendingHalfMessages extends RowTable<Buffer | number> implements ReplicatedTable, OpenTransactions {
   readonly name = TABLE
   readonly budget = EXEMPTION
   #from = 0

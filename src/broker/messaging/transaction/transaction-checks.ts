@@ -22,7 +22,6 @@ import {
   RetentionClock,
   timesOf,
 } from '../../../store/index.ts'
-import type { ClientEvent } from '../../foundation/api/context.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
 import type { Proposals, Stored } from '../../foundation/common/ports.ts'
@@ -31,7 +30,8 @@ import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Member } from '../../foundation/sessions/clients.ts'
+import type { Member, Clients } from '../../foundation/sessions/clients.ts'
+import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import {
   checkTimesOf,
   discardedDraft,
@@ -51,9 +51,9 @@ export interface TransactionChecksDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'pull'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clients: { producers(group: string): Member[] | undefined }
+  readonly clients: Pick<Clients, 'producers'>
   readonly authorizer: Pick<Authorizer, 'allows'>
-  readonly relay: { notify(member: Member, event: ClientEvent): void }
+  readonly relay: Pick<ClientRelay, 'notify'>
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly brokerName: string
   readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
