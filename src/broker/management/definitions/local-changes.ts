@@ -14,6 +14,7 @@ import type { SubscriptionGroups } from '../../foundation/metadata/subscription-
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { scriptFilterOperations } from '../../messaging/script-filters/operations.ts'
 import type { ScriptFilters } from '../../messaging/script-filters/table.ts'
+import { failureKind } from '../../foundation/tasks/failures.ts'
 import { type Kind, mergeChanges, type Variant } from './definitions-table.ts'
 
 export interface LocalChangesDeps {
@@ -38,11 +39,11 @@ const transientCodes: ReadonlySet<unknown> = new Set([
   'BROKER_DISK_FULL',
   'BROKER_OUTCOME_UNKNOWN',
   'FILTER_SANDBOX',
-  'RMQ_ASSERTION',
 ])
 
-/** Whether a change that has failed should be tried again. Any other failure is a refusal. */
-export const isTransientFailure = (error: unknown): boolean => transientCodes.has(errorCode(error))
+/** Whether a change that has failed should be tried again. Any other failure is a refusal, which is recorded for good. */
+export const isTransientFailure = (error: unknown): boolean =>
+  transientCodes.has(errorCode(error)) || ['invariant', 'bug', 'shutdown'].includes(failureKind(error))
 
 /** For a step of an operation that has its own audit entry. Such a step must not wait for the turn that its caller holds. */
 export function unaudited<Request, Result>({
