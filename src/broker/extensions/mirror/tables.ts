@@ -23,7 +23,7 @@ import {
   isTemporaryTopic,
 } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
+import { command, commandHandlers, commandReader, defineCommands, trusted } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
@@ -290,9 +290,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     return [...this.stored.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
-  featureLevelOf(op: string, [, , change]: readonly unknown[]): number {
-    return op === 'change' && isObject(change) && 'pending' in change ? 2 : 1
-  }
+  readonly featureLevelOf = commandReader(ofMirrors, { change: ([, , change]) => ('pending' in change ? 2 : 1) }, 1)
 
   /** The error for a message that would create a topic which the source may create too. */
   creationRefusal(topic: string): Error | undefined {
