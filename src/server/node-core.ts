@@ -233,7 +233,8 @@ export class NodeCore {
       proposing: (command) => {
         if (requiresSyncFlush(command)) this.replica.setFlushPolicy('durable')
       },
-      levelError: (command) =>
+      formatError: (command) =>
+        replicated.formatError(command) ??
         replicated.tables.featureLevel.refusal(replicated.featureLevelOf(command), command.table),
       clock: parts.clock,
       options: proposalOptionsOf(options),

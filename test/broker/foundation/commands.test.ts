@@ -9,6 +9,9 @@ import {
 } from '../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../src/broker/foundation/common/ports.ts'
 import { isCount, isString, maybe } from '../../../src/lib/guards.ts'
+import { offsetCommands } from '../../../src/broker/foundation/metadata/consumer-offsets.ts'
+import { detachedTables } from '../../support/tables.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 const commands = defineCommands('notes', {
   set: command<[name: string, count?: number], string>(isString, maybe(isCount)),
@@ -75,4 +78,15 @@ describe('the broker', () => {
     'applied({ args: [name] }: Command)',
     "groups.apply('create', rows, at)",
   ])('may not contain %s', (line) => expect(line).toMatch(byHand))
+})
+
+test('a command that replicas could not apply is refused before it enters the log', () => {
+  const state = detachedTables(new ManualClock())
+  expect(state.formatError(offsetCommands.remove('orders', 'billing'))).toBeUndefined()
+  for (const malformed of [
+    { table: 'consumerOffsets', op: 'remove', args: ['orders', 7] },
+    { table: 'consumerOffsets', op: 'unknown', args: [] },
+    { table: 'unknown', op: 'remove', args: [] },
+  ])
+    expect(state.formatError(malformed)).toMatchObject({ code: 'BROKER_INVALID_PARAMETER' })
 })

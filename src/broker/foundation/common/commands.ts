@@ -3,7 +3,8 @@
  * every other reader get, and the type of the result (docs/internals/adding-a-feature.md).
  *
  * A guard is an assertion: a committed command that fails one stops every replica. So a guard must accept everything that any
- * released build can have written, and requests are validated before their command is built.
+ * released build can have written, and requests are validated before their command is built. If one slips through, the leader refuses
+ * the command instead of appending it (`ReplicatedState.formatError`).
  */
 import { assert, AssertionError } from '../../../lib/assert.ts'
 import type { Guard } from '../../../lib/guards.ts'
@@ -117,6 +118,7 @@ function decoderOf(op: string, { featureLevel, accepts }: AnySpec): Decoder {
   return {
     op,
     featureLevel,
+    accepts,
     decode(args) {
       if (!accepts(args)) throw new AssertionError(`invalid arguments for the command ${op}`)
       return args

@@ -92,6 +92,7 @@ export const chargedTo = <Result>(owner: string, command: Command<Result>): Comm
 export interface CommandFormat {
   readonly op: string
   readonly featureLevel: number
+  readonly accepts: (args: readonly unknown[]) => boolean
 }
 
 /** Applies a command deterministically and returns the result for the proposer. `commandHandlers` builds it. */

@@ -114,6 +114,15 @@ export class ReplicatedState<Tables = unknown> {
     return undefined
   }
 
+  /** `BROKER_INVALID_PARAMETER` for a command that would stop every replica that applies it, and so must not enter the log. */
+  formatError({ table, op, args }: Command): Error | undefined {
+    if (this.byName.get(table)?.apply.commands.get(op)?.accepts(args) === true) return undefined
+    return brokerError(
+      'BROKER_INVALID_PARAMETER',
+      `the request has a value that ${op} of the table ${table} cannot store`,
+    )
+  }
+
   /** The feature level that a group must have reached before `command` enters its log. */
   featureLevelOf({ table: name, op, args }: Command): number {
     const table = present(this.byName.get(name), 'the table of a command')

@@ -83,8 +83,8 @@ export interface ProposalsDeps {
   readonly mayBegin: EarlyAcksDeps['mayBegin']
   /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
   readonly proposing: (command: Command) => void
-  /** The error for a command that the group's feature level does not allow yet. */
-  readonly levelError: (command: Command) => Error | undefined
+  /** The error for a command that is malformed, or that the group's feature level does not allow yet. */
+  readonly formatError: (command: Command) => Error | undefined
   readonly isQueueClosed: IsQueueClosed
   /** See `ReplicatedTable.refusesRecords`. */
   readonly recordRefusal?: (topic: string) => Error | undefined
@@ -233,7 +233,7 @@ export class LocalProposals implements Proposals {
     receipt?: SendReceipt,
     owner = BROKER_OWNER,
   ): void {
-    const { options, clock, levelError } = this.#deps
+    const { options, clock, formatError } = this.#deps
     // This is the decoded size. The encoded one is about half of it.
     const commandBytes = command === undefined ? 0 : dataBytes(command.args)
     const nowMs = clock.monotonicMs()
@@ -247,7 +247,7 @@ export class LocalProposals implements Proposals {
       (command?.owner && this.#commands.of(command.owner) >= OWNER_COMMANDS_MAX
         ? busy(`${OWNER_COMMANDS_MAX} changes of ${command.owner} are waiting for the log`)
         : undefined) ??
-      (command && levelError(command)) ??
+      (command && formatError(command)) ??
       this.#exclusive.rejection(drafts, command) ??
       this.#closedQueueError(drafts, receipt)
     const reservation = rejection ?? (command && this.#deps.owners.admit(command, commandBytes))

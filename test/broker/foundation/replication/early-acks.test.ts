@@ -64,7 +64,7 @@ class Fixture {
       replication: () => this.mode,
       mayBegin: () => true,
       proposing: () => {},
-      levelError: () => undefined,
+      formatError: () => undefined,
       clock: this.clock,
       options: {
         maxInFlightBytes: 100_000,

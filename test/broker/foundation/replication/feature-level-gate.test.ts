@@ -6,11 +6,11 @@ import { setup } from './proposals-fixture.ts'
 test('a command that needs a higher feature level does not enter the log', async () => {
   const fixture = setup()
   const command = logStartCommands.move(1)
-  fixture.levelError = levelRefusal(1, 2, command.table)
+  fixture.formatError = levelRefusal(1, 2, command.table)
   await expect(fixture.proposals.command(command)).rejects.toThrow(
     'logStart needs feature level 2, but the group is at level 1; upgrade every node, then run raftmq upgrade finalize',
   )
-  fixture.levelError = undefined
+  fixture.formatError = undefined
   const admitted = fixture.proposals.command(command)
   fixture.proposals.close()
   await expect(admitted).rejects.toThrow('shutting down')

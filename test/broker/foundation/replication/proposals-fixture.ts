@@ -24,7 +24,7 @@ interface Setup {
   readonly outcomes: string[]
   readonly send: (topic: string, count?: number, bytes?: number) => void
   mode: 'sync' | 'async'
-  levelError: Error | undefined
+  formatError: Error | undefined
 }
 
 export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
@@ -38,7 +38,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     leadership,
     outcomes,
     mode: 'sync',
-    levelError: undefined,
+    formatError: undefined,
     send: (topic, count = 1, bytes = 10) => {
       const drafts = Array.from({ length: count }, () => record(topic, 0, bytes))
       proposals.records(drafts, (error, stored) => {
@@ -70,7 +70,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     replication: () => fixture.mode,
     mayBegin: () => true,
     proposing: (command) => log.proposing.push(command.table),
-    levelError: () => fixture.levelError,
+    formatError: () => fixture.formatError,
     clock,
     options: {
       maxInFlightBytes: 100_000,
