@@ -101,10 +101,13 @@ export function decodeProperties(bytes: Buffer): Map<string, string> {
 export function parseProperties(text: string): Map<string, string> {
   const properties = new Map<string, string>()
   let at = 0
+  let nameEnd = -1
   while (at < text.length) {
     let end = text.indexOf('\u0002', at)
     if (end < 0) end = text.length
-    const nameEnd = text.indexOf('\u0001', at)
+    // The last result may lie beyond many pairs without a name. Searching again for each of them would take quadratic time.
+    if (nameEnd < at) nameEnd = text.indexOf('\u0001', at)
+    if (nameEnd < 0) break
     if (nameEnd > at && nameEnd < end - 1) properties.set(text.slice(at, nameEnd), text.slice(nameEnd + 1, end))
     at = end + 1
   }

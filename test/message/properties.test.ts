@@ -1,5 +1,5 @@
 import { fc, test } from '@fast-check/vitest'
-import { describe, expect } from 'vitest'
+import { describe, expect, vi } from 'vitest'
 import {
   PropertyName,
   appendProperty,
@@ -131,4 +131,19 @@ describe('properties', () => {
     expect(PropertyName.FIRST_POP_TIME).toBe('1ST_POP_TIME')
     expect(PropertyName.TRANSACTION_ID).toBe('__transactionId__')
   })
+})
+
+test('parsing searches each character of a long run of separators at most twice', () => {
+  const text = `${'\u0002'.repeat(2_000)}${'\u0101'.repeat(1_000)}`
+  // oxlint-disable-next-line typescript/unbound-method -- it is called with a receiver
+  const { indexOf } = String.prototype
+  let searched = 0
+  const spy = vi.spyOn(String.prototype, 'indexOf').mockImplementation(function (this: string, part, from = 0) {
+    const at = indexOf.call(this, part, from)
+    searched += (at < 0 ? this.length : at + 1) - from
+    return at
+  })
+  parseProperties(text)
+  spy.mockRestore()
+  expect(searched).toBeLessThanOrEqual(2 * text.length)
 })
