@@ -30,8 +30,10 @@ const RESERVED_PROPERTY_BYTES = 128
 
 /** Converts a message for `draft.topic` into a half message. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
-  // A message that is resent after an earlier transaction may still carry that transaction's check count.
-  const own = removeProperty(draft.properties, PropertyName.TRANSACTION_CHECK_TIMES)
+  // Only the broker may set these. A resent message still has those of its earlier transaction, and a forged position would identify
+  // the message with another producer's transaction.
+  const brokerOwned = [PropertyName.TRANSACTION_CHECK_TIMES, PropertyName.TRAN_PREPARED_QUEUE_OFFSET]
+  const own = brokerOwned.reduce((kept, name) => removeProperty(kept, name), draft.properties)
   const properties = withRealDestination(replaceProperty(own, PropertyName.TRANSACTION_ID, uniqueKey), draft)
   checkPropertiesBytes(properties.length + RESERVED_PROPERTY_BYTES)
   const sysFlag = withTransactionType(draft.sysFlag, 0)

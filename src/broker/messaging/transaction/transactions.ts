@@ -126,12 +126,13 @@ export class Transactions {
     // Copies follow the original, so the search skips the older part of the index, which may span days.
     const range = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER, fromOffset: half.offset }
     const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...range })
+    // Permission was checked for the topic of `half`, and a half message that release 0.1.0 stored may have a forged position.
+    const isCopy = (other: StoredMessage): boolean =>
+      originalQueueOffset(other) === originalQueueOffset(half) &&
+      realDestination(other)?.topic === realDestination(half)?.topic
     return records
       .map((record) => decodeRecord(record, 0))
-      .findLast(
-        (other) =>
-          originalQueueOffset(other) === originalQueueOffset(half) && halfMessages.isPending(other.queueOffset),
-      )
+      .findLast((other) => isCopy(other) && halfMessages.isPending(other.queueOffset))
   }
 
   #propose(half: StoredMessage, isCommit: boolean): Promise<void> {

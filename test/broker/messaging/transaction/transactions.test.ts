@@ -86,6 +86,16 @@ describe('END_TRANSACTION', () => {
     expect(fixture.halfMessages.from).toBe(1)
   })
 
+  test('does not end a later transaction that its sender has named in a property', async () => {
+    const fixture = createFixture()
+    const forged = await sendHalf(fixture, { properties: 'TRAN_PREPARED_QUEUE_OFFSET\u00011\u0002' })
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(forged, ROLLBACK))
+    const victim = await sendHalf(fixture)
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(forged, ROLLBACK))
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(victim, COMMIT))
+    expect(texts(fixture, 'T', 1)).toEqual(['paid'])
+  })
+
   test('delivers once when two commits of the same half message are in flight', async () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
