@@ -51,6 +51,7 @@ import type { RowOwners, RowOwnersDeps } from './foundation/limits/row-owners.ts
 import { logicalQueueFeature } from './extensions/logical-queues/feature.ts'
 import { liteFeature } from './extensions/lite/feature.ts'
 import { type MaintenanceDeps, maintenanceFeature } from './foundation/maintenance/feature.ts'
+import { leaseFeature } from './foundation/leases/feature.ts'
 import { metadataFeature } from './foundation/metadata/feature.ts'
 import type { NodeRuntime } from './management/metrics/runtime-table.ts'
 import { mirrorFeature } from './extensions/mirror/feature.ts'
@@ -90,6 +91,7 @@ export const features = [
   upgradeFeature,
   settingsFeature,
   metadataFeature,
+  leaseFeature,
   clusterFeature,
   statsFeature,
   authFeature,

@@ -30,7 +30,10 @@ export class Liveness<Peer extends object> {
 
   /** Starts the checks, unless they are running. */
   start(): void {
-    this.#timer ??= this.#deps.clock.every(this.#deps.periodMs, () => this.#check())
+    if (this.#timer !== undefined) return
+    this.#runningMs = this.runningMs
+    this.#checkedMs = this.#deps.clock.monotonicMs()
+    this.#timer = this.#deps.clock.every(this.#deps.periodMs, () => this.#check())
   }
 
   /** Stops the checks and forgets every silence, as a leader must when it steps down. */
@@ -40,23 +43,29 @@ export class Liveness<Peer extends object> {
     this.#heardMs = new WeakMap()
   }
 
-  heardFrom(peer: Peer): void {
-    this.#heardMs.set(peer, this.#nowMs())
+  heardFrom(peer: Peer, agoMs = 0): void {
+    this.#heardMs.set(peer, this.runningMs - agoMs)
+  }
+
+  /** Whether the peer's silence is being counted. */
+  knows(peer: Peer): boolean {
+    return this.#heardMs.has(peer)
   }
 
   silentMs(peer: Peer): number {
-    const nowMs = this.#nowMs()
+    const nowMs = this.runningMs
     return nowMs - (this.#heardMs.get(peer) ?? nowMs)
   }
 
-  #nowMs(): number {
+  /** A clock that excludes the pauses of this process. */
+  get runningMs(): number {
     const { clock, periodMs } = this.#deps
     return this.#runningMs + Math.min(periodMs, clock.monotonicMs() - this.#checkedMs)
   }
 
   #check(): void {
     const { clock, peers, timeoutMs, checked } = this.#deps
-    const nowMs = (this.#runningMs = this.#nowMs())
+    const nowMs = (this.#runningMs = this.runningMs)
     this.#checkedMs = clock.monotonicMs()
     const expired: Peer[] = []
     for (const peer of peers()) {

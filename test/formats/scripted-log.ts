@@ -62,6 +62,7 @@ import { lostFrame } from '../../src/message/lost-entry.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
 import { SysFlag } from '../../src/message/sys-flag.ts'
 import { detachedTables } from '../support/tables.ts'
+import { silenceCommands } from '../../src/broker/foundation/leases/silences.ts'
 
 const NOW_MS = 1_700_000_000_000
 const [A, B] = ['broker-a', 'broker-b']
@@ -212,6 +213,7 @@ function metadata(log: Log): void {
   log.add({ table: 'owners', op: 'drop', args: ['forbiddenTopics', ['g@T']] })
   log.add(requestModeCommands.set('T', 'g', { mode: 'POP', popShareQueueNum: 2 }), requestModeCommands.delete('T@g'))
   log.add(...['lock', 'unlock'].map((op) => ({ table: tables.locks.name, op, args: ['g', 'client', ['T@0']] })))
+  log.add(silenceCommands.record('queueLock', ['g@T@1'], 1_000, [['g@T@0', 31_000]]))
   log.add(scriptFilterCommands.set('g', '() => true'), scriptFilterCommands.delete('g'))
   log.add(topics.delete('Gone', ['gone']), groups.delete('gone', true))
 }

@@ -19,6 +19,7 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import type { LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { type Backlog, DEAD } from './backlogs.ts'
 import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
 import { destinationCommands, type DestinationsTable } from './destinations-table.ts'
@@ -30,7 +31,7 @@ import type { Placements } from '../protocol-state/placements.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface DestinationServicesDeps extends DeliveriesDeps {
+export interface DestinationServicesDeps extends DeliveriesDeps, LeaseWatcherDeps {
   readonly topics: Topics
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>

@@ -120,7 +120,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     },
 
     renewLease: async ({ lease }, context) => {
-      leases.renew(await leaseOf(lease, context))
+      await leases.renew(await leaseOf(lease, context))
     },
 
     closeLease: async ({ lease }) => {

@@ -1,18 +1,15 @@
-/**
- * Tracks on the leader which leases are alive. A lease is replicated but its renewals are not, so a new leader starts
- * every lease afresh, as for queue locks.
- */
+/** Tracks on the leader which leases are alive. A lease is replicated, but its renewals are not. */
 import type { Clock } from '../../../lib/clock.ts'
-import { Liveness } from '../../../lib/liveness.ts'
+import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type ConnectionLease, destinationCommands, type DestinationsTable } from './destinations-table.ts'
 
-export interface LeasesDeps {
+export interface LeasesDeps extends LeaseWatcherDeps {
   readonly table: DestinationsTable
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'term'>
   /** Whether leases are being copied to this group. Their connections cannot renew them here yet. */
   readonly isReceiving: () => boolean
@@ -25,7 +22,7 @@ const CHECK_PERIOD_MS = 250
 
 export class Leases {
   readonly #deps: LeasesDeps
-  readonly #liveness: Liveness<ConnectionLease>
+  readonly #liveness: LeaseWatcher<ConnectionLease>
   /** The monotonic time of each lease's last renewal at this leader. Unlike `#liveness`, it does not count an election as one. */
   #renewedMs = new WeakMap<ConnectionLease, number>()
   /** Leases and consumers whose closing has been proposed. Nothing may commit for them afterwards. */
@@ -34,8 +31,9 @@ export class Leases {
   constructor(deps: LeasesDeps) {
     this.#deps = deps
     this.#closing = new Claims(deps.leadership)
-    this.#liveness = new Liveness({
-      clock: deps.clock,
+    this.#liveness = new LeaseWatcher(deps, {
+      name: 'jmsConnection',
+      idOf: ({ id }) => id,
       periodMs: CHECK_PERIOD_MS,
       peers: () =>
         deps.isReceiving()
@@ -56,9 +54,10 @@ export class Leases {
     this.#renewedMs = new WeakMap()
   }
 
-  renew(lease: ConnectionLease): void {
-    this.#liveness.heardFrom(lease)
+  /** Rejects like `Proposals.command`. */
+  async renew(lease: ConnectionLease): Promise<void> {
     this.#renewedMs.set(lease, this.#deps.clock.monotonicMs())
+    await this.#liveness.renew(lease)
   }
 
   /** Whether the lease's client has shown to be alive within the last `periodMs`. */

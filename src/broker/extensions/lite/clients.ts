@@ -1,6 +1,6 @@
 /** Changes the subscriptions of lite consumers, and ends those of silent ones (RocketMQ LiteSubscriptionCtlProcessor). */
 import type { Clock } from '../../../lib/clock.ts'
-import { Liveness } from '../../../lib/liveness.ts'
+import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { LiteAttribute } from '../../../lib/topic-flags.ts'
 import { liteKeyError, liteQueueName } from '../../../message/logical-queues.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -23,33 +23,34 @@ import {
 } from './subscriptions.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export interface LiteClientsDeps {
+export interface LiteClientsDeps extends LeaseWatcherDeps {
   readonly liteSubscriptions: LiteSubscriptions
   readonly liteKeys: Pick<LiteKeys, 'offsetOf'>
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'get'>
   readonly store: Pick<MessageStore, 'logical' | 'queueOffsetByTime'>
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly clock: Clock
   readonly options: { readonly liteSubscriptionCheckTimeoutMills: number }
   readonly tasks: Pick<Tasks, 'define'>
 }
 
-const CHECK_PERIOD_MS = 5_000
+const CHECK_PERIOD_MS = 1_000
 const EXPIRED_PER_CHECK = 1_000
 
 export class LiteClients implements Lifecycle {
   readonly #deps: LiteClientsDeps
-  readonly #liveness: Liveness<Subscriber>
+  readonly #liveness: LeaseWatcher<Subscriber>
   /** The lost subscriptions that this leader has reported to each client. */
   readonly #notified = new WeakMap<Subscriber, Set<string>>()
 
   constructor(deps: LiteClientsDeps) {
     this.#deps = deps
     const task = deps.tasks.define({ name: 'lite-subscription-expiry', isLeaderOnly: true })
-    this.#liveness = new Liveness({
-      clock: deps.clock,
+    this.#liveness = new LeaseWatcher(deps, {
+      name: 'liteSubscriber',
+      idOf: ({ id }) => id,
       periodMs: CHECK_PERIOD_MS,
       peers: () => deps.liteSubscriptions.all(),
       timeoutMs: () => deps.options.liteSubscriptionCheckTimeoutMills,
@@ -122,9 +123,10 @@ export class LiteClients implements Lifecycle {
       const queueOffset = start && (await this.#startOf(request, key, start))
       if (queueOffset !== undefined) starts.push([key, queueOffset])
     }
+    const subscriber = liteSubscriptions.get(id)
+    if (subscriber !== undefined) await this.#liveness.renew(subscriber)
     // `replace` computes the difference to the current subscriptions, so they must not be stale.
     if (action === 'replace') await leadership.readBarrier()
-    this.heardFrom(id)
     const row = liteSubscriptions.get(id)
     const notified = row && this.#notified.get(row)
     // A client that still lists a subscription that it has lost has missed the notification, so it is notified again.

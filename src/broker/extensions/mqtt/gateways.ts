@@ -1,17 +1,16 @@
 /**
  * On the leader: the gateways that hold MQTT connections. Each keeps a long poll open, which proves that it is alive and
- * carries events for its connections. Nothing here is replicated: a new leader starts the timeouts again, and answers the first
- * poll with the full state.
+ * carries events for its connections. A new leader answers the first poll with the full state.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { deferred } from '../../../lib/deferred.ts'
-import { Liveness } from '../../../lib/liveness.ts'
+import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { MqttEvents } from './shapes.ts'
 import type { MqttTable, Owner } from './table.ts'
 
-export interface GatewayRegistryDeps {
+export interface GatewayRegistryDeps extends LeaseWatcherDeps {
   readonly table: MqttTable
   readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
   readonly polls: Pick<LongPolls, 'wait' | 'wake'>
@@ -41,13 +40,14 @@ export class GatewayRegistry {
   readonly #gateways = new Map<string, Gateway>()
   /** Takeovers in progress, by the `Owner` object of the session. */
   readonly #evictions = new Map<Owner, { readonly done: Promise<void>; readonly end: () => void }>()
-  readonly liveness: Liveness<Gateway>
+  readonly liveness: LeaseWatcher<Gateway>
   #receipts = 0
 
   constructor(deps: GatewayRegistryDeps) {
     this.#deps = deps
-    this.liveness = new Liveness({
-      clock: deps.clock,
+    this.liveness = new LeaseWatcher(deps, {
+      name: 'mqttGateway',
+      idOf: ({ id }) => id,
       periodMs: CHECK_PERIOD_MS,
       peers: () => {
         for (const id of deps.table.gateways.keys()) this.#gatewayOf(id)

@@ -16,9 +16,6 @@ import { QueueFloors } from './queue-floors.ts'
 import { QueueLocations } from './queue-locations.ts'
 import { TopicDependents } from './topic-dependents.ts'
 
-/** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime. */
-const LOCK_LEASE_MS = 60_000
-
 export const metadataFeature = defineFeature({
   directory: 'foundation/metadata',
   featureLevel: 1,
@@ -28,7 +25,7 @@ export const metadataFeature = defineFeature({
     topicDependents: new TopicDependents(),
   }),
   routineTables: [offsetCommands.reset.table],
-  tables({ cascades, applying, proposals, clock }: TableDeps & Pick<QueueLocksDeps, 'proposals' | 'clock'>) {
+  tables({ cascades, applying, proposals }: TableDeps & QueueLocksDeps) {
     const topics = createTopics({
       changed: cascades.topicChanged,
       cascadeGrowth: cascades.growthOfTopic,
@@ -45,7 +42,7 @@ export const metadataFeature = defineFeature({
       movedOffsets,
       forbidden: new GroupForbidden(),
       requestModes: new RequestModes(),
-      locks: new QueueLocks({ proposals, clock, leaseMs: LOCK_LEASE_MS }),
+      locks: new QueueLocks({ proposals }),
     }
   },
   services: (

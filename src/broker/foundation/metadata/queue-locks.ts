@@ -1,15 +1,12 @@
 /**
- * Queue locks for ordered consumption (RocketMQ RebalanceLockManager). The holder is replicated, but the lease is
- * local: a lock expires 60 s after its last renewal. A new leader restarts every lease, so a queue never has two
- * holders across a failover.
+ * Queue locks for ordered consumption (RocketMQ RebalanceLockManager). The holder is replicated. The leader watches its lease
+ * (`consume/locks.ts`), and releases the lock through the log when that expires.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
 import { arrayOf, isString } from '../../../lib/guards.ts'
 import type { Proposals, ReplicatedTable } from '../common/ports.ts'
 import { sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
-import { errorCode } from '../../../lib/errors.ts'
 import { keyPart, keyParts, RowTable } from './table-rows.ts'
 
 export interface LockedQueue {
@@ -20,13 +17,18 @@ export interface LockedQueue {
 export interface QueueLocksDeps {
   /** Never forwards to another node, because grants depend on this node's view of the leases. */
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly clock: Clock
-  /** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime, 60,000. */
-  readonly leaseMs: number
+}
+
+/** What this node knows about the lease of a lock in its current term. A lock that is granted again gets a new one. */
+export interface LockLease {
+  /** The key of the lock's row. */
+  readonly key: string
+  /** `replaced`: it has expired and a new lock has been proposed, which a release must not follow in the log. */
+  state: 'inherited' | 'renewed' | 'expired' | 'replaced'
 }
 
 const TABLE = 'queueLocks'
-/** The memory of a lock's renewal time and index entries. */
+/** The memory of a lock's lease and index entries. */
 const LOCK_BYTES = 200
 
 const withQueues = command<[group: string, clientId: string, queues: readonly string[]]>(
@@ -59,12 +61,11 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   }
   readonly #byGroup = this.stored.indexBy(keyPart(0), 'group')
   readonly #byTopic = this.stored.indexBy(keyPart(1), 'topic')
-  /** Monotonic time of each lock's last renewal in this term. Other leases count from `#electedMs`. */
-  readonly #renewed = new Map<string, number>()
-  #electedMs = 0
-  #term = -1
+  readonly #leases = new Map<string, LockLease>()
+  /** Called when a lock is granted. */
+  onLocked: () => void = () => {}
   /** Locks whose command is in flight. They are not granted to another client in the meantime. */
-  readonly #acquiring = new Map<string, string>()
+  readonly #acquiring = new Set<string>()
 
   constructor(deps: QueueLocksDeps) {
     // `group@topic@queueId` → clientId.
@@ -81,46 +82,46 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     this.stored.drop = (key) => this.#forget([key])
   }
 
-  /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
-  async lock<Queue extends LockedQueue>(
-    group: string,
-    clientId: string,
-    queues: readonly Queue[],
-    owner: string,
-  ): Promise<Queue[]> {
-    const held: Queue[] = []
-    const wanted: Queue[] = []
-    for (const queue of queues) {
+  get isEmpty(): boolean {
+    return this.stored.size === 0
+  }
+
+  leases(): Iterable<LockLease> {
+    return this.#leases.values()
+  }
+
+  leaseOf(group: string, queue: LockedQueue): LockLease | undefined {
+    return this.#leases.get(keyOf(group, queue))
+  }
+
+  isHeldBy(group: string, clientId: string, queue: LockedQueue): boolean {
+    const key = keyOf(group, queue)
+    return this.#liveHolder(key) === clientId && !this.#acquiring.has(key)
+  }
+
+  /** Acquires those of the locks that are free. Rejects like `Proposals.command`. */
+  async acquire(group: string, clientId: string, queues: readonly LockedQueue[], owner: string): Promise<void> {
+    const wanted = queues.filter((queue) => {
       const key = keyOf(group, queue)
-      const acquirer = this.#acquiring.get(key)
-      const holder = this.#liveHolder(key)
-      if (holder === clientId && acquirer === undefined) {
-        this.#renewed.set(key, this.#deps.clock.monotonicMs())
-        held.push(queue)
-      } else if (holder === undefined && acquirer === undefined) wanted.push(queue)
+      return this.#liveHolder(key) === undefined && !this.#acquiring.has(key)
+    })
+    if (wanted.length === 0) return
+    for (const queue of wanted) {
+      this.#acquiring.add(keyOf(group, queue))
+      const lease = this.leaseOf(group, queue)
+      if (lease !== undefined) lease.state = 'replaced'
     }
-    if (wanted.length === 0) return held
-    for (const queue of wanted) this.#acquiring.set(keyOf(group, queue), clientId)
     try {
       await this.#deps.proposals.commandWithRecords({ owner, ...lockCommands.lock(group, clientId, wanted) }, [])
-    } catch (error) {
-      // If only the new locks exceed the budget, the renewed ones are returned, because an error makes a client give up all
-      // queues.
-      if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED' || held.length === 0) throw error
-      return held
     } finally {
       for (const queue of wanted) this.#acquiring.delete(keyOf(group, queue))
     }
-    // Check again: an unlock, or another leader's lock, may have been applied during the wait.
-    return [...held, ...wanted].filter((queue) => this.stored.get(keyOf(group, queue)) === clientId)
   }
 
-  /** Restarts every lease when this node becomes leader, since it does not know when they were last renewed. */
-  elected(term: number): void {
-    if (term === this.#term) return
-    this.#term = term
-    this.#electedMs = this.#deps.clock.monotonicMs()
-    this.#renewed.clear()
+  /** Forgets what this node has observed as a leader. Another leader may renew the leases. */
+  resetLeases(): void {
+    this.#leases.clear()
+    for (const key of this.stored.keys()) this.#leases.set(key, { key, state: 'inherited' })
   }
 
   async unlock(group: string, clientId: string, queues: readonly LockedQueue[], owner?: string): Promise<void> {
@@ -129,10 +130,17 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     await this.#deps.proposals.commandWithRecords({ owner, ...lockCommands.unlock(group, clientId, held) }, [])
   }
 
-  /** Releases the lock with this row key, whoever holds it. */
-  async revoke(key: string): Promise<void> {
-    const [group = '', topic = '', queueId] = key.split('@')
-    await this.unlock(group, this.stored.get(key) ?? '', [{ topic, queueId: Number(queueId) }])
+  /** Releases the locks with these row keys, whoever holds them. */
+  async revoke(...keys: readonly string[]): Promise<void> {
+    const byHolder = new Map<string, { group: string; clientId: string; queues: LockedQueue[] }>()
+    for (const key of keys) {
+      const [group = '', topic = '', queueId] = key.split('@')
+      const clientId = this.stored.get(key) ?? ''
+      const held = byHolder.get(`${group}@${clientId}`) ?? { group, clientId, queues: [] }
+      byHolder.set(`${group}@${clientId}`, held)
+      held.queues.push({ topic, queueId: Number(queueId) })
+    }
+    await Promise.all([...byHolder.values()].map(({ group, clientId, queues }) => this.unlock(group, clientId, queues)))
   }
 
   /**
@@ -141,7 +149,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
    */
   isGroupLocked(group: string): boolean {
     for (const key of this.#byGroup.values(group)) {
-      if (this.#renewed.has(key) && this.#liveHolder(key) !== undefined) return true
+      if (this.#leases.get(key)?.state === 'renewed') return true
     }
     return false
   }
@@ -174,8 +182,9 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
       for (const queue of queues) {
         const key = `${group}@${queue}`
         this.stored.set(key, clientId)
-        this.#renewed.set(key, this.#deps.clock.monotonicMs())
+        this.#leases.set(key, { key, state: 'renewed' })
       }
+      this.onLocked()
     },
     unlock: ([group, clientId, queues]) =>
       this.#forget(queues.map((queue) => `${group}@${queue}`).filter((key) => this.stored.get(key) === clientId)),
@@ -183,7 +192,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)
-    this.#renewed.clear()
+    this.resetLeases()
   }
 
   #keysOf({ topic, queueId }: LockedQueue): string[] {
@@ -193,16 +202,14 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   #forget(keys: readonly string[]): void {
     for (const key of keys) {
       this.stored.delete(key)
-      this.#renewed.delete(key)
+      this.#leases.delete(key)
     }
   }
 
   /** The client that holds the lock, unless its lease has expired. */
   #liveHolder(key: string): string | undefined {
-    const holder = this.stored.get(key)
-    if (holder === undefined) return undefined
-    const sinceMs = Math.max(this.#renewed.get(key) ?? 0, this.#electedMs)
-    return this.#deps.clock.monotonicMs() - sinceMs > this.#deps.leaseMs ? undefined : holder
+    const state = this.#leases.get(key)?.state
+    return state === 'inherited' || state === 'renewed' ? this.stored.get(key) : undefined
   }
 }
 

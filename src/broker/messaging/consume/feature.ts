@@ -3,7 +3,6 @@ import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import type { RegistryBudgets } from '../../foundation/limits/registries.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
-import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
@@ -12,7 +11,7 @@ import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-q
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
 import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
 import { FollowerResets, type FollowerResetsDeps } from './follower-resets.ts'
-import { type QueueLockDeps, queueLockHandlers } from './locks.ts'
+import { LockLeases, type LockLeasesDeps, type QueueLockDeps, queueLockHandlers } from './locks.ts'
 import { MissingTopics } from './missing-topics.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { OffsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
@@ -33,13 +32,13 @@ import { GroupSubscriptions } from './group-subscriptions.ts'
 type ConsumeDeps = Pick<BasicDeps, 'listen'> &
   RecreatedTopicNotifierDeps &
   OffsetInheritanceDeps &
+  LockLeasesDeps &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'options'> &
   Omit<FollowerResetsDeps, 'resets'> &
   Omit<TopicQueuesDeps, 'brokerName'> & {
     readonly offsets: ConsumerOffsets
     readonly progress: Pick<ConsumerProgress, 'register'>
-    readonly locks: Pick<QueueLocks, 'elected'>
     readonly polls: Pick<LongPolls, 'wake'>
     readonly clients: Pick<Clients, 'onGroupChanged'>
     readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
@@ -71,7 +70,6 @@ function consumeServices(deps: ConsumeDeps) {
       if (leadership.isReady) resetConsumersOfDeletedTopic({ ...deps, resets, commits }, topic)
     },
     roleChanged() {
-      if (leadership.view.role === 'leader') deps.locks.elected(leadership.term)
       resets.restart(leadership.isReady ? offsets.moved() : [])
       if (!leadership.isReady) pullOffsets.clear()
       inheritance.wake()
@@ -83,6 +81,7 @@ function consumeServices(deps: ConsumeDeps) {
     inheritance,
     pullOffsets,
     stalePositions: listen(new StalePositions({ ...deps, commits }, budgets.stalePositions)),
+    lockLeases: listen(new LockLeases(deps)),
     missingTopics: new MissingTopics(resets, budgets.offsetResets),
     followerResets: options.stableAddress === undefined ? undefined : listen(new FollowerResets({ ...deps, resets })),
     truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),

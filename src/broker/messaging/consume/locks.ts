@@ -1,32 +1,137 @@
 /** Queue locks for ordered consumption (RocketMQ AdminBrokerProcessor.lockBatchMQ). */
+import { errorCode } from '../../../lib/errors.ts'
 import { groupNameError } from '../../../message/topic-name.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { QueueRef } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
+import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
+import type { LockedQueue, LockLease, QueueLocks } from '../../foundation/metadata/queue-locks.ts'
 import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { ConsumeHandlers } from './operations.ts'
 
+export interface LockLeasesDeps extends LeaseWatcherDeps {
+  readonly locks: QueueLocks
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly tasks: Pick<Tasks, 'define'>
+}
+
+/** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime. */
+const LEASE_MS = 60_000
+const CHECK_PERIOD_MS = 1_000
+const RELEASES_PER_CHECK = 1_000
+
+/** Grants and renews locks on the leader. It releases expired ones through the log, so that the next leader does not revive them. */
+export class LockLeases implements Lifecycle {
+  readonly #deps: LockLeasesDeps
+  readonly #watcher: LeaseWatcher<LockLease>
+  readonly #release: Task
+  /** The term in which this node is the ready leader, if any. */
+  #term: number | undefined
+  #isClosed = false
+
+  constructor(deps: LockLeasesDeps) {
+    const { locks } = deps
+    this.#deps = deps
+    this.#release = deps.tasks.define({ name: 'queue-lock-expiry', isLeaderOnly: true })
+    this.#watcher = new LeaseWatcher(deps, {
+      name: 'queueLock',
+      idOf: ({ key }) => key,
+      periodMs: CHECK_PERIOD_MS,
+      peers: () => locks.leases(),
+      timeoutMs: () => LEASE_MS,
+      checked: (expired) => this.#releaseExpired(expired),
+    })
+    locks.onLocked = () => this.roleChanged()
+    this.roleChanged()
+  }
+
+  /** Only the leader of a group that has locks needs a timer. */
+  roleChanged(): void {
+    const { leadership, locks } = this.#deps
+    const term = leadership.isReady && !this.#isClosed ? leadership.term : undefined
+    if (term !== this.#term) {
+      this.#term = term
+      this.#watcher.stop()
+      locks.resetLeases()
+    }
+    if (term !== undefined && !locks.isEmpty) this.#watcher.start()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#watcher.stop()
+  }
+
+  /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
+  async lock<Queue extends LockedQueue>(
+    group: string,
+    clientId: string,
+    queues: readonly Queue[],
+    owner: string,
+  ): Promise<Queue[]> {
+    const { locks } = this.#deps
+    const term = this.#term
+    const held = (): Queue[] => queues.filter((queue) => locks.isHeldBy(group, clientId, queue))
+    const renew = (): Promise<unknown> => Promise.all(held().map(async (queue) => this.#renew(group, queue)))
+    for (const queue of queues) this.#expireIfDue(locks.leaseOf(group, queue))
+    const acquiring = locks.acquire(group, clientId, queues, owner).catch((error: unknown) => {
+      // If only the new locks exceed the budget, the renewed ones are returned, because an error makes a client give up all queues.
+      if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED' || held().length === 0) throw error
+    })
+    await Promise.all([renew(), acquiring])
+    // Only what is renewed here is reported, and an unlock may be applied during each wait.
+    const renewed = held()
+    await renew()
+    if (term === undefined || term !== this.#term)
+      throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the locks were granted')
+    return renewed.filter((queue) => locks.isHeldBy(group, clientId, queue))
+  }
+
+  #renew(group: string, queue: LockedQueue): Promise<void> | undefined {
+    const lease = this.#deps.locks.leaseOf(group, queue)
+    if (lease === undefined) return undefined
+    lease.state = 'renewed'
+    return this.#watcher.renew(lease)
+  }
+
+  #expireIfDue(lease: LockLease | undefined): void {
+    if (lease !== undefined && lease.state !== 'replaced' && this.#watcher.silentMs(lease) > LEASE_MS)
+      lease.state = 'expired'
+  }
+
+  #releaseExpired(leases: readonly LockLease[]): void {
+    for (const lease of leases) this.#expireIfDue(lease)
+    const keys = leases.flatMap(({ key, state }) => (state === 'expired' ? key : [])).slice(0, RELEASES_PER_CHECK)
+    if (keys.length > 0 && !this.#release.isRunning())
+      void this.#release.attempt(() => this.#deps.locks.revoke(...keys))
+  }
+}
+
 export interface QueueLockDeps {
   readonly topics: Pick<Topics, 'get'>
-  readonly locks: Pick<QueueLocks, 'lock' | 'unlock'>
+  readonly locks: Pick<QueueLocks, 'unlock'>
+  readonly lockLeases: Pick<LockLeases, 'lock'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
 }
 
 export function queueLockHandlers({
   topics,
   locks,
+  lockLeases,
   leadership,
 }: QueueLockDeps): Pick<ConsumeHandlers, 'lockQueues' | 'unlockQueues'> {
   return {
     async lockQueues({ group, clientId, queues }, context) {
       const problem = groupNameError(group)
       if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
-      // A renewal writes no log entry, so leadership must be confirmed.
+      // A renewal usually writes no log entry, so leadership must be confirmed.
       await leadership.readBarrier()
       // Locks on queues that do not exist would let a client grow the table without bound.
-      return locks.lock(group, clientId, queues.filter(exists), ownerOf(context))
+      return lockLeases.lock(group, clientId, queues.filter(exists), ownerOf(context))
     },
 
     async unlockQueues({ group, clientId, queues }, context) {

@@ -83,11 +83,15 @@ const BATCH_BYTES = 256 * 1024
  * A half message that is not checked is re-appended after this time, which bounds the bitmap in `PendingHalfMessages`.
  */
 const RENEW_AFTER_MS = 3_600_000
+const OVERDUE_PERIOD_MS = 5_000
 
 export class TransactionChecks {
   readonly #deps: TransactionChecksDeps
   readonly #task: PeriodicTask
+  readonly #overdueTask: PeriodicTask
   #term = -1
+  /** The term of the last regular pass. */
+  #passTerm = -1
   /** The queueOffsets of half messages that were checked in this term. */
   #checked = new Set<number>()
   readonly #ages = new MessageAgeTracker(RENEW_AFTER_MS)
@@ -101,10 +105,14 @@ export class TransactionChecks {
     this.#retentionClock = new RetentionClock(timesOf(deps.clock))
     const periodMs = (): number => deps.options.transactionCheckInterval
     this.#task = deps.tasks.every({ name: 'transaction-checks', periodMs }, () => this.#check())
+    const isDue = (): boolean => this.#passTerm !== deps.leadership.term
+    const overdue = { name: 'overdue-transaction-checks', periodMs: OVERDUE_PERIOD_MS, isLeaderOnly: true, isDue }
+    this.#overdueTask = deps.tasks.every(overdue, () => this.#checkOverdue())
   }
 
   close(): void {
     this.#task.close()
+    this.#overdueTask.close()
   }
 
   /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
@@ -118,9 +126,25 @@ export class TransactionChecks {
     this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     if (!leadership.isReady) return
     this.#beginTerm()
+    // The producer may not have had time to answer an overdue check.
+    if (this.#passTerm !== this.#term) this.#checked.clear()
+    this.#passTerm = this.#term
     for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
     const startMs = clock.nowMs()
     await this.#pass((half) => this.#decide(half, startMs))
+  }
+
+  /**
+   * Until its first regular pass, a leader checks the half messages that have waited for a whole interval. Otherwise leaders that never
+   * last for one would check nothing.
+   */
+  async #checkOverdue(): Promise<void> {
+    const { clock, options } = this.#deps
+    const startMs = clock.nowMs()
+    const isOverdue = (half: StoredMessage): boolean =>
+      startMs - half.storeTimestampMs > options.transactionCheckInterval && this.#decide(half, startMs) === 'check'
+    this.#beginTerm()
+    await this.#pass((half) => (isOverdue(half) ? 'check' : 'wait'))
   }
 
   /** Total bytes that `rewriteBefore` has re-appended. */

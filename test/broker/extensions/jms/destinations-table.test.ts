@@ -12,6 +12,7 @@ import {
 import { ConsumerOffsets } from '../../../../src/broker/foundation/metadata/consumer-offsets.ts'
 import { createSubscriptionGroups } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { present } from '../../../../src/lib/assert.ts'
+import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { testTasks } from '../../../support/tasks.ts'
 
@@ -134,6 +135,8 @@ test.each([
     table,
     clock,
     tasks: testTasks({ clock }),
+    leaseSilences: new LeaseSilences(),
+    featureLevel: { current: 1 },
     leadership: { isReady: true, term: 1 },
     topics: { get: (name: string) => (name === topic ? { readQueueNums: 1, attributes: {} } : undefined) },
     store: { queueBounds: () => ({ min: count, max: count }) },

@@ -13,7 +13,6 @@ import {
 import { digestRows } from '../../../../src/broker/foundation/metadata/table-rows.ts'
 import { MovedOffsets } from '../../../../src/broker/foundation/metadata/moved-offsets.ts'
 import { createTopics, systemTopics, topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
-import { ManualClock } from '../../../support/manual-clock.ts'
 
 /** One replica's tables, driven like the state machine drives them. */
 class Replica {
@@ -22,8 +21,6 @@ class Replica {
   readonly delays = new DelayOffsets()
   readonly locks = new QueueLocks({
     proposals: { commandWithRecords: () => Promise.reject(new Error('not used')) },
-    clock: new ManualClock(),
-    leaseMs: 60_000,
   })
   readonly topics = createTopics({ deleted: (topic) => this.offsets.forgetTopic(topic) })
   readonly groups = createSubscriptionGroups({

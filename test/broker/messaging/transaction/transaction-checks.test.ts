@@ -18,6 +18,20 @@ import {
 } from './transaction-fixture.ts'
 
 describe('an unresolved half message', () => {
+  test('is checked once per interval by leaders that never last for one', async () => {
+    const fixture = createFixture()
+    await heartbeat(fixture)
+    await sendHalf(fixture)
+    let { checks } = fixture
+    for (let term = 0; term < 10; term++) {
+      checks.close()
+      fixture.leadership.term++
+      checks = checksOf(fixture)
+      await wait(fixture, 12_000)
+    }
+    expect(fixture.producer.received).toHaveLength(3)
+  })
+
   test('is checked repeatedly after transactionTimeOut, with an increasing check count', async () => {
     const fixture = createFixture()
     await heartbeat(fixture)

@@ -456,8 +456,9 @@ describe('a queue lock', () => {
   test('gets a new lease after a leader change, so that no queue has two holders', async () => {
     const harness = withTopic()
     await lock(harness, 'c1', [0])
-    harness.clock.advance(60_000)
-    harness.locks.elected(2)
+    harness.clock.advance(20_000)
+    harness.leadership.term++
+    harness.elected()
     expect(await lock(harness, 'c2', [0])).toEqual([])
     harness.clock.advance(59_000)
     expect(await lock(harness, 'c2', [0])).toEqual([])

@@ -42,6 +42,10 @@ export class MemoryStore {
     return this.#log.bounds(topic, queueId)
   }
 
+  nextQueueOffset(topic: string, queueId: number): number {
+    return this.queueBounds(topic, queueId)?.max ?? 0
+  }
+
   localMin(topic: string, queueId: number): number {
     return this.queueBounds(topic, queueId)?.min ?? 0
   }
