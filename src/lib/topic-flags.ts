@@ -6,6 +6,9 @@ export const Perm = { read: 4, write: 2, inherit: 1 } as const
 /** Bits of `topicSysFlag` (RocketMQ TopicSysFlag): the topic is produced to, or consumed, in unit mode. */
 export const TopicFlag = { unit: 1, unitSub: 2 } as const
 
+/** The topic attribute that selects the kind of its messages (RocketMQ TopicMessageType). */
+export const MESSAGE_TYPE = 'message.type'
+
 /** The topic attribute that selects how batches are stored (RocketMQ CQType). It cannot be changed. */
 export const QUEUE_TYPE = 'queue.type'
 export const QUEUE_TYPES = ['SimpleCQ', 'BatchCQ'] as const
@@ -65,3 +68,6 @@ export const LiteAttribute = {
 
 /** The default of `LiteAttribute.clientQuota`. */
 export const LITE_CLIENT_QUOTA = 2_000
+
+/** How many topics one `getTopicStorage` request may name. */
+export const STORAGE_TOPICS_MAX = 100

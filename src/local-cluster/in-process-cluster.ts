@@ -43,6 +43,7 @@ import { isAddressInUse, unusedPorts } from './free-ports.ts'
 import { protocolNames } from './optional-protocols.ts'
 import { isServing } from './readiness.ts'
 import { nodeCredentials, localClusterTls } from './admin-access.ts'
+import { DEFAULT_CLUSTER_NAME } from '../lib/rocketmq-constants.ts'
 
 export const clusterErrors = defineErrors({
   CLUSTER_NOT_READY: {
@@ -278,7 +279,7 @@ class InProcessCluster implements Cluster {
       dir: this.#dir,
       flush,
       replication,
-      clusterName: 'DefaultCluster',
+      clusterName: DEFAULT_CLUSTER_NAME,
       clusterSecretFile,
       ports,
     })

@@ -37,6 +37,7 @@ import {
 import { checkPortsAreFree, firstProtocolPorts, type ProtocolRequests } from './free-ports.ts'
 import { localClusterTls, nodeCredentials } from './admin-access.ts'
 import { supervise, type SupervisedNode, type Supervisor, type SupervisorFaults } from './supervisor.ts'
+import { DEFAULT_CLUSTER_NAME } from '../lib/rocketmq-constants.ts'
 
 export interface LocalClusterRequest {
   /** Defaults to the stored topology, or to three nodes in one group. */
@@ -92,7 +93,7 @@ export async function startLocalCluster(
     dir,
     flush: request.flush,
     replication: request.replication,
-    clusterName: 'DefaultCluster',
+    clusterName: DEFAULT_CLUSTER_NAME,
     clusterSecretFile: localSecretFile(dir),
     ports: portsFrom(
       request.port,

@@ -13,6 +13,7 @@ import { sleep, systemClock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { NodeProcess } from './node-process.ts'
+import { DEFAULT_CLUSTER_NAME } from '../lib/rocketmq-constants.ts'
 
 export interface ProcessClusterOptions {
   readonly nodes: number
@@ -66,7 +67,7 @@ export class ProcessCluster {
       dir,
       flush,
       replication,
-      clusterName: 'DefaultCluster',
+      clusterName: DEFAULT_CLUSTER_NAME,
       ports: (_, node) => ({ client: ports[node * 2] ?? 0, peer: ports[node * 2 + 1] ?? 0 }),
     }).slice(-nodes)
     await options.beforeStart?.(plans)

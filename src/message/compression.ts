@@ -147,3 +147,6 @@ function unsupported(reason: string): Error {
 function badCompression(reason: string, cause?: unknown): Error {
   return messageErrors.create('MESSAGE_BAD_COMPRESSION', reason, cause)
 }
+
+/** The largest body that a gateway decompresses for a client whose protocol lacks the algorithm. */
+export const INFLATED_BYTES_MAX = 32 * 1024 * 1024

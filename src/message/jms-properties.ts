@@ -21,6 +21,9 @@ export const JmsProperty = {
   groupId: 'JMSXGroupID',
 } as const
 
+/** The message annotations, properties and footer of an AMQP message, in base64. They repeat its message id and creation time. */
+export const AMQP_SECTIONS = 'AMQP_SECTIONS'
+
 export const DEFAULT_PRIORITY = 4
 
 /** `opaque` is any other AMQP value, in base64. */

@@ -14,6 +14,9 @@ import { recordBody, recordProperties, recordPropertiesStart, recordSize } from 
 export const MQTT_TOPIC_PROPERTY = 'MQTT_TOPIC'
 /** The body starts with this many bytes of JSON, which hold the MQTT properties because they do not fit in the record's. */
 export const MQTT_HEADER_PROPERTY = 'MQTT_HEADER_BYTES'
+/** These two describe the publisher's connection, not the message. */
+export const MQTT_CLIENT_ID_PROPERTY = 'MQTT_CLIENT_ID'
+export const MQTT_AFTER_PROPERTY = 'MQTT_AFTER'
 
 /** Deeper levels have no names, which limits what a message costs. */
 const LISTED_LEVELS = 12

@@ -159,6 +159,11 @@ export function retryTopic(group: string): string {
   return RETRY_TOPIC_PREFIX + group
 }
 
+/** The inverse of `retryTopic`. A POP retry topic looks the same, but belongs to another group (`pop-retries.ts`). */
+export function sendBackGroupOf(topic: string): string {
+  return topic.slice(RETRY_TOPIC_PREFIX.length)
+}
+
 export function dlqTopic(group: string): string {
   return DLQ_TOPIC_PREFIX + group
 }

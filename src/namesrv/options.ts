@@ -18,10 +18,11 @@ import { metricsOptions } from '../net/metrics/options.ts'
 import { userOption } from '../net/user-option.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
 import { configuredNodeNames, tlsConfigFileRule, clientPortOptions, tlsRules } from '../net/tls/options.ts'
+import { DEFAULT_NAMESRV_PORT } from '../lib/rocketmq-constants.ts'
 
 export const namesrvOptionTable = {
   listenPort: option(integer(0, 65_535), {
-    default: 9876,
+    default: DEFAULT_NAMESRV_PORT,
     doc: 'The port for brokers and clients; 0 selects a free port.',
   }),
   bindAddress: option(string, {

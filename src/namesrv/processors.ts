@@ -42,6 +42,7 @@ import type { AddressView, Registration, RegistrationOutcome, RouteTable } from 
 import { TopicLists } from './topic-lists.ts'
 import { unitTopics } from './topic-table.ts'
 import { Version } from '../lib/client-versions.ts'
+import { ORDER_TOPIC_CONFIG } from '../lib/rocketmq-constants.ts'
 
 export interface ProcessorDeps {
   readonly table: RouteTable
@@ -59,8 +60,6 @@ export interface ProcessorDeps {
   readonly registered: (origin: Origin) => void
 }
 
-/** RocketMQ NamesrvUtil. */
-const ORDER_TOPIC_CONFIG = 'ORDER_TOPIC_CONFIG'
 /** RocketMQ MixAll.ZONE_NAME. */
 const ZONE_NAME = '__ZONE_NAME'
 const FAQ_SUFFIX = '\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details.'

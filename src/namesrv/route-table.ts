@@ -16,8 +16,8 @@ import { namesrvErrors } from './errors.ts'
 import { TopicTable } from './topic-table.ts'
 import { Perm } from '../lib/topic-flags.ts'
 import { MEMBER_TOPIC_PREFIX } from '../message/topic-name.ts'
+import { LEADER_ID } from '../lib/rocketmq-constants.ts'
 
-const LEADER_ID = 0
 /** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. Brokers may only request a shorter timeout. */
 const HEARTBEAT_TIMEOUT_MS = 120_000
 /** Three times the interval at which a RaftMQ leader checks its route. */

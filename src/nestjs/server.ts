@@ -13,6 +13,7 @@ import { connectProducer, nestLog, type RaftmqEvents, type RaftmqStatus } from '
 import { RaftmqContext } from './context.ts'
 import { codecSchema, decodePayload, encodeReply, errorReply } from './payload.ts'
 import { filterOf, groupsOf, type Declaration, type Group, type Handler } from './subscriptions.ts'
+import { TO_DEAD_LETTERS } from '../lib/rocketmq-constants.ts'
 
 /** Binds a handler to this transport in an application with several: `@EventPattern('Orders', RAFTMQ_TRANSPORT)`. */
 export const RAFTMQ_TRANSPORT: symbol = Symbol.for('raftmq')
@@ -25,7 +26,6 @@ export interface RaftmqServerOptions extends PushConsumerOptions {
 
 /** The longest timeout of `Producer.request`. Also applies to a request without a valid TTL. */
 const TTL_MAX_MS = 3_600_000
-const TO_DEAD_LETTERS = -1
 
 /**
  * A Nest microservice transport.

@@ -18,7 +18,7 @@ import { checkJsonLimits, JsonValuesMax } from '../net/json-limits.ts'
 import { languageCode } from '../lib/client-versions.ts'
 
 const HEADER_WORD_BYTES = 4
-const BINARY_FIXED_BYTES = 21
+export const BINARY_FIXED_BYTES = 21
 /** The longest legitimate field is a message's properties: 32 KiB, or six times that if every byte is escaped. */
 const HEADER_BYTES_MAX = 1_048_576
 

@@ -7,6 +7,7 @@ import { SerializeType } from './codes.ts'
 import type { HeaderRecord } from './fields.ts'
 import { NUMBER_BYTES_MAX, writeInt32, writeText, writeValue } from './frame-text.ts'
 import { type HeaderNumbers, jsonHeaderBound, writeJsonHeader } from './json-header-writer.ts'
+import { BINARY_FIXED_BYTES } from './command.ts'
 
 export interface FrameHead extends HeaderNumbers {
   readonly form: SerializeType
@@ -24,7 +25,6 @@ const COPY_MAX_BYTES = 4096
 const BLOCK_BYTES_MIN = 1024
 const BLOCK_BYTES_MAX = 65_536
 const LENGTH_AND_WORD_BYTES = 8
-const BINARY_FIXED_BYTES = 21
 /** Initial reservation for fields, enough for common headers. */
 const FIELDS_BYTES_GUESS = 512
 const noHeader: HeaderRecord = {}

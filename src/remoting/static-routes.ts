@@ -5,7 +5,7 @@ import type { TopicRouteData } from './bodies/route.ts'
 /** The home of a queue that no registered group lists (RocketMQ LOGICAL_QUEUE_MOCK_BROKER_NAME_NOT_EXIST). */
 export const NO_HOME = '__syslo__none__'
 /** Bounds what a corrupt response can allocate. */
-const QUEUES_MAX = 65_536
+export const QUEUES_MAX = 65_536
 
 export interface StaticRoute {
   /** By queue id, the name of the group that serves it, or `NO_HOME`. */

@@ -22,6 +22,7 @@ import type { TopicConfig } from '../broker/foundation/metadata/topics.ts'
 import type { QueueLocations } from '../broker/foundation/metadata/queue-locations.ts'
 import { type RegisteredSelf, registerRequest, type Registration } from './register-request.ts'
 import { Perm } from '../lib/topic-flags.ts'
+import { LEADER_ID } from '../lib/rocketmq-constants.ts'
 
 export interface RegistrationDeps {
   readonly client: {
@@ -103,7 +104,6 @@ const NOT_LISTED =
 export const PAGE_TOPICS = 1_000
 const REFRESH_PAGE_INTERVAL_MS = 1_000
 
-const MASTER_ID = 0
 /** In place of a role key. */
 const WITHDRAWN = 'withdrawn'
 /** The unrestricted value of `brokerPermission`. */
@@ -197,7 +197,7 @@ export class NamesrvRegistration {
   }
 
   #brokerId(): number {
-    return this.#deps.leadership.isReady ? MASTER_ID : this.#deps.self.followerId
+    return this.#deps.leadership.isReady ? LEADER_ID : this.#deps.self.followerId
   }
 
   /** A change of this key triggers a full registration. */
@@ -452,7 +452,7 @@ export class NamesrvRegistration {
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const
     })
-    const brokerId = isLeader ? MASTER_ID : self.followerId
+    const brokerId = isLeader ? LEADER_ID : self.followerId
     return registerRequest(self, {
       brokerId,
       isPrimeSlave: self.isSlave,

@@ -46,6 +46,7 @@ export { corruptTimerIndex, RemovalWatch, TimerIndex } from './indexes/timer-ind
 export { type KeyQuery, matchesKey } from './indexes/key-query.ts'
 export type { LogicalQueues, LogicalQueueState, LogicalRead } from './logical/logical-queues.ts'
 export type { OlderMessages, OlderRead, QueueRange } from './older-messages.ts'
+export { SCAN_UNITS } from './consumequeue/consume-queue-pull.ts'
 export { MessageStore } from './message-store.ts'
 export type { OpenDatabase } from './metadata/database.ts'
 export { openLevelDatabase, repairLevelDatabase } from './metadata/level-database.ts'

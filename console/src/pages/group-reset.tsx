@@ -9,10 +9,9 @@ import { DataTable } from '../components/table.tsx'
 import { TopicPicker } from '../components/topic-picker.tsx'
 import { count, dateTimeInput, NONE } from '../format.ts'
 import { t } from '../i18n/index.ts'
+import { isRetryTopic } from '../../../src/message/topic-name.ts'
 
 type Reset = Input<'resetOffsets'>
-
-export const isRetryTopic = (topic: string): boolean => topic.startsWith('%RETRY%')
 
 /** An offset reset, which can be confirmed only while its preview is shown. */
 export function ResetOffsets({ group, queues }: Group) {

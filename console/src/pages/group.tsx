@@ -13,8 +13,9 @@ import { groupPath, topicPath } from '../url-state.ts'
 import { DeadLetters } from './group-dead-letters.tsx'
 import { GroupFilter } from './group-filter.tsx'
 import { LiteTopics } from './group-lite-topics.tsx'
-import { isRetryTopic, ResetOffsets } from './group-reset.tsx'
+import { ResetOffsets } from './group-reset.tsx'
 import { GroupFields, groupSettingsOf, GroupState, liteModeLabel } from './groups.tsx'
+import { isRetryTopic } from '../../../src/message/topic-name.ts'
 
 export function GroupPage() {
   const { group = '' } = useParams()

@@ -8,16 +8,7 @@ import { decodeResponse } from '../core/responses.ts'
 import { compactTopic } from './topics/compaction.ts'
 import { groupProgress, lagOf } from './consumer-groups/group-progress.ts'
 import { allGroupConfigs } from './base/config-tables.ts'
-import {
-  CLEANUP_POLICIES,
-  CLEANUP_POLICY,
-  DEDUPLICATION_WINDOW,
-  DEDUPLICATION_WINDOW_MAX_MS,
-  LiteAttribute,
-  DELETE_RETENTION,
-  QUEUE_TYPE,
-  QUEUE_TYPES,
-} from '../../lib/topic-flags.ts'
+import { CLEANUP_POLICIES, CLEANUP_POLICY, DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, DELETE_RETENTION, LiteAttribute, MESSAGE_TYPE, QUEUE_TYPE, QUEUE_TYPES } from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
@@ -234,7 +225,7 @@ export class Admin {
     const { topic } = options
     checkTopicName(topic)
     const changes = {
-      'message.type': messageType,
+      [MESSAGE_TYPE]: messageType,
       [DEDUPLICATION_WINDOW]: deduplicationWindowMs,
       [LiteAttribute.expirationMinutes]: options.liteExpirationMinutes,
       [QUEUE_TYPE]: queueType,
@@ -390,7 +381,7 @@ export class Admin {
       limits,
     } = parseOptions(staticTopicSchema, options, 'createStaticTopic')
     const attributes = Object.entries({
-      'message.type': messageType,
+      [MESSAGE_TYPE]: messageType,
       [QUEUE_TYPE]: queueType,
       [DEDUPLICATION_WINDOW]: deduplicationWindowMs,
       ...compactionAttributes(options),

@@ -6,7 +6,7 @@ import { ResponseCode } from '../../remoting/codes.ts'
 import { clusterInfoRequest, succeeded } from '../core/broker-client.ts'
 import { noNamesrv, responseCodeOf } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
-import { type BrokerGroup, LEADER_ID, leaderOf, parseBrokerGroups } from '../core/topic-route.ts'
+import { type BrokerGroup, leaderOf, parseBrokerGroups } from '../core/topic-route.ts'
 import type { BrokerNode } from './admin.ts'
 import {
   askAnyNode,
@@ -18,6 +18,7 @@ import {
 } from './base/cluster.ts'
 import type { AdminConnection } from './base/connection.ts'
 import { type HealthProblem, problemsOf } from './health-problems.ts'
+import { LEADER_ID } from '../../lib/rocketmq-constants.ts'
 
 /** A broker group that is registered with a name server, or that its cluster expects. */
 export interface GroupHealth {

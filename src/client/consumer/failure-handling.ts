@@ -10,6 +10,7 @@ import { sendBack } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import type { Delivery, SendBack } from '../core/feed.ts'
 import type { Context } from './message-context.ts'
+import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
 
 /** Delay before a local retry, or undefined if the message is settled. */
 export type RetryDelayMs = number | undefined
@@ -26,7 +27,6 @@ export interface FailureHandlingDeps {
 const LOCAL_RETRY_MS = 1_000
 /** Bounds of the retry delay in ordered mode (ConsumeMessageOrderlyService.submitConsumeRequestLater). */
 const PAUSE_MS = { shortest: 10, longest: 30_000 }
-const TO_DEAD_LETTERS = -1
 
 export class FailureHandling {
   readonly #deps: FailureHandlingDeps

@@ -15,6 +15,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
+import { DEFAULT_REGION } from '../../lib/rocketmq-constants.ts'
 
 export interface TraceMessage {
   readonly topic: string
@@ -89,7 +90,6 @@ const states = { commit: 'COMMIT_MESSAGE', rollback: 'ROLLBACK_MESSAGE' } as con
 /** Ordinals of ConsumeReturnType. */
 const SUCCESS_CODE = 0
 const FAILED_CODE = 4
-const REGION = 'DefaultRegion'
 
 /** Limits per trace message (AsyncTraceDispatcher uses 100 records and 128,000 characters). */
 const RECORDS_MAX = 100
@@ -115,14 +115,14 @@ export class MessageTrace {
 
   published(record: Published): void {
     const { group, topic, messageId, tag, keys, storeHost, bodyBytes, startMs, costMs, isSuccess } = record
-    const head = ['Pub', startMs, REGION, group, topic, messageId, tag, keys.join(' '), storeHost, bodyBytes]
+    const head = ['Pub', startMs, DEFAULT_REGION, group, topic, messageId, tag, keys.join(' '), storeHost, bodyBytes]
     this.#add(record, [...head, Math.round(costMs), kinds[record.kind], record.offsetMessageId, isSuccess])
   }
 
   /** Records the start of a handler. */
   handling(record: Handled): void {
     const { startMs, group, requestId, messageId, reconsumeTimes, keys } = record
-    this.#add(record, ['SubBefore', startMs, REGION, group, requestId, messageId, reconsumeTimes, keys.join(' ')])
+    this.#add(record, ['SubBefore', startMs, DEFAULT_REGION, group, requestId, messageId, reconsumeTimes, keys.join(' ')])
   }
 
   /** Records the end of a handler. */
@@ -135,13 +135,13 @@ export class MessageTrace {
 
   ended(record: TransactionEnd): void {
     const { group, topic, messageId, tag, keys, storeHost, atMs, state, isFromCheck } = record
-    const head = ['EndTransaction', atMs, REGION, group, topic, messageId, tag, keys.join(' '), storeHost]
+    const head = ['EndTransaction', atMs, DEFAULT_REGION, group, topic, messageId, tag, keys.join(' '), storeHost]
     this.#add(record, [...head, kinds.commit, messageId, states[state], isFromCheck])
   }
 
   recalled(record: Recalled): void {
     const { group, topic, messageId, atMs, isSuccess } = record
-    this.#add(record, ['Recall', atMs, REGION, group, topic, messageId, isSuccess])
+    this.#add(record, ['Recall', atMs, DEFAULT_REGION, group, topic, messageId, isSuccess])
   }
 
   /** Sends the buffered records and resolves when all trace sends have finished. */

@@ -31,7 +31,7 @@ import { clientErrors } from './errors.ts'
 import type { Namespace } from './namespace.ts'
 
 /** Limit on the decompressed body size, well above the broker's 4 MiB limit. */
-const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
+export const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
 /** Larger decompressed bodies are cached weakly: a batch of tiny messages could otherwise pin gigabytes. */
 const PINNED_BYTES_MAX = 1024 * 1024
 

@@ -1,11 +1,12 @@
 /** Topic routes as returned by name servers (RocketMQ TopicRouteData). */
 import { STATIC_BROKER_NAME } from '../../message/topic-name.ts'
 import { type BrokerData, ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
-import { staticRouteOf } from '../../remoting/static-routes.ts'
+import { QUEUES_MAX, staticRouteOf } from '../../remoting/static-routes.ts'
 import { clientErrors } from './errors.ts'
 import { compareQueues, type MessageQueue } from './message-queue.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { decodeResponse } from './responses.ts'
+import { LEADER_ID } from '../../lib/rocketmq-constants.ts'
 
 /** A broker group: the nodes that share a broker name. */
 export interface BrokerGroup {
@@ -37,9 +38,6 @@ export interface TopicRoute {
   readonly isStatic?: true
 }
 
-export const LEADER_ID = 0
-/** Sanity limit; a larger queue count indicates a corrupt response. */
-const QUEUES_MAX = 65_536
 
 export function leaderOf(group: BrokerGroup | undefined): string | undefined {
   return group?.addresses.get(LEADER_ID)

@@ -18,6 +18,7 @@ import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates, TopicRates } from '../core/topic-rates.ts'
 import { acknowledgeLiteBatch, popLite } from './lite-requests.ts'
 import { acknowledge, acknowledgeBatch, changeInvisible, type Checkpoint, pop, type Popped } from './pop-requests.ts'
+import { DELAY_LEVEL_SECONDS, TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
 
 export interface PoppedFeedOptions {
   readonly group: string
@@ -357,13 +358,10 @@ const originOf = ({ brokerName, entry }: Checkpoint): Origin => ({
   queueId: entry.q,
 })
 
-/** RocketMQ's default delay levels, in seconds. */
-const LEVEL_SECONDS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200] as const
 /** Delay level of the first redelivery; each later one uses the next level. */
 const FIRST_LEVEL = 3
 /** Sooner, because the later messages of the lite topic wait. The official SDKs do the same. */
 const FIRST_LITE_LEVEL = 1
-const TO_DEAD_LETTERS = -1
 /** The handler's signal aborts this long before the visibility timeout, leaving time to settle the message. */
 const ABORT_MARGIN_MS = 2_000
 
@@ -420,7 +418,7 @@ class PoppedDelivery implements Delivery {
     }
     const firstLevel = this.popped.lite === undefined ? FIRST_LEVEL : FIRST_LITE_LEVEL
     const level = delayLevel > 0 ? delayLevel : firstLevel + this.deliveries
-    const seconds = LEVEL_SECONDS[Math.min(level, LEVEL_SECONDS.length) - 1] ?? 1
+    const seconds = DELAY_LEVEL_SECONDS[Math.min(level, DELAY_LEVEL_SECONDS.length) - 1] ?? 1
     this.#isSentBack = true
     // If this fails, the message is redelivered after its current visibility timeout.
     await this.feed.changeInvisible(await this.latest(), seconds * 1_000).catch(() => undefined)

@@ -16,7 +16,7 @@ import { succeeded } from '../core/broker-client.ts'
 import type { SendOptions } from '../core/call-options.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors } from '../core/errors.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
+import { DECOMPRESSED_BYTES_MAX, type ReceivedMessage } from '../core/received-message.ts'
 import { withoutListenerLimit } from '../core/signals.ts'
 import { abortSignal, callable, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
@@ -71,7 +71,6 @@ interface Pending {
   readonly cleanUp: () => void
 }
 
-const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
 
 export class PendingRequests {
   readonly #clock: Clock

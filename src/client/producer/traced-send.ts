@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import { KEY_SEPARATOR } from '../../message/properties.ts'
+import { KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { MessageTrace, type Published, type TraceMessage } from '../core/message-trace.ts'
 import type { Namespace } from '../core/namespace.ts'
@@ -95,5 +95,5 @@ export function keysOf({ keys = [] }: Pick<OutgoingMessage, 'keys'>): readonly s
 
 function kindOf(message: OutgoingMessage): Published['kind'] {
   if (isDelayed(message)) return 'delay'
-  return message.properties?.['TRAN_MSG'] === 'true' ? 'half' : 'normal'
+  return message.properties?.[PropertyName.TRAN_MSG] === 'true' ? 'half' : 'normal'
 }

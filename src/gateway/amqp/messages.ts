@@ -3,19 +3,8 @@
  * read them unchanged. What has no RocketMQ equivalent is kept in its AMQP encoding, in two properties.
  */
 import { isUtf8 } from 'node:buffer'
-import { decompressBody } from '../../message/compression.ts'
-import {
-  addTypedProperties,
-  DEFAULT_PRIORITY,
-  expirationMsOf,
-  isStorable,
-  jmsMessageId,
-  JmsProperty,
-  priorityOf,
-  propertyValue,
-  type TypedProperty,
-  typedProperties,
-} from '../../message/jms-properties.ts'
+import { decompressBody, INFLATED_BYTES_MAX } from '../../message/compression.ts'
+import { addTypedProperties, AMQP_SECTIONS, DEFAULT_PRIORITY, expirationMsOf, isStorable, jmsMessageId, JmsProperty, priorityOf, propertyValue, typedProperties, type TypedProperty } from '../../message/jms-properties.ts'
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
@@ -40,8 +29,6 @@ import { AmqpError } from './errors.ts'
 
 /** `text`, `data`, `binary` (a binary value) or `sections` (the encoded body sections). A RocketMQ client may set it too. */
 const BODY_KIND = 'AMQP_BODY'
-/** The message annotations, properties and footer, in base64. */
-const SECTIONS = 'AMQP_SECTIONS'
 
 const BODY_SECTIONS: ReadonlySet<Name | undefined> = new Set(['data', 'amqp-sequence', 'amqp-value'])
 const KEPT_SECTIONS: readonly Name[] = ['message-annotations', 'properties', 'footer']
@@ -51,7 +38,6 @@ const MAP_SECTIONS: readonly Name[] = [
   'application-properties',
   'footer',
 ]
-const INFLATED_BYTES_MAX = 32 * 1024 * 1024
 /** Values of `x-opt-jms-msg-type`. */
 const [JMS_BYTES, JMS_TEXT] = [3, 5]
 
@@ -112,7 +98,7 @@ export function toStored(sections: Sections, nowMs: number): Converted {
   }
   const [kind, body] = bodyOf(sections)
   set(BODY_KIND, kind)
-  set(SECTIONS, Buffer.concat(KEPT_SECTIONS.map((name) => sections.raw(name))).toString('base64'))
+  set(AMQP_SECTIONS, Buffer.concat(KEPT_SECTIONS.map((name) => sections.raw(name))).toString('base64'))
   const messageId = idText(fields?.value(0))
   if (messageId !== undefined && messageId.length <= 256) set(PropertyName.UNIQ_KEY, messageId)
   set(PropertyName.TAGS, fields?.text(3))
@@ -213,7 +199,7 @@ export function toAmqp(stored: StoredMessage, failures: number, nowMs: number): 
     : stored.body
   const [body, isText] = bodySections(plain, properties.get(BODY_KIND))
   const kept = properties.has(JmsProperty.types)
-    ? attempt(() => new Sections(Buffer.from(properties.get(SECTIONS) ?? '', 'base64')))
+    ? attempt(() => new Sections(Buffer.from(properties.get(AMQP_SECTIONS) ?? '', 'base64')))
     : undefined
   const entries = applicationProperties(stored, properties).map(
     (property) => [types.wrap(property.name), valueOf(property)] as const,

@@ -1,7 +1,7 @@
 /** Converts between gRPC messages and stored records (RocketMQ SendMessageActivity, GrpcConverter). */
 import { hash } from 'node:crypto'
 import { gunzipSync, gzipSync } from 'node:zlib'
-import { decompressBody } from '../../message/compression.ts'
+import { decompressBody, INFLATED_BYTES_MAX } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { type MessageTypeName, messageTypeOf, parsePriority } from '../../message/message-type.ts'
 import { KEY_SEPARATOR, type Properties, PropertyName } from '../../message/properties.ts'
@@ -217,7 +217,6 @@ export function toMessage(stored: StoredMessage, properties: Properties, deliver
   }
 }
 
-const INFLATED_BYTES_MAX = 32 * 1024 * 1024
 /** A larger body is compressed again, so that a batch of them stays small. */
 const PLAIN_BYTES_MAX = 1024 * 1024
 

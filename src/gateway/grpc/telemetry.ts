@@ -21,14 +21,14 @@ import { brokersOf, type Metadata } from './metadata.ts'
 import { parseFilter } from './polls.ts'
 import { ClientType, fromMs, type Settings, toMs } from './protocol.ts'
 import { OK, StatusError } from './status.ts'
+import { DELAY_LEVEL_SECONDS } from '../../lib/rocketmq-constants.ts'
 
 const PRODUCER_BACKOFF = {
   maxAttempts: 3,
   exponentialBackoff: { initial: fromMs(10), max: fromMs(1_000), multiplier: 2 },
 }
 /** RocketMQ CustomizedRetryPolicy. */
-const RETRY_DELAYS_MS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200].map(
-  (seconds) => seconds * 1_000,
+const RETRY_DELAYS_MS = DELAY_LEVEL_SECONDS.map(  (seconds) => seconds * 1_000,
 )
 /** A group without a leader must not delay the start of a client for longer. */
 const ANNOUNCE_WAIT_MS = 500

@@ -46,6 +46,7 @@ import { OffsetResponseHeader } from '../../remoting/headers/offset.ts'
 import { PullMessageResponseHeader } from '../../remoting/headers/pull.ts'
 import { STALE } from '../../remoting/stale-reads.ts'
 import { groupFromBody, topicFromBody } from '../remoting/bindings/admin.ts'
+import { LEADER_ID } from '../../lib/rocketmq-constants.ts'
 
 export interface RemotingSourceDeps {
   /** Without TLS. */
@@ -69,7 +70,6 @@ const TABLE_PAGE_ROWS = 5_000
 const TABLE_ROWS_MAX = 1_000_000
 /** A stock broker sends its tables in one frame. */
 const FRAME_BYTES_MAX = 64 * 1024 * 1024
-const MASTER_ID = 0
 /** RocketMQ quotes it in its error. No topic can have this name. */
 const MALFORMED_ATTRIBUTE = 'raftmq.dry.run'
 
@@ -124,7 +124,7 @@ export class RemotingSource implements MirrorSource, StockBroker {
     // The master may well respond while the name servers are down.
     const failure = await this.#listBrokers().catch(toError)
     const broker = this.#brokers.get(this.#brokerName)
-    const master = broker?.brokerAddrs.get(MASTER_ID) ?? this.#master
+    const master = broker?.brokerAddrs.get(LEADER_ID) ?? this.#master
     if (master === undefined) throw failure ?? this.#noMaster(this.#brokerName)
     if (master !== this.#master) {
       this.#disconnect('the master has changed')
@@ -153,7 +153,7 @@ export class RemotingSource implements MirrorSource, StockBroker {
 
   async topics(brokerName = this.#brokerName): Promise<SourceTopics> {
     const broker = this.#brokers.get(brokerName)
-    const address = brokerName === this.#brokerName ? this.#master : broker?.brokerAddrs.get(MASTER_ID)
+    const address = brokerName === this.#brokerName ? this.#master : broker?.brokerAddrs.get(LEADER_ID)
     if (address === undefined) throw this.#noMaster(brokerName)
     const cluster = broker?.cluster ?? this.clusterName
     const [configs, staticTopics] = [new Map<string, TopicConfig>(), new Set<string>()]

@@ -32,6 +32,7 @@ import { produceBindings } from './bindings/produce.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
 import { StaleRequestFilter } from './stale-request-filter.ts'
+import { DEFAULT_REGION } from '../../lib/rocketmq-constants.ts'
 
 export interface ProxyGatewayDeps {
   readonly cluster: ClusterApi
@@ -73,7 +74,7 @@ export class ProxyGateway {
     this.#deps = deps
     const routeDeps = {
       broker: (call: Call) => this.#brokerFor(call),
-      identity: { address: deps.advertised() ?? '', regionId: 'DefaultRegion', traceOn: true },
+      identity: { address: deps.advertised() ?? '', regionId: DEFAULT_REGION, traceOn: true },
       recover: () => false,
       clock: deps.clock,
       log,

@@ -18,6 +18,7 @@ import { type Context, detail, type Handlers } from './context.ts'
 import { messageViews, WHOLE_BODY_BYTES, wholeMessage } from './message-view.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
 import { readableRanges, readPage, readTail, storedBetween } from './topic-reader.ts'
+import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
 
 const position = z.int().min(0)
 /** The group, topic, stored topic, broker group, queue ID, queue offset and RocketMQ's receipt handle. */
@@ -25,7 +26,6 @@ const Receipt = z.tuple([z.string(), z.string(), z.string(), z.string(), positio
 /** With several broker groups, a receive waits this long at one before it tries the next. */
 const POLL_SLICE_MS = 250
 const TRACKED_GROUPS_MAX = 100
-const TO_DEAD_LETTERS = -1
 /** Senders may not set these: `TRAN_MSG`, for example, would store a half message that nobody commits. */
 const RESERVED_PROPERTIES: ReadonlySet<string> = new Set(
   Object.values(PropertyName).filter(

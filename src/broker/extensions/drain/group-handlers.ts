@@ -16,6 +16,7 @@ import type { DrainHandlers } from './operations.ts'
 import { drainCommands } from './table.ts'
 import { holdsClientMessages, isBroadcasting, type UnreadDeps } from './unread.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
 export interface GroupHandlersDeps extends UnreadDeps {
   readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic'>
@@ -119,7 +120,7 @@ export function groupHandlers(deps: GroupHandlersDeps) {
     const { found, unreachable } = await successors.ask(active, names)
     const elsewhere = new Set([...found.values()].flat().flatMap((row) => (row.isWritable ? [row.topic] : [])))
     const isOrdered = ({ order, attributes }: (typeof own)[number]): boolean =>
-      order || attributes['message.type'] === 'FIFO' || attributes['message.type'] === 'LITE'
+      order || attributes[MESSAGE_TYPE] === 'FIFO' || attributes[MESSAGE_TYPE] === 'LITE'
     return {
       soleTopics: names.filter((name) => !elsewhere.has(name)),
       orderedTopics: own.filter(isOrdered).map(({ topicName }) => topicName),

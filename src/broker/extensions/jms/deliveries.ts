@@ -12,7 +12,6 @@ import type { Deliveries as Result, QueuePosition, SubscriptionDefinition, TakeR
 import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { type Pending, type QueueTake, reportedFailures } from './backlogs.ts'
 import { type Consumer, destinationCommands, type DestinationsTable } from './destinations-table.ts'
@@ -20,6 +19,7 @@ import { groupOf } from './names.ts'
 import { Competition } from './competition.ts'
 import { messageGroupKey, UNGROUPED } from './message-groups.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
+import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
 export interface DeliveriesDeps {
   readonly table: DestinationsTable

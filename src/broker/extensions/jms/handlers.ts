@@ -1,7 +1,7 @@
 /** The operations on JMS destinations, their subscriptions and their transactions. */
 import { compileSelector } from '../../../filter/jms-selector.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { Perm } from '../../../lib/topic-flags.ts'
+import { MESSAGE_TYPE, Perm } from '../../../lib/topic-flags.ts'
 import { draftLength } from '../../../message/batch-draft.ts'
 import {
   isRetryTopic,
@@ -25,7 +25,6 @@ import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { OffsetInheritance } from '../../messaging/consume/offset-inheritance.ts'
 import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
-import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { isReadable, type TopicConfig, topicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import { bornHost, type PreparedSend } from '../../messaging/produce/send-validator.ts'

@@ -4,6 +4,7 @@ import type { SubscriptionDefinition } from './shapes.ts'
 import { JmsProperty } from '../../../message/jms-properties.ts'
 import { findProperty } from '../../../message/properties.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
+import { GROUP_LENGTH_MAX, TOPIC_LENGTH_MAX } from '../../../message/topic-name.ts'
 
 const digest = (text: string): string => hash('sha256', text, 'hex').slice(0, 24)
 
@@ -15,11 +16,11 @@ export function topicOfDestination(name: string): string {
   const encoded = name.replace(/[^%|\w-]/gu, (character) =>
     Buffer.from(character).toString('hex').toUpperCase().replace(/../g, '%$&'),
   )
-  return shortened(encoded, 127)
+  return shortened(encoded, TOPIC_LENGTH_MAX)
 }
 
 export function groupOf({ kind, topic, name }: Pick<SubscriptionDefinition, 'kind' | 'topic' | 'name'>): string {
-  if (kind === 'queue') return shortened(`JMS_Q_${topic}`, 120)
+  if (kind === 'queue') return shortened(`JMS_Q_${topic}`, GROUP_LENGTH_MAX)
   if (kind === 'volatile') return `JMS_V_${digest(name)}`
   return `JMS_D_${name.replace(/[^\w-]+/g, '_').slice(0, 80)}-${digest(name)}`
 }

@@ -1,7 +1,6 @@
 /** The settings of lite topics and of the consumer groups that are bound to them. */
-import { LiteAttribute } from '../../../lib/topic-flags.ts'
+import { LiteAttribute, MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
 import type { SubscriptionGroup, SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { isLiteTopic, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 

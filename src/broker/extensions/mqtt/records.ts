@@ -1,7 +1,7 @@
 /** The mapping between MQTT messages and the records of the RocketMQ topic `MQTT` (docs/client/mqtt.md). */
 import { arrayOf, isString, tupleOf } from '../../../lib/guards.ts'
 import { decompressBody } from '../../../message/compression.ts'
-import { MQTT_HEADER_PROPERTY, MQTT_TOPIC_PROPERTY, mqttContentOf, parseJson } from '../../../message/mqtt-names.ts'
+import { MQTT_AFTER_PROPERTY, MQTT_CLIENT_ID_PROPERTY, MQTT_HEADER_PROPERTY, MQTT_TOPIC_PROPERTY, mqttContentOf, parseJson } from '../../../message/mqtt-names.ts'
 import { parseProperties, PropertyName } from '../../../message/properties.ts'
 import {
   PROPERTIES_BYTES_MAX,
@@ -19,7 +19,7 @@ const Name = {
   topic: MQTT_TOPIC_PROPERTY,
   qos: 'MQTT_QOS',
   retain: 'MQTT_RETAIN',
-  clientId: 'MQTT_CLIENT_ID',
+  clientId: MQTT_CLIENT_ID_PROPERTY,
   username: 'MQTT_USER',
   expirySeconds: 'MQTT_EXPIRY_SECONDS',
   isUtf8: 'MQTT_UTF8',
@@ -33,7 +33,7 @@ const Name = {
    * A list of `shard:queueOffset`. The publisher's earlier messages in other shards lie before these positions. Unlike the other fields, it
    * is never moved into a header in the body.
    */
-  after: 'MQTT_AFTER',
+  after: MQTT_AFTER_PROPERTY,
 } as const
 
 const SYSTEM_NAMES: ReadonlySet<string> = new Set(

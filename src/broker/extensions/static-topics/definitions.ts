@@ -12,7 +12,6 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
-import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
@@ -36,6 +35,7 @@ import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
 export interface DefinitionsDeps {
   readonly staticTopics: StaticTopics

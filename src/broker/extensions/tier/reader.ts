@@ -27,16 +27,7 @@ import {
   recordTopic,
 } from '../../../message/record.ts'
 import { javaHashCode, javaHashCodeOfBytes } from '../../../message/tags-code.ts'
-import {
-  BatchCache,
-  type KeyQuery,
-  matchesKey,
-  type MessageStore,
-  type OlderMessages,
-  type OlderRead,
-  type PullRequest,
-  type QueueRange,
-} from '../../../store/index.ts'
+import { BatchCache, type KeyQuery, matchesKey, type MessageStore, type OlderMessages, type OlderRead, type PullRequest, type QueueRange, SCAN_UNITS } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Scope, within } from '../../foundation/common/scopes.ts'
@@ -112,8 +103,6 @@ const STALLED_WAIT_MS = 20
 const REPORT_WAIT_MS = 1_000
 const REPORT_PERIOD_MS = 5_000
 const TIMES_MAX = 20_000
-/** Like a pull from the log, a pull looks at no more messages than this unless it asks for more. */
-const SCAN_MESSAGES = 800
 const SCAN_BYTES = 4 * 1024 * 1024
 const EXTENTS_PER_PULL = 4
 const READ_AHEAD_MAX = 2 * 1024 * 1024
@@ -301,7 +290,7 @@ export class TierReader implements OlderMessages {
           result.bytes += record.length
         }
         scannedBytes += record.length
-        if (result.count >= maxCount || ++scanned >= Math.max(SCAN_MESSAGES, maxCount)) return false
+        if (result.count >= maxCount || ++scanned >= Math.max(SCAN_UNITS, maxCount)) return false
       }
       return scannedBytes - result.bytes < SCAN_BYTES
     }

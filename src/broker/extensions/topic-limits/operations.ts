@@ -10,14 +10,13 @@ import {
   maybe,
   shape,
 } from '../../../lib/guards.ts'
-import { LIMIT_POLICIES } from '../../../lib/topic-flags.ts'
+import { LIMIT_POLICIES, STORAGE_TOPICS_MAX } from '../../../lib/topic-flags.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, operation } from '../../foundation/api/operation.ts'
 import { onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
 import { noFields } from '../../foundation/api/shapes.ts'
 import { Cause } from './deletions.ts'
 
-const TOPICS_PER_REQUEST = 100
 
 const Limit = literal('age', 'bytes', 'backlog')
 const Policy = literal(...LIMIT_POLICIES)
@@ -88,7 +87,7 @@ export const topicLimitOperations = defineOperations({
   }),
   /** Topics that this group does not have are left out. */
   getTopicStorage: operation({
-    request: shape({ topics: arrayOf(field.name, TOPICS_PER_REQUEST) }),
+    request: shape({ topics: arrayOf(field.name, STORAGE_TOPICS_MAX) }),
     result: arrayOf(TopicStorage),
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',

@@ -3,6 +3,7 @@
  * everything that stock clients send. Features apply their own, stricter rules afterwards, with RocketMQ's error texts.
  */
 import { bytesOf, recordOf, stringOf } from '../../../lib/guards.ts'
+import { PROPERTIES_BYTES_MAX } from '../../../message/record.ts'
 
 export const CLIENT_ID_LENGTH_MAX = 1_024
 /** The names, tags or acknowledgements of one request. */
@@ -18,7 +19,7 @@ export const clientId = stringOf(CLIENT_ID_LENGTH_MAX)
 /** An id, handle, address or password. */
 export const shortText = stringOf(1_024)
 /** A message key or tag, which has to fit the properties of a message. */
-export const propertyValue = stringOf(32_767)
+export const propertyValue = stringOf(PROPERTIES_BYTES_MAX)
 /** Encoded properties, a filter, a script or a configuration. */
 export const longText = stringOf(262_144)
 /** A message body or a batch. The write path applies the configured `maxMessageSize` later. */

@@ -1,5 +1,5 @@
 /** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
-import { isRetryTopic, MQTT_TOPIC, RETRY_TOPIC_PREFIX } from '../../../message/topic-name.ts'
+import { isRetryTopic, MQTT_TOPIC, sendBackGroupOf } from '../../../message/topic-name.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 
 export const actions = ['All', 'Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const
@@ -20,7 +20,7 @@ export function onTopic(name: string, ...anyOf: readonly Action[]): Permission[]
 }
 
 export function onGroup(name: string, ...anyOf: readonly Action[]): Permission[] {
-  return [{ type: 'Group', name: isRetryTopic(name) ? name.slice(RETRY_TOPIC_PREFIX.length) : name, actions: anyOf }]
+  return [{ type: 'Group', name: isRetryTopic(name) ? sendBackGroupOf(name) : name, actions: anyOf }]
 }
 
 /** Requires one of the actions on any topic, for a request that names no topic but only serves clients that may use one. */

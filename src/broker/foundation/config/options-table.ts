@@ -30,6 +30,7 @@ import {
   peerAddresses,
 } from './options-values.ts'
 import { tierOptions } from './options-tier.ts'
+import { DEFAULT_CLUSTER_NAME } from '../../../lib/rocketmq-constants.ts'
 
 const KiB = 1024
 const MiB = 1024 * KiB
@@ -38,7 +39,7 @@ const raft = defaultRaftConfig
 
 const identity = {
   brokerClusterName: option(name, {
-    default: 'DefaultCluster',
+    default: DEFAULT_CLUSTER_NAME,
     scope: 'group',
     doc: 'Cluster name shown in routes and admin tools.',
   }),

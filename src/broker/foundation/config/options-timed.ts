@@ -2,10 +2,11 @@
 import { option } from '../../../lib/options.ts'
 import { boolean, integer } from '../../../lib/value-types.ts'
 import { delays } from './options-values.ts'
+import { DELAY_LEVEL_SECONDS } from '../../../lib/rocketmq-constants.ts'
 
 export const timedOptions = {
   messageDelayLevel: option(delays, {
-    default: '1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h'.split(' ').map(delayOf),
+    default: DELAY_LEVEL_SECONDS.map((seconds) => seconds * 1_000),
     scope: 'replicated',
     doc: 'Space-separated delays for delay levels 1, 2 and so on.',
   }),
@@ -64,8 +65,3 @@ export const timedOptions = {
     doc: 'Number of status checks after which an unresolved half message is moved to TRANS_CHECK_MAX_TIME_TOPIC.',
   }),
 } as const
-
-function delayOf(text: string): number {
-  const size = { s: 1000, m: 60_000, h: 3_600_000 }[text.slice(-1)] ?? 0
-  return Number(text.slice(0, -1)) * size
-}

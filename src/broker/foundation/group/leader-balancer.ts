@@ -3,6 +3,7 @@
  * same table from a name server, and on each host only one of them finds that it should move.
  */
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 
 /** By group name: broker id → host. Id 0 is the leader, and id N is node `n<N-1>`. */
 export type GroupHosts = ReadonlyMap<string, ReadonlyMap<number, string>>
@@ -17,7 +18,6 @@ export interface LeaderBalancerDeps {
 }
 
 const PERIOD_MS = 5_000
-const LEADER_ID = 0
 
 export class LeaderBalancer {
   readonly #deps: LeaderBalancerDeps

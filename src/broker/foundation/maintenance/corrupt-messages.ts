@@ -21,7 +21,7 @@ export interface CorruptMessagesDeps {
 }
 
 /** Long enough for many repeated reads (`corruption-repair.ts`). */
-const LOST_AFTER_MS = 60_000
+export const LOST_AFTER_MS = 60_000
 /**
  * Corruption not seen for this long is assumed to have cleared. Longer than the interval between transaction checks.
  */

@@ -10,6 +10,7 @@ import type { Log } from '../../../lib/log.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import type { CorruptRange, CommitLog, MessageStore } from '../../../store/index.ts'
+import { LOST_AFTER_MS } from './corrupt-messages.ts'
 
 export interface LostEntriesDeps {
   readonly log: Pick<CommitLog, 'corruptRanges' | 'recheck' | 'markLost'>
@@ -21,8 +22,6 @@ export interface LostEntriesDeps {
 
 /** When to reread, measured from the detection of the corruption. */
 const REREAD_AFTER_MS = [1_000, 5_000, 20_000, 50_000]
-/** Entries still corrupt after this long are lost. Matches `corrupt-messages.ts`. */
-const LOST_AFTER_MS = 60_000
 
 /** The maximum size of an entry. */
 const SPAN_BYTES_MAX = 64 * 1024 * 1024

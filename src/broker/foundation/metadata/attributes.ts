@@ -1,18 +1,5 @@
 /** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
-import {
-  CLEANUP_POLICIES,
-  CLEANUP_POLICY,
-  DEDUPLICATION_WINDOW,
-  DEDUPLICATION_WINDOW_MAX_MS,
-  DELETE_RETENTION,
-  FIXED_ATTRIBUTES,
-  LIMIT_POLICIES,
-  LimitAttribute,
-  LiteAttribute,
-  PRIORITY_FACTOR,
-  QUEUE_TYPE,
-  QUEUE_TYPES,
-} from '../../../lib/topic-flags.ts'
+import { CLEANUP_POLICIES, CLEANUP_POLICY, DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, DELETE_RETENTION, FIXED_ATTRIBUTES, LIMIT_POLICIES, LimitAttribute, LiteAttribute, MESSAGE_TYPE, PRIORITY_FACTOR, QUEUE_TYPE, QUEUE_TYPES } from '../../../lib/topic-flags.ts'
 import { brokerError } from '../common/errors.ts'
 import { groupNameError } from '../../../message/topic-name.ts'
 
@@ -54,7 +41,7 @@ export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
   [QUEUE_TYPE]: { changeable: false, accepts: oneOf(...QUEUE_TYPES) },
   [CLEANUP_POLICY]: { changeable: false, accepts: oneOf(...CLEANUP_POLICIES) },
   [DELETE_RETENTION]: atLeast(0),
-  'message.type': {
+  [MESSAGE_TYPE]: {
     changeable: true,
     accepts: oneOf('UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'LITE', 'MIXED'),
   },

@@ -6,8 +6,8 @@ import { type MessageTypeName, messageTypeOf } from '../../../message/message-ty
 import { parseProperties } from '../../../message/properties.ts'
 import { brokerError } from '../common/errors.ts'
 import type { TopicConfig } from './topics.ts'
+import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
-export const MESSAGE_TYPE = 'message.type'
 
 /**
  * The message types that each topic type accepts; unlisted topic types accept all. FIFO topics accept messages without

@@ -1,7 +1,7 @@
 /** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
 import * as field from '../api/fields.ts'
 import { arrayOf, either, isBoolean, isInteger, jsonOf, literal, maybe, struct } from '../../../lib/guards.ts'
-import { groupNameError, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../../message/topic-name.ts'
+import { groupNameError, sendBackGroupOf, SYSTEM_GROUPS } from '../../../message/topic-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
 import { configCommands, ConfigTable } from './config-table.ts'
@@ -96,7 +96,7 @@ export function groupNotFound(name: string): Error {
  * Throws if a retry topic's group name is invalid. Otherwise the topic would be created before the group is rejected.
  */
 export function checkRetryTopicGroup(retryTopic: string): void {
-  const name = retryTopic.slice(RETRY_TOPIC_PREFIX.length)
+  const name = sendBackGroupOf(retryTopic)
   if (groupNameError(name) !== undefined) throw groupNotFound(name)
 }
 

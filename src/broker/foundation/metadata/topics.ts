@@ -5,7 +5,7 @@
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import * as field from '../api/fields.ts'
 import { isBoolean, isInteger, literal, struct } from '../../../lib/guards.ts'
-import { CLEANUP_POLICY, Perm, QUEUE_TYPE } from '../../../lib/topic-flags.ts'
+import { CLEANUP_POLICY, MESSAGE_TYPE, Perm, QUEUE_TYPE } from '../../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { MEMBER_TOPIC_PREFIX, replyTopic, REVIVE_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
@@ -110,7 +110,7 @@ export function isCompacted({ attributes }: Pick<TopicConfig, 'attributes'>): bo
 
 /** Whether each message of the topic has a key, and is listed in that key's logical queue (`message/logical-queues.ts`). */
 export function isLiteTopic({ attributes }: Pick<TopicConfig, 'attributes'>): boolean {
-  return attributes['message.type'] === 'LITE'
+  return attributes[MESSAGE_TYPE] === 'LITE'
 }
 
 /** What a consumer may read under this name: a topic, or a light message queue, which needs no definition and has one queue. */

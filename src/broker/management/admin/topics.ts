@@ -18,7 +18,6 @@ import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { retriesOfTopic } from '../../messaging/consume/retry-topics.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import { MESSAGE_TYPE } from '../../foundation/metadata/message-types.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { checkQueueCount, consumableTopic, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -30,6 +29,7 @@ import type { AdminHandlers } from './operations.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
 export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly topics: Topics

@@ -51,6 +51,7 @@ import { ownRetries } from './retry-topics.ts'
 import type { StalePositions } from './stale-positions.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 
 export interface PullDeps {
   readonly topics: Topics
@@ -139,7 +140,6 @@ const BEYOND_END: ReadonlySet<PullStatus> = new Set(['overflowBadly', 'noMessage
 const LAGGING: Status = { outcome: 'empty', reason: 'OFFSET_OVERFLOW_ONE' }
 const OFFSET_RESET: Status = { outcome: 'offsetMoved', reason: 'OFFSET_RESET' }
 
-const MASTER_ID = 0
 /**
  * While this many pulls wait for the disk, further ones read at most `SMALL_READ_BYTES`, because `responses.isBackedUp` does not
  * count reads that are still in progress.
@@ -387,10 +387,10 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
 
   /** Consumers that are far behind are sent to a follower, which keeps the leader's page cache for those that keep up. */
   function suggestBroker(group: SubscriptionGroup, { slices: [first] }: StoreResult): number {
-    if (!options.slaveReadEnable) return MASTER_ID
+    if (!options.slaveReadEnable) return LEADER_ID
     const isFarBehind = first !== undefined && store.endOffset - recordOffset(first, 0) > options.slowPullBytes
     const brokerId = isFarBehind ? group.whichBrokerWhenConsumeSlowly : group.brokerId
-    return brokerId === MASTER_ID ? brokerId : deps.members.followerFor(brokerId)
+    return brokerId === LEADER_ID ? brokerId : deps.members.followerFor(brokerId)
   }
 
   function validate(request: PullRequest, context: RequestContext, done: Callback<PullResult>): Pull {

@@ -11,7 +11,7 @@ import { forEachPaced } from '../../../lib/pacing.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import { popOriginOf, poppedTopicOf, popRetryTopic, popRetryTopics } from '../../../message/pop-retries.ts'
 import { type RecordDraft, recordProperties } from '../../../message/record.ts'
-import { isRetryTopic, RETRY_TOPIC_PREFIX, retryTopic } from '../../../message/topic-name.ts'
+import { isRetryTopic, RETRY_TOPIC_PREFIX, retryTopic, sendBackGroupOf } from '../../../message/topic-name.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 
@@ -40,7 +40,7 @@ export function popRetryReaders({ topics, groups }: RetryTables, name: string): 
 /** The existing groups whose retries `name` may hold, of either kind. Empty unless it is a retry topic. */
 export function retryReaders(tables: RetryTables, name: string): string[] {
   if (!isRetryTopic(name)) return []
-  const sendBackGroup = name.slice(RETRY_TOPIC_PREFIX.length)
+  const sendBackGroup = sendBackGroupOf(name)
   const popping = popRetryReaders(tables, name).map(({ group }) => group)
   return tables.groups.has(sendBackGroup) ? [sendBackGroup, ...popping] : popping
 }
@@ -74,7 +74,7 @@ export function isRetryOf(
 ): boolean {
   const origin = popOriginOf(message)
   if (origin !== undefined) return origin.group === group
-  const sendBackGroup = message.topic.slice(RETRY_TOPIC_PREFIX.length)
+  const sendBackGroup = sendBackGroupOf(message.topic)
   return sendBackGroup === group || !groups.has(sendBackGroup)
 }
 

@@ -3,9 +3,10 @@
  * always by its content too, because stock clients occasionally give different messages the same id.
  */
 import { createHash } from 'node:crypto'
-import { JmsProperty, typedProperties } from '../../../message/jms-properties.ts'
+import { AMQP_SECTIONS, JmsProperty, typedProperties } from '../../../message/jms-properties.ts'
 import { parseProperties, type Properties, PropertyName } from '../../../message/properties.ts'
 import { COMPRESSION_MASK, SysFlag } from '../../../message/sys-flag.ts'
+import { MQTT_AFTER_PROPERTY, MQTT_CLIENT_ID_PROPERTY } from '../../../message/mqtt-names.ts'
 
 export interface MessageKey {
   /** 120 bits of SHA-256. */
@@ -27,11 +28,9 @@ const NOT_CONTENT: ReadonlySet<string> = new Set([
   'tracestate',
   'baggage',
   JmsProperty.origin,
-  'MQTT_CLIENT_ID',
-  'MQTT_AFTER',
+  MQTT_CLIENT_ID_PROPERTY,
+  MQTT_AFTER_PROPERTY,
 ])
-/** The encoded sections of an AMQP message, which repeat its message id and its creation time. */
-const AMQP_SECTIONS = 'AMQP_SECTIONS'
 
 /** Bounds the memory of an entry. Real ids have up to 56 characters. */
 const UNIQUE_KEY_LENGTH_MAX = 64

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { errorMessage } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/prng.ts'
-import { DEDUPLICATION_WINDOW, TopicFlag, Perm } from '../../../lib/topic-flags.ts'
+import { DEDUPLICATION_WINDOW, MESSAGE_TYPE, Perm, TopicFlag } from '../../../lib/topic-flags.ts'
 import { asBatchRecord, type BatchDraft, batchDraft, type CompressedBatch } from '../../../message/batch-draft.ts'
 import { scanBatch } from '../../../message/batch-index.ts'
 import { COMPRESSED_BATCH_BYTES_MAX } from '../../../message/batch-record.ts'
@@ -25,15 +25,7 @@ import { messageTypeOf, parsePriority } from '../../../message/message-type.ts'
 import { encodeProperties, parseProperties, PropertyName, findProperty } from '../../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../../message/record.ts'
 import { COMPRESSION_MASK, withTransactionType, SysFlag, transactionType } from '../../../message/sys-flag.ts'
-import {
-  isDlqTopic,
-  isRetryTopic,
-  MQTT_TOPIC,
-  topicNameError,
-  RETRY_TOPIC_PREFIX,
-  isSendForbidden,
-  SystemTopic,
-} from '../../../message/topic-name.ts'
+import { isDlqTopic, isRetryTopic, isSendForbidden, MQTT_TOPIC, sendBackGroupOf, SystemTopic, topicNameError } from '../../../message/topic-name.ts'
 import { ipBytes } from '../../../net/ip-bytes.ts'
 import type { ClientSession } from '../../foundation/api/context.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
@@ -46,7 +38,7 @@ import { messageKey } from '../deduplication/message-key.ts'
 import { deadLetterTopic, markDiverted } from '../delivery/dead-letters.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type AutoCreate, retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
-import { MESSAGE_TYPE, checkMessageType } from '../../foundation/metadata/message-types.ts'
+import { checkMessageType } from '../../foundation/metadata/message-types.ts'
 import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
 import {
   checkRetryTopicGroup,
@@ -248,7 +240,7 @@ export class SendValidator {
     autoCreate: AutoCreate,
     owner: string,
   ): Promise<TopicConfig | undefined> {
-    const group = autoCreate.groupOrDefault(name.slice(RETRY_TOPIC_PREFIX.length))
+    const group = autoCreate.groupOrDefault(sendBackGroupOf(name))
     if (group === undefined) return undefined
     const topic = retryTopicConfig({ ...group, retryQueueNums: 1 }, { sysFlag })
     await autoCreate.all({ groups: [group], topics: [topic] }, owner)
@@ -263,7 +255,7 @@ export class SendValidator {
     owner: string,
   ): Promise<TopicConfig> {
     const { locks } = this.#deps
-    const groupName = request.topic.slice(RETRY_TOPIC_PREFIX.length)
+    const groupName = sendBackGroupOf(request.topic)
     const group = await autoCreate.group(groupName, owner)
     if (group === undefined) throw groupNotFound(groupName)
     const times = request.reconsumeTimes ?? 0
@@ -387,7 +379,7 @@ export class SendValidator {
     if (topic !== requestedTopic && isDlqTopic(topic)) {
       markDiverted(properties)
     } else if (topic !== requestedTopic) {
-      properties.set(PropertyName.ORIGIN_GROUP, requestedTopic.slice(RETRY_TOPIC_PREFIX.length))
+      properties.set(PropertyName.ORIGIN_GROUP, sendBackGroupOf(requestedTopic))
     }
     if (messageTypeOf(properties) !== 'PRIORITY') properties.delete(PropertyName.PRIORITY)
     return properties

@@ -8,7 +8,7 @@ import { sandboxMessages } from '../../../filter/script/script-input.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import type { MessageStore, PullRequest, PullResult } from '../../../store/index.ts'
+import { type MessageStore, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { ScriptFilter, ScriptFilters } from './table.ts'
@@ -42,7 +42,6 @@ export class FilterStats {
 
 /** One read stops looking for more matches after this time or this many messages. */
 const SCAN_MS = 100
-const SCAN_MESSAGES = 800
 const LOG_PERIOD_MS = 60_000
 /** The owner of all scripts that are being checked. No group has this name. */
 const CHECKS = '@checks'
@@ -105,7 +104,7 @@ export class GroupReader {
     for (let batch = request.maxCount * 4; ; batch *= 4) {
       const { status, count, bytes, nextQueueOffset: queueOffset } = result
       const [missing, maxBytes] = [request.maxCount - count, request.maxBytes - bytes]
-      const maxCount = Math.min(batch, request.queueOffset + SCAN_MESSAGES - queueOffset)
+      const maxCount = Math.min(batch, request.queueOffset + SCAN_UNITS - queueOffset)
       const hasMore = (status === 'found' || status === 'noMatched') && queueOffset < result.maxQueueOffset
       if (!hasMore || Math.min(missing, maxBytes, maxCount) <= 0 || clock.monotonicMs() >= endMs) return result
       // An error here only ends the scan. If it persists, the next read starts at this position and reports it.

@@ -3,7 +3,6 @@ import { Admin, type BrokerNode } from '../../../client/admin/admin.ts'
 import { type ClusterHealth, clusterHealth, leaderlessIn } from '../../../client/admin/cluster-health.ts'
 import { NameServers } from '../../../client/admin/base/name-servers.ts'
 import { pendingUpgrade } from '../../../client/admin/brokers/pending-upgrade.ts'
-import { LEADER_ID } from '../../../client/core/topic-route.ts'
 import { FollowerList, type FollowerStatus } from '../../../remoting/bodies/members.ts'
 import { NamesrvRejections, type NamesrvReport, PeerRejections } from '../../../remoting/bodies/namesrv.ts'
 import {
@@ -27,6 +26,7 @@ import {
 } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 import { tierFindings, tierMembers } from '../../../tools/doctor/tier.ts'
+import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 
 interface StatusFlags {
   readonly namesrv: string

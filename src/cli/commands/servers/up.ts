@@ -9,6 +9,7 @@ import { CONSOLE_PORT, startLocalConsole } from '../../support/local-console.ts'
 import { defaultGrpcPort } from '../../../local-cluster/free-ports.ts'
 import { stopSignal } from '../../../process/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../../process/safe-output.ts'
+import { DEFAULT_NAMESRV_PORT } from '../../../lib/rocketmq-constants.ts'
 
 interface UpFlags {
   readonly nodes?: number
@@ -48,7 +49,7 @@ export function register(program: Command): void {
       integerArgument(1, MAX_BROKERS),
     )
     .option('--dir <dir>', 'data directory', directoryArgument, '.raftmq')
-    .option('--namesrv-port <port>', 'name server port', integerArgument(1, 65_535), 9876)
+    .option('--namesrv-port <port>', 'name server port', integerArgument(1, 65_535), DEFAULT_NAMESRV_PORT)
     .option('--port <port>', 'first client port', integerArgument(1, 65_535), 10_911)
     .addOption(
       new Option('--flush <mode>', 'flush mode of new groups: sync, the default, acknowledges after fsync').choices([

@@ -20,18 +20,11 @@ import { clientErrors, noNamesrv, noRoute, responseCodeOf, toClientError } from 
 import { compareText, type MessageQueue } from '../../core/message-queue.ts'
 import { checkTopicName } from '../../core/names.ts'
 import { resolveAdminOptions, type ClientOptions, type ResolvedClientOptions } from '../../core/options.ts'
-import {
-  type BrokerGroup,
-  homeOf,
-  LEADER_ID,
-  leaderOf,
-  parseBrokerGroups,
-  readerOf,
-  type TopicRoute,
-} from '../../core/topic-route.ts'
+import { type BrokerGroup, homeOf, leaderOf, parseBrokerGroups, readerOf, type TopicRoute } from '../../core/topic-route.ts'
 import { checkString, parseOptions, type Fields } from '../../core/validation.ts'
 import { applyToEach } from './apply-to-each.ts'
 import type { ClusterChange } from './change-clusters.ts'
+import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 
 /** Selects broker groups by name or by cluster. An empty selector matches all groups. */
 export interface BrokerSelector {

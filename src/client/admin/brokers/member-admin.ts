@@ -11,8 +11,9 @@ import type { RemotingCommand } from '../../../remoting/command.ts'
 import { rejection, type Invoke, type Request } from '../../core/broker-client.ts'
 import { clientErrors } from '../../core/errors.ts'
 import { decodeResponse } from '../../core/responses.ts'
-import { LEADER_ID, type BrokerGroup } from '../../core/topic-route.ts'
+import { type BrokerGroup } from '../../core/topic-route.ts'
 import { parseOptions } from '../../core/validation.ts'
+import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 
 /** One node of a broker group's Raft membership. */
 export interface GroupMemberNode {

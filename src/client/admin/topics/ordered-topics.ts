@@ -4,9 +4,8 @@ import { compareText } from '../../core/message-queue.ts'
 import { checkTopicName } from '../../core/names.ts'
 import type { AdminConnection } from '../base/connection.ts'
 import { NameServers } from '../base/name-servers.ts'
+import { ORDER_TOPIC_CONFIG } from '../../../lib/rocketmq-constants.ts'
 
-/** NamesrvUtil.NAMESPACE_ORDER_TOPIC_CONFIG. */
-const NAMESPACE = 'ORDER_TOPIC_CONFIG'
 const QUEUE_LIST = /^[^:;\s]+:\d+(?:;[^:;\s]+:\d+)*$/
 
 interface CreatedTopic {
@@ -29,7 +28,7 @@ export class OrderedTopics {
 
   /** Returns the queue list, such as `broker-a:4;broker-b:4`, or undefined if the topic has no fixed list. */
   get(topic: string): Promise<string | undefined> {
-    return this.#servers.get(NAMESPACE, topic)
+    return this.#servers.get(ORDER_TOPIC_CONFIG, topic)
   }
 
   /**
@@ -41,7 +40,7 @@ export class OrderedTopics {
     if (!QUEUE_LIST.test(queues)) {
       throw clientErrors.create('CLIENT_OPTION', `queues must have the form broker-a:4;broker-b:4, got ${queues}`)
     }
-    await this.#servers.put(NAMESPACE, topic, queues)
+    await this.#servers.put(ORDER_TOPIC_CONFIG, topic, queues)
   }
 
   /**
@@ -56,7 +55,7 @@ export class OrderedTopics {
 
   /** Takes a broker group out of every queue list. */
   async removeGroup(brokerName: string): Promise<void> {
-    for (const [topic, queues] of await this.#servers.pairs(NAMESPACE)) {
+    for (const [topic, queues] of await this.#servers.pairs(ORDER_TOPIC_CONFIG)) {
       const others = queues.split(';').filter((part) => !part.startsWith(`${brokerName}:`))
       if (others.length === 0) await this.delete(topic)
       else if (others.join(';') !== queues) await this.set(topic, others.join(';'))
@@ -65,6 +64,6 @@ export class OrderedTopics {
 
   /** Deletes the queue list. */
   async delete(topic: string): Promise<void> {
-    await this.#servers.delete(NAMESPACE, topic)
+    await this.#servers.delete(ORDER_TOPIC_CONFIG, topic)
   }
 }

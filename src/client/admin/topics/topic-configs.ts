@@ -1,5 +1,5 @@
 /** Reads topic configuration with GET_ALL_TOPIC_CONFIG, which every RocketMQ version supports. */
-import { CLEANUP_POLICY, DEDUPLICATION_WINDOW, QUEUE_TYPE } from '../../../lib/topic-flags.ts'
+import { CLEANUP_POLICY, DEDUPLICATION_WINDOW, MESSAGE_TYPE, QUEUE_TYPE } from '../../../lib/topic-flags.ts'
 import { TopicConfigWrapper } from '../../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
 import { checkTopicName } from '../../core/names.ts'
@@ -39,7 +39,7 @@ function settingsOf(config: Config, attribute: (name: string) => string | undefi
     writeQueues: config.writeQueueNums,
     permission: permissions[(config.perm >> 1) & 3],
     ordered: config.order,
-    messageType: attribute('message.type'),
+    messageType: attribute(MESSAGE_TYPE),
     queueType: attribute(QUEUE_TYPE) ?? 'SimpleCQ',
     cleanupPolicy: attribute(CLEANUP_POLICY) ?? 'DELETE',
     deduplicationWindowMs: Number(attribute(DEDUPLICATION_WINDOW) ?? 0),

@@ -1,7 +1,7 @@
 /** The limits of topics, what topics hold, and purges (docs/operations/retention.md). RaftMQ brokers only. */
 import * as z from 'zod/mini'
 import { arrayOf, isBoolean, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
-import { LIMIT_POLICIES, LimitAttribute } from '../../../lib/topic-flags.ts'
+import { LIMIT_POLICIES, LimitAttribute, STORAGE_TOPICS_MAX } from '../../../lib/topic-flags.ts'
 import { boolean, integer, string } from '../../../lib/value-types.ts'
 import { clientErrors } from '../../core/errors.ts'
 import { checkTopicName } from '../../core/names.ts'
@@ -142,7 +142,6 @@ const isStorage = arrayOf(
 )
 const isPurged = shape({ messages: isNumber, retries: isNumber, unconsumed: arrayOf(shape(ofGroup)) })
 
-const TOPICS_PER_REQUEST = 100
 /** Both requests may read a record of every queue, from a disk or a remote store. */
 const TIMEOUT_MS = 30_000
 
@@ -155,8 +154,8 @@ export async function topicStorage(
   const inGroup = async (group: BrokerGroup): Promise<TopicStorage[]> => {
     const rows: TopicStorage[] = []
     try {
-      for (let at = 0; at < all.length; at += TOPICS_PER_REQUEST) {
-        const topics = all.slice(at, at + TOPICS_PER_REQUEST)
+      for (let at = 0; at < all.length; at += STORAGE_TOPICS_MAX) {
+        const topics = all.slice(at, at + STORAGE_TOPICS_MAX)
         const result = await callOperation(connection, group, 'getTopicStorage', { topics }, { timeoutMs: TIMEOUT_MS })
         for (const row of checkedResult(isStorage, 'getTopicStorage', result))
           rows.push({ broker: group.brokerName, ...row })
