@@ -11,4 +11,6 @@ export const ORDER_TOPIC_CONFIG = 'ORDER_TOPIC_CONFIG'
 /** The delay level with which a consumer returns a message as a dead letter. */
 export const TO_DEAD_LETTERS = -1
 /** The default `messageDelayLevel`, which is also the retry schedule of POP and gRPC consumers. */
-export const DELAY_LEVEL_SECONDS: readonly number[] = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200]
+export const DELAY_LEVEL_SECONDS: readonly number[] = [
+  1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200,
+]

@@ -260,6 +260,14 @@ export class MessageStore {
     return { bytes: end > from ? (older?.bytes?.({ topic, queueId, from, end }) ?? 0) : 0, end }
   }
 
+  /** At least how many queue offsets in `within` have no message, because a provider has gaps there. */
+  gapsIn(topic: string, queueId: number, { min: from, max }: QueueBounds): number {
+    const [queue, older] = [this.#writer.queues.queue(topic, queueId), this.#olderOf(topic)]
+    if (queue === undefined || older?.count === undefined) return 0
+    const end = Math.min(max, olderEnd(older, queue))
+    return end > from ? end - from - older.count({ topic, queueId, from, end }) : 0
+  }
+
   /** The first queueOffset in `within` whose record lies at the CommitLog `offset` or later; the end of the range if none does. */
   async queueOffsetAt(topic: string, queueId: number, offset: number, { min, max }: QueueBounds): Promise<number> {
     const queue = this.#writer.queues.queue(topic, queueId)

@@ -32,6 +32,8 @@ export interface OlderMessages {
   read(request: PullRequest, end: number): OlderRead | Promise<OlderRead>
   /** The size of the messages in `range`, without I/O. An estimate must not grow with `range.from`. Default: 0. */
   bytes?(range: QueueRange): number
+  /** At most how many messages `range` has, without I/O. Default: its length. */
+  count?(range: QueueRange): number
   /** The store time of the first message in `range`; undefined if there is none. For a report, it should rather reject than wait. */
   firstTime(range: QueueRange, isForReport?: boolean): Promise<number | undefined>
   /** The queueOffset of the first message in `range` that was stored at or after the time; undefined if there is none. */

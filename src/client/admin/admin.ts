@@ -8,7 +8,17 @@ import { decodeResponse } from '../core/responses.ts'
 import { compactTopic } from './topics/compaction.ts'
 import { groupProgress, lagOf } from './consumer-groups/group-progress.ts'
 import { allGroupConfigs } from './base/config-tables.ts'
-import { CLEANUP_POLICIES, CLEANUP_POLICY, DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, DELETE_RETENTION, LiteAttribute, MESSAGE_TYPE, QUEUE_TYPE, QUEUE_TYPES } from '../../lib/topic-flags.ts'
+import {
+  CLEANUP_POLICIES,
+  CLEANUP_POLICY,
+  DEDUPLICATION_WINDOW,
+  DEDUPLICATION_WINDOW_MAX_MS,
+  DELETE_RETENTION,
+  LiteAttribute,
+  MESSAGE_TYPE,
+  QUEUE_TYPE,
+  QUEUE_TYPES,
+} from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'

@@ -122,7 +122,16 @@ export class MessageTrace {
   /** Records the start of a handler. */
   handling(record: Handled): void {
     const { startMs, group, requestId, messageId, reconsumeTimes, keys } = record
-    this.#add(record, ['SubBefore', startMs, DEFAULT_REGION, group, requestId, messageId, reconsumeTimes, keys.join(' ')])
+    this.#add(record, [
+      'SubBefore',
+      startMs,
+      DEFAULT_REGION,
+      group,
+      requestId,
+      messageId,
+      reconsumeTimes,
+      keys.join(' '),
+    ])
   }
 
   /** Records the end of a handler. */

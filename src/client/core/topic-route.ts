@@ -38,7 +38,6 @@ export interface TopicRoute {
   readonly isStatic?: true
 }
 
-
 export function leaderOf(group: BrokerGroup | undefined): string | undefined {
   return group?.addresses.get(LEADER_ID)
 }

@@ -71,7 +71,6 @@ interface Pending {
   readonly cleanUp: () => void
 }
 
-
 export class PendingRequests {
   readonly #clock: Clock
   readonly #max: number

@@ -4,7 +4,19 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { decompressBody, INFLATED_BYTES_MAX } from '../../message/compression.ts'
-import { addTypedProperties, AMQP_SECTIONS, DEFAULT_PRIORITY, expirationMsOf, isStorable, jmsMessageId, JmsProperty, priorityOf, propertyValue, typedProperties, type TypedProperty } from '../../message/jms-properties.ts'
+import {
+  addTypedProperties,
+  AMQP_SECTIONS,
+  DEFAULT_PRIORITY,
+  expirationMsOf,
+  isStorable,
+  jmsMessageId,
+  JmsProperty,
+  priorityOf,
+  propertyValue,
+  typedProperties,
+  type TypedProperty,
+} from '../../message/jms-properties.ts'
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'

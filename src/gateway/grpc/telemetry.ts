@@ -28,8 +28,7 @@ const PRODUCER_BACKOFF = {
   exponentialBackoff: { initial: fromMs(10), max: fromMs(1_000), multiplier: 2 },
 }
 /** RocketMQ CustomizedRetryPolicy. */
-const RETRY_DELAYS_MS = DELAY_LEVEL_SECONDS.map(  (seconds) => seconds * 1_000,
-)
+const RETRY_DELAYS_MS = DELAY_LEVEL_SECONDS.map((seconds) => seconds * 1_000)
 /** A group without a leader must not delay the start of a client for longer. */
 const ANNOUNCE_WAIT_MS = 500
 

@@ -92,6 +92,14 @@ export class Survivors implements OlderMessages {
     return total
   }
 
+  /** A page that `range` covers in part may be counted in full. */
+  count({ from, end, ...queue }: QueueRange): number {
+    let total = 0
+    for (const { first, last, count } of this.#deps.compactionTable.pages(queue))
+      total += Math.max(0, Math.min(count, Math.min(last + 1, end) - Math.max(first, from)))
+    return total
+  }
+
   /** Survivors are in the log, so its key index and `MessageStore.recordAt` find them. */
   byKey = (): Promise<readonly Buffer[]> => Promise.resolve([])
   recordAt = (): Promise<undefined> => Promise.resolve(undefined)

@@ -1,7 +1,14 @@
 /** The mapping between MQTT messages and the records of the RocketMQ topic `MQTT` (docs/client/mqtt.md). */
 import { arrayOf, isString, tupleOf } from '../../../lib/guards.ts'
 import { decompressBody } from '../../../message/compression.ts'
-import { MQTT_AFTER_PROPERTY, MQTT_CLIENT_ID_PROPERTY, MQTT_HEADER_PROPERTY, MQTT_TOPIC_PROPERTY, mqttContentOf, parseJson } from '../../../message/mqtt-names.ts'
+import {
+  MQTT_AFTER_PROPERTY,
+  MQTT_CLIENT_ID_PROPERTY,
+  MQTT_HEADER_PROPERTY,
+  MQTT_TOPIC_PROPERTY,
+  mqttContentOf,
+  parseJson,
+} from '../../../message/mqtt-names.ts'
 import { parseProperties, PropertyName } from '../../../message/properties.ts'
 import {
   PROPERTIES_BYTES_MAX,

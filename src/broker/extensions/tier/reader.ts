@@ -27,7 +27,17 @@ import {
   recordTopic,
 } from '../../../message/record.ts'
 import { javaHashCode, javaHashCodeOfBytes } from '../../../message/tags-code.ts'
-import { BatchCache, type KeyQuery, matchesKey, type MessageStore, type OlderMessages, type OlderRead, type PullRequest, type QueueRange, SCAN_UNITS } from '../../../store/index.ts'
+import {
+  BatchCache,
+  type KeyQuery,
+  matchesKey,
+  type MessageStore,
+  type OlderMessages,
+  type OlderRead,
+  type PullRequest,
+  type QueueRange,
+  SCAN_UNITS,
+} from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Scope, within } from '../../foundation/common/scopes.ts'

@@ -17,7 +17,6 @@ import { onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts
 import { noFields } from '../../foundation/api/shapes.ts'
 import { Cause } from './deletions.ts'
 
-
 const Limit = literal('age', 'bytes', 'backlog')
 const Policy = literal(...LIMIT_POLICIES)
 /** `group` is empty if the topic has no consumers. */

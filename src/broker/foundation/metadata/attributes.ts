@@ -1,5 +1,19 @@
 /** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
-import { CLEANUP_POLICIES, CLEANUP_POLICY, DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, DELETE_RETENTION, FIXED_ATTRIBUTES, LIMIT_POLICIES, LimitAttribute, LiteAttribute, MESSAGE_TYPE, PRIORITY_FACTOR, QUEUE_TYPE, QUEUE_TYPES } from '../../../lib/topic-flags.ts'
+import {
+  CLEANUP_POLICIES,
+  CLEANUP_POLICY,
+  DEDUPLICATION_WINDOW,
+  DEDUPLICATION_WINDOW_MAX_MS,
+  DELETE_RETENTION,
+  FIXED_ATTRIBUTES,
+  LIMIT_POLICIES,
+  LimitAttribute,
+  LiteAttribute,
+  MESSAGE_TYPE,
+  PRIORITY_FACTOR,
+  QUEUE_TYPE,
+  QUEUE_TYPES,
+} from '../../../lib/topic-flags.ts'
 import { brokerError } from '../common/errors.ts'
 import { groupNameError } from '../../../message/topic-name.ts'
 

@@ -8,7 +8,6 @@ import { brokerError } from '../common/errors.ts'
 import type { TopicConfig } from './topics.ts'
 import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
-
 /**
  * The message types that each topic type accepts; unlisted topic types accept all. FIFO topics accept messages without
  * a sharding key, because remoting clients preserve order by choosing the queue.

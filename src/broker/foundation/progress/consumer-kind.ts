@@ -26,6 +26,8 @@ export interface Unacknowledged {
 export interface ConsumerKind {
   /** The groups that read `topic` even if they have no offsets in it. A name that no consumer group can have is allowed. */
   readersOf?(topic: string): Iterable<string>
+  /** The topics in which messages of `reader.topic` wait for the group, although it may have no offsets or subscription there. */
+  retryTopicsOf?(reader: TopicGroup): readonly string[]
   /** Whether the topic's messages are of no use unless a group already reads it. */
   isTransient?(topic: string): boolean
   /** The subscriptions that exist in a broker group only while it has their topic. */

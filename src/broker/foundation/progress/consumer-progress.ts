@@ -25,7 +25,7 @@ export interface ConsumerProgressDeps {
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
   readonly store: Pick<
     MessageStore,
-    'topics' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset' | 'units' | 'logical'
+    'topics' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset' | 'gapsIn' | 'units' | 'logical'
   >
   readonly matches: Pick<SubscriptionMatches, 'count'>
   readonly isQueueClosed: IsQueueClosed
@@ -39,8 +39,8 @@ export interface ConsumerProgressDeps {
  *
  * - `replicated`: all that the replicated tables do not show as consumed.
  * - `reported`: the same, less what consumers have reported to this leader, such as commits that are on their way to the log.
- * - `receivable`: the same, less what the group's connected consumers filter out or cannot read. This is the group's lag. Nothing
- *   may be deleted on this basis, because the next consumer may have another filter.
+ * - `receivable`: the same, less what compaction has removed and what the group's connected consumers filter out or cannot read.
+ *   This is the group's lag. Nothing may be deleted on this basis, because the next consumer may have another filter.
  */
 export type Basis = 'replicated' | 'reported' | 'receivable'
 
@@ -121,6 +121,11 @@ export class ConsumerProgress {
       for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? [])
         connected.set(topic, (connected.get(topic) ?? new Set<string>()).add(group))
     return (topic) => applicationGroups([...this.#knownReaders(topic), ...(connected.get(topic) ?? [])])
+  }
+
+  /** See `ConsumerKind.retryTopicsOf`. */
+  retryTopicsOf(reader: TopicGroup): readonly string[] {
+    return this.#ask((kind) => kind.retryTopicsOf?.(reader)) ?? []
   }
 
   /** See `ConsumerKind.durableSubscriptions`. */
@@ -247,7 +252,7 @@ export class ConsumerProgress {
     basis: Basis,
     spend: ReturnType<typeof workMeter>,
   ): Promise<Backlog> {
-    const { topics, clients, matches } = this.#deps
+    const { topics, clients, store, matches } = this.#deps
     const { topic, group } = reader
     const isReceivable = basis === 'receivable'
     const filter = isReceivable && this.isFiltered(reader) ? clients.subscription(group, topic) : undefined
@@ -262,7 +267,8 @@ export class ConsumerProgress {
         filter === undefined || next === max
           ? { messages: max - next, first: next }
           : await matches.count(filter, { queueId, min: next, max })
-      const messages = held.messages + unread.messages
+      const gaps = isReceivable && next < max ? store.gapsIn(topic, queueId, { min: next, max }) : 0
+      const messages = held.messages + Math.max(0, unread.messages - gaps)
       if (messages > 0) left.push({ queueId, min: Math.min(held.first, unread.first), max, messages })
       const turn = spend(2 + held.visited / 20)
       if (turn !== undefined) await turn

@@ -33,7 +33,7 @@ import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
-  readonly progress: Pick<ConsumerProgress, 'lagOf'>
+  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'retryTopicsOf'>
   readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -196,13 +196,14 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     return config
   }
 
-  /** `only`, or the topics with committed offsets; restricted to current subscriptions if the group is online. */
+  /** `only`, or the topics with committed offsets and their POP retries; restricted to current subscriptions if the group is online. */
   function consumedTopics(group: string, only = ''): string[] {
     const names = only.trim() === '' ? offsets.topicsOfGroup(group) : [only]
     const subscriptions = clients.consumerGroup(group)?.subscriptions
-    return subscriptions === undefined || subscriptions.size === 0
-      ? names
-      : names.filter((name) => subscriptions.has(name))
+    const isOnline = subscriptions !== undefined && subscriptions.size > 0
+    const consumed = isOnline ? names.filter((name) => subscriptions.has(name)) : names
+    if (only.trim() !== '') return consumed
+    return [...new Set([...consumed, ...consumed.flatMap((topic) => progress.retryTopicsOf({ topic, group }))])]
   }
 
   function queueCountOf(names: readonly string[]): number {

@@ -9,9 +9,9 @@ import type { Backlog, ConsumerProgress } from '../../foundation/progress/consum
 import type { OtherConsumers } from '../health/other-consumers.ts'
 
 export interface ConsumerLagDeps {
-  readonly progress: Pick<ConsumerProgress, 'lagOf'>
+  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'retryTopicsOf'>
   readonly store: Pick<MessageStore, 'timeOfQueueOffset'>
-  readonly offsets: Pick<ConsumerOffsets, 'all'>
+  readonly offsets: Pick<ConsumerOffsets, 'all' | 'ofTopic'>
   readonly otherConsumers: Pick<OtherConsumers, 'keys'>
   readonly clock: Pick<Clock, 'endOfTurn'>
 }
@@ -59,8 +59,16 @@ function largest(lags: readonly ConsumerLag[], ownerOf: (lag: ConsumerLag) => st
     .map(({ lag }) => lag)
 }
 
-function* rowsOf({ offsets }: ConsumerLagDeps, withoutOffsets: readonly string[]): ReturnType<ConsumerOffsets['all']> {
-  yield* offsets.all()
+function* rowsOf(
+  { offsets, progress }: ConsumerLagDeps,
+  withoutOffsets: readonly string[],
+): ReturnType<ConsumerOffsets['all']> {
+  for (const row of offsets.all()) {
+    yield row
+    const [topic, group] = keyParts(row[0])
+    for (const name of progress.retryTopicsOf({ topic, group }))
+      if (offsets.ofTopic(name, group).size === 0) yield [`${name}@${group}`, new Map()]
+  }
   for (const key of withoutOffsets) yield [key, new Map()]
 }
 

@@ -1,20 +1,28 @@
-/** The progress of pull and push consumers that their committed offsets do not show yet. */
+/** What the committed offsets of pull and push consumers do not show yet, and who reads the retry topics. */
 import type { ConsumerKind } from '../../foundation/progress/consumer-kind.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { PullOffsets } from './pull-offsets.ts'
-import { retryReaders, type RetryTables } from './retry-topics.ts'
+import { isSharedRetryTopic, retryReaders, type RetryTables } from './retry-topics.ts'
+import { popRetryTopics } from '../../../message/pop-retries.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 
 export interface PullConsumersDeps extends RetryTables {
+  readonly offsets: Pick<ConsumerOffsets, 'ofTopic'>
   readonly commits: Pick<OffsetCommits, 'pending'>
   readonly pullOffsets: Pick<PullOffsets, 'get'>
   readonly clients: Pick<Clients, 'consumerGroup'>
 }
 
 export function pullConsumers(deps: PullConsumersDeps): ConsumerKind {
-  const { commits, pullOffsets, clients } = deps
+  const { offsets, commits, pullOffsets, clients } = deps
   return {
     readersOf: (topic) => retryReaders(deps, topic),
+    retryTopicsOf: ({ topic, group }) =>
+      popRetryTopics(topic, group).filter(
+        (name) =>
+          deps.topics.has(name) && (offsets.ofTopic(name, group).size > 0 || !isSharedRetryTopic(deps, name, group)),
+      ),
     reportedNextOf({ topic, group, queueId }) {
       // Broadcasting consumers keep their offsets to themselves.
       const isBroadcasting = clients.consumerGroup(group)?.messageModel === 'BROADCASTING'

@@ -25,7 +25,15 @@ import { messageTypeOf, parsePriority } from '../../../message/message-type.ts'
 import { encodeProperties, parseProperties, PropertyName, findProperty } from '../../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../../message/record.ts'
 import { COMPRESSION_MASK, withTransactionType, SysFlag, transactionType } from '../../../message/sys-flag.ts'
-import { isDlqTopic, isRetryTopic, isSendForbidden, MQTT_TOPIC, sendBackGroupOf, SystemTopic, topicNameError } from '../../../message/topic-name.ts'
+import {
+  isDlqTopic,
+  isRetryTopic,
+  isSendForbidden,
+  MQTT_TOPIC,
+  sendBackGroupOf,
+  SystemTopic,
+  topicNameError,
+} from '../../../message/topic-name.ts'
 import { ipBytes } from '../../../net/ip-bytes.ts'
 import type { ClientSession } from '../../foundation/api/context.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'

@@ -20,7 +20,14 @@ import { clientErrors, noNamesrv, noRoute, responseCodeOf, toClientError } from 
 import { compareText, type MessageQueue } from '../../core/message-queue.ts'
 import { checkTopicName } from '../../core/names.ts'
 import { resolveAdminOptions, type ClientOptions, type ResolvedClientOptions } from '../../core/options.ts'
-import { type BrokerGroup, homeOf, leaderOf, parseBrokerGroups, readerOf, type TopicRoute } from '../../core/topic-route.ts'
+import {
+  type BrokerGroup,
+  homeOf,
+  leaderOf,
+  parseBrokerGroups,
+  readerOf,
+  type TopicRoute,
+} from '../../core/topic-route.ts'
 import { checkString, parseOptions, type Fields } from '../../core/validation.ts'
 import { applyToEach } from './apply-to-each.ts'
 import type { ClusterChange } from './change-clusters.ts'

@@ -70,8 +70,8 @@ const idle: BrokerMetricsDeps = {
   topics: { all: () => [], get: () => undefined },
   otherConsumers: { keys: () => Promise.resolve([]) },
   groups: { all: () => [] },
-  offsets: { all: () => [] },
-  progress: { lagOf: () => backlogOf([]) },
+  offsets: { ofTopic: () => new Map(), all: () => [] },
+  progress: { retryTopicsOf: () => [], lagOf: () => backlogOf([]) },
   store: { timeOfQueueOffset: () => Promise.resolve(undefined) },
   leadership: { isReady: false },
   nodeRuntime: () => Promise.resolve(runtime),
@@ -155,8 +155,8 @@ describe('Prometheus metrics', () => {
     const spans = [2, 0].map((queueId) => ({ queueId, min: 7, max: 10, messages: 3 }))
     const lags = await consumerLags({
       ...idle,
-      offsets: { all: () => ['t@g', 'gone@g'].map((key) => [key, new Map()] as const) },
-      progress: { lagOf: ({ topic }) => backlogOf(topic === 't' ? spans : []) },
+      offsets: { ...idle.offsets, all: () => ['t@g', 'gone@g'].map((key) => [key, new Map()] as const) },
+      progress: { ...idle.progress, lagOf: ({ topic }) => backlogOf(topic === 't' ? spans : []) },
       store: { timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset) },
     })
     expect(lags).toEqual([
@@ -169,8 +169,9 @@ describe('Prometheus metrics', () => {
     const rows = Array.from({ length: 25_000 }, (_, at) => [`t@shop-${at}`, new Map([[0, 0]])] as const)
     const deps = {
       ...idle,
-      offsets: { all: () => [['t@honest', new Map([[0, 9]])] as const, ...rows] },
+      offsets: { ...idle.offsets, all: () => [['t@honest', new Map([[0, 9]])] as const, ...rows] },
       progress: {
+        ...idle.progress,
         lagOf: ({ group }: TopicGroup) =>
           backlogOf([{ queueId: 0, min: 0, max: 10, messages: group === 'honest' ? 1 : 10 }]),
       },
@@ -277,8 +278,8 @@ describe('Prometheus metrics', () => {
           producerGroups: () => ['p'],
           producers: () => locations.map((location) => ({ ...member, location })),
         },
-        offsets: { all: () => [['t@g', new Map([[0, 5]])]] },
-        progress: { lagOf: () => backlogOf([{ queueId: 0, min: 5, max: 9, messages: 4 }]) },
+        offsets: { ...idle.offsets, all: () => [['t@g', new Map([[0, 5]])]] },
+        progress: { ...idle.progress, lagOf: () => backlogOf([{ queueId: 0, min: 5, max: 9, messages: 4 }]) },
         store: { timeOfQueueOffset: () => Promise.resolve(0) },
         leadership: { isReady },
       })

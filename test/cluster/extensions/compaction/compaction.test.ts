@@ -35,6 +35,7 @@ import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { GroupOffsets } from '../../../../src/client/admin/consumer-groups/group-offsets.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 const SEGMENT_BYTES = 65_536
@@ -209,6 +210,10 @@ describe('a compacted topic', () => {
     for await (const message of new Messages(connection).range({ topic, fromMs: betweenMs }))
       recent.push(shown(message))
     expect(recent).toEqual(['5001:last=1'])
+    await new Admin(connection).createGroup(`${topic}-idle`)
+    const queue = { topic, brokerName: A, queueId: 0 }
+    await new GroupOffsets(connection).commit(`${topic}-idle`, { queue, queueOffset: 0 })
+    expect(await new Admin(connection).groupStats(`${topic}-idle`)).toMatchObject([{ brokerOffset: 5_002, lag: 3 }])
 
     const pushed: string[] = []
     await opened(new PushConsumer({ namesrv, group: `${topic}-push`, from: 'first' }))

@@ -97,7 +97,7 @@ test('a mirror keeps the order and the offsets of keys that span several queues'
     await close()
   }
   await until('the offsets in the parent have followed', async () =>
-    (await source.admin.groupStats('all')).every(({ lag }) => lag === 0),
+    (await source.admin.groupStats('all')).every((queue) => queue.consumerOffset === queue.brokerOffset),
   )
   for (const step of range(10).slice(3)) await send(step)
   const mirrors = new MirrorAdmin(standby.connection)

@@ -54,6 +54,10 @@ export class MemoryStore {
     return { bytes: 0, end: from }
   }
 
+  gapsIn(): number {
+    return 0
+  }
+
   setFloors(): void {}
 
   topics(): Iterable<string> {
