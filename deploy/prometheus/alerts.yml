@@ -115,7 +115,7 @@ groups:
         for: 5m
         annotations:
           summary: The disk of {{ $labels.node_id }} {{ $labels.node }} is {{ $value | humanizePercentage }} full
-          description: Add space or lower fileReservedTime. Above diskSpaceCleanForciblyRatio, unconsumed messages are deleted.
+          description: Add space or lower fileReservedTime. On a full disk, sends are rejected.
           runbook_url: docs/operations/runbook.md#raftmqdiskspacelow
       - alert: RaftmqUnconsumedMessagesDeleted
         expr: time() - max by (cluster, node_id, topic, consumer_group) (raftmq_unconsumed_deleted_timestamp_seconds) < 3600

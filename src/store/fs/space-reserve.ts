@@ -3,8 +3,8 @@
  * entry, the checkpoint that must precede a deletion, or its startup files, so the reserve is released. The empty file
  * remains until there is free space again, which signals this state to the next process.
  *
- * If the log has a single segment, only half is released, so that offset commits, POP and elections continue. The other
- * half is kept for startup.
+ * If no segment can be deleted, only half is released, so that offset commits, POP and elections continue. The other
+ * half is kept for startup and for a later deletion.
  */
 import { createCipheriv } from 'node:crypto'
 import { errorCode } from '../../lib/errors.ts'

@@ -324,10 +324,11 @@ function* diskSpace(observation: Observation): Iterable<Finding> {
     const limit = Number(setting(node, 'diskSpaceCleanForciblyRatio') || Number.NaN)
     if (row(node, 'diskFull') === 'true') yield error(`the disk of ${nameOf(node)} is full`, fix)
     else if (percent >= limit - 5) {
-      yield warning(
-        `the disk of ${nameOf(node)} is ${percent}% full; above ${limit}%, unconsumed messages can be deleted`,
-        fix,
-      )
+      const effect =
+        setting(node, 'cleanFileForciblyEnable') === 'true'
+          ? `above ${limit}%, unconsumed messages can be deleted`
+          : 'sends are rejected when it is full'
+      yield warning(`the disk of ${nameOf(node)} is ${percent}% full; ${effect}`, fix)
     }
   }
 }

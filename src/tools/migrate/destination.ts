@@ -59,7 +59,7 @@ export async function checkSpace(
 ): Promise<void> {
   const { cleanFileForciblyEnable, diskSpaceCleanForciblyRatio, mappedFileSizeCommitLog, storePathCommitLog } = options
   // Only full segments are deleted, and an interrupted attempt has passed this check with the disk emptier than it is now.
-  if (!cleanFileForciblyEnable || bytes < mappedFileSizeCommitLog || existsSync(markerOf(options))) return
+  if (cleanFileForciblyEnable !== true || bytes < mappedFileSizeCommitLog || existsSync(markerOf(options))) return
   let path = resolve(storePathCommitLog)
   while (!existsSync(path) && path !== dirname(path)) path = dirname(path)
   const { totalBytes, freeBytes } = await fileSystem.space(path)

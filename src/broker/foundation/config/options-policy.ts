@@ -9,6 +9,7 @@ const lenient = `
   listenPort haListenPort serverChannelMaxIdleTimeSeconds channelExpiredTimeout registerNameServerPeriod
   registerBrokerTimeoutMills haHousekeepingInterval haMaxGapNotInSync slaveTimeout slaveReadEnable
   accessMessageInMemoryMaxRatio mappedFileSizeCommitLog deleteWhen fileReservedTime diskMaxUsedSpaceRatio
+  diskSpaceWarningLevelRatio
   diskSpaceCleanForciblyRatio cleanFileForciblyEnable maxMessageSize brokerFastFailureEnable waitTimeMillsInSendQueue
   autoCreateTopicEnable autoCreateSubscriptionGroup defaultTopicQueueNums clusterTopicEnable brokerTopicEnable
   traceTopicEnable msgTraceTopicName reviveQueueNum enablePropertyFilter enableRetryTopicV2 popInflightMessageThreshold
@@ -114,7 +115,7 @@ function raftEquivalent(setting: Setting): string {
 
 export const brokerFileRules: Omit<FilePolicy, 'table' | 'keys'> = {
   lenient: new Set(words(lenient)),
-  clamped: new Set(['diskMaxUsedSpaceRatio', 'diskSpaceCleanForciblyRatio', 'registerNameServerPeriod']),
+  clamped: new Set(['diskMaxUsedSpaceRatio', 'diskSpaceCleanForciblyRatio', 'diskSpaceWarningLevelRatio', 'registerNameServerPeriod']),
   safety: new RegExp(`^(?:${words(safety).join('|')})$`),
   unsupportedSettings: rejections,
 }

@@ -81,7 +81,7 @@ export const inapplicable: readonly (readonly [reason: string, keys: string])[] 
     'retention is replicated and controlled by deleteWhen, fileReservedTime, diskMaxUsedSpaceRatio and diskSpaceCleanForciblyRatio',
     `
       cleanResourceInterval deleteCommitLogFilesInterval deleteConsumeQueueFilesInterval
-      deleteFileBatchMax maxBatchDeleteFilesNum diskSpaceWarningLevelRatio replicasPerDiskPartition
+      deleteFileBatchMax maxBatchDeleteFilesNum replicasPerDiskPartition
       logicalDiskSpaceCleanForciblyThreshold
     `,
   ],

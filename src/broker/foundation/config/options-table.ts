@@ -4,7 +4,7 @@
  */
 import { host } from '../../../lib/hosts.ts'
 import { option, optional } from '../../../lib/options.ts'
-import { boolean, integer, matching, oneOf, port, string } from '../../../lib/value-types.ts'
+import { boolean, integer, matching, oneOf, port, string, type TextType } from '../../../lib/value-types.ts'
 import { accessOptions } from './options-access.ts'
 import { durability } from './options-durability.ts'
 import { defaultRaftConfig } from '../../../raft/protocol/config.ts'
@@ -158,6 +158,12 @@ const group = {
   }),
 } as const
 
+const forcedCleaning: TextType<boolean | 'consumed'> = {
+  allowed: 'consumed, true or false',
+  fromText: (text) => (text === 'consumed' ? text : boolean.fromText(text)),
+  toText: String,
+}
+
 const store = {
   storePathRootDir: optional(string, { defaultDoc: '`~/store`', doc: 'Data directory of this node.' }),
   storePathCommitLog: optional(matching(/^[^,]+$/, 'a single directory'), {
@@ -192,11 +198,17 @@ const store = {
     isLive: true,
     doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable). A full disk on one node does not trigger this if a quorum can write without it.',
   }),
-  cleanFileForciblyEnable: option(boolean, {
-    default: true,
+  cleanFileForciblyEnable: option(forcedCleaning, {
+    default: 'consumed',
     scope: 'replicated',
     isLive: true,
-    doc: 'Allows deleting unexpired segments when disk usage exceeds diskSpaceCleanForciblyRatio.',
+    doc: 'Which unexpired segments are deleted above diskSpaceCleanForciblyRatio. `consumed`: those whose messages every consumer group has consumed. `true`: the oldest, consumed or not, which is the default in RocketMQ. `false`: none. Sends are rejected when the disk is full.',
+  }),
+  diskSpaceWarningLevelRatio: option(integer(35, 99), {
+    default: 90,
+    scope: 'replicated',
+    isLive: true,
+    doc: 'With cleanFileForciblyEnable=true, the disk usage percentage above which sends are rejected, until it is back at diskSpaceCleanForciblyRatio. A lower value than that ratio is raised to it.',
   }),
   tailCacheBytes: option(integer(64 * KiB), {
     // Covers one client's in-flight bytes. With less, entries are evicted before they are applied and must be reread.

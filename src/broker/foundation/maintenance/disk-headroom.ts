@@ -7,10 +7,21 @@ import type { DiskSpace, RetentionOptions } from '../../../store/index.ts'
 
 /** The minimum headroom, for the entries that delete segments and elect a leader. */
 const HEADROOM_MIN_BYTES = 8 << 20
+/** If unconsumed messages are kept, the disk stays full until consumers catch up, and their commits and retries need space. */
+const CONSUMER_FRACTION = 1 / 100
+const CONSUMER_MAX_BYTES = 256 << 20
 /** Overhead factor for the queue and index entries of rewritten messages. */
 const REWRITE_OVERHEAD = 1.5
 /** Caps the headroom, so that segment deletion starts before sends are rejected. */
 const HEADROOM_MAX_FRACTION = 3 / 4
+
+/** The retention of the log, and what a filling disk changes. */
+export interface DiskOptions extends RetentionOptions {
+  /** Whether unconsumed messages are deleted too above `forceUsedRatio`. */
+  readonly deletesUnconsumed: boolean
+  /** Above this disk usage sends are rejected, until it is back at `forceUsedRatio`. 1 disables this. */
+  readonly rejectUsedRatio: number
+}
 
 /**
  * Bytes of a disk that sends must leave free. `pendingBytes` is the size of the oldest segment if it has pending
@@ -18,12 +29,15 @@ const HEADROOM_MAX_FRACTION = 3 / 4
  */
 export function reservedHeadroom(
   pendingBytes: number,
-  options: Pick<RetentionOptions, 'forceUsedRatio' | 'maxUsedRatio'>,
+  options: Pick<DiskOptions, 'forceUsedRatio' | 'maxUsedRatio' | 'deletesUnconsumed'>,
 ) {
-  const { forceUsedRatio, maxUsedRatio } = options
+  const { forceUsedRatio, maxUsedRatio, deletesUnconsumed } = options
   const freeFraction = 1 - (forceUsedRatio < 1 ? forceUsedRatio : maxUsedRatio)
-  const bytes = Math.max(HEADROOM_MIN_BYTES, pendingBytes * REWRITE_OVERHEAD)
-  return ({ totalBytes }: DiskSpace): number => Math.min(bytes, totalBytes * freeFraction * HEADROOM_MAX_FRACTION)
+  return ({ totalBytes }: DiskSpace): number => {
+    const consumerBytes = deletesUnconsumed ? 0 : Math.min(CONSUMER_MAX_BYTES, totalBytes * CONSUMER_FRACTION)
+    const bytes = Math.max(HEADROOM_MIN_BYTES, consumerBytes + pendingBytes * REWRITE_OVERHEAD)
+    return Math.min(bytes, totalBytes * freeFraction * HEADROOM_MAX_FRACTION)
+  }
 }
 
 export class DiskHeadroom {

@@ -4,6 +4,9 @@ import { type CommitLog, DEFAULT_RETENTION_OPTIONS } from '../../../store/index.
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import { LogStartTable } from '../metadata/log-start-table.ts'
+import type { RetentionPolicy } from '../metadata/topic-limits.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { ConsumerProgress } from '../progress/consumer-progress.ts'
 import { type BackupDeps, Backups } from './backups.ts'
 import { CorruptionRepair, type CorruptionRepairDeps } from './corruption-repair.ts'
 import { LostEntries, type LostEntriesDeps } from './lost-entries.ts'
@@ -21,6 +24,9 @@ export type MaintenanceDeps = BasicDeps &
       'setHealth'
     >
     readonly groupSettings: RetentionServiceDeps['groupSettings']
+    readonly progress: Pick<ConsumerProgress, 'firstUnconsumed'>
+    readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf'>
+    readonly topics: Pick<Topics, 'get'>
     readonly logStart: LogStartTable
     readonly logHolds: LogHolds
     readonly options: BrokerOptions
@@ -38,6 +44,15 @@ export const maintenanceFeature = defineFeature({
       ...deps,
       table,
       logger,
+      firstUnconsumed: (before) =>
+        deps.progress.firstUnconsumed({
+          before,
+          // Their keeper holds the log until it has their messages.
+          ignores(topic) {
+            const config = deps.topics.get(topic)
+            return config !== undefined && deps.retentionPolicy.keeperOf(config) !== undefined
+          },
+        }),
       status: () => replica.status(),
       startMoved: () => replica.logCompacted(),
       options: () => ({
@@ -45,7 +60,9 @@ export const maintenanceFeature = defineFeature({
         reservedMs: options.fileReservedTime * 3_600_000,
         deleteHours: options.deleteWhen,
         maxUsedRatio: options.diskMaxUsedSpaceRatio / 100,
-        forceUsedRatio: options.cleanFileForciblyEnable ? options.diskSpaceCleanForciblyRatio / 100 : 1,
+        forceUsedRatio: options.cleanFileForciblyEnable === false ? 1 : options.diskSpaceCleanForciblyRatio / 100,
+        deletesUnconsumed: options.cleanFileForciblyEnable === true,
+        rejectUsedRatio: options.cleanFileForciblyEnable === true ? options.diskSpaceWarningLevelRatio / 100 : 1,
       }),
     })
     listen({

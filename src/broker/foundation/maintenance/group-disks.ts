@@ -58,6 +58,11 @@ export function usedDisks(known: KnownDisks): UsedDisks {
   return { fullest: 1 - minimum(known, freeRatio), needed: 1 - inQuorum(known, freeRatio) }
 }
 
+/** False if so many of the members that were `asked` did not respond that `needed` is the usage of a minority. */
+export function isReportedByQuorum({ status, others }: KnownDisks, asked: readonly string[]): boolean {
+  return hasQuorum(status.members, (voter) => !asked.includes(voter) || others.has(voter))
+}
+
 /** Space for the entries appended before the next disk check or segment deletion. */
 const ENTRIES_BYTES = 1 << 20
 

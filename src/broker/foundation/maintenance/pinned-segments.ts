@@ -5,6 +5,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
+import type { UnconsumedMessage } from '../progress/consumer-progress.ts'
 
 /** The constraints on deletion. Numbers are CommitLog offsets. */
 interface DeletionLimits {
@@ -12,6 +13,8 @@ interface DeletionLimits {
   readonly firstEnd: number
   /** Whether unexpired segments may be deleted (`cleanFileForciblyEnable`). */
   readonly isForcible: boolean
+  /** The first unconsumed message, if only consumed segments may be deleted before they expire. */
+  readonly unconsumed: UnconsumedMessage | undefined
   /** The offset replicated to all members that retention waits for. */
   readonly replicated: number
   /** The limit from `ForcedDeletion`. */
@@ -30,6 +33,10 @@ const reasons: readonly Reason[] = [
     'there is only one segment, and the disk must be large enough for several (mappedFileSizeCommitLog)',
   ],
   [({ isForcible }) => !isForcible, 'they have not expired, and cleanFileForciblyEnable is false'],
+  [
+    ({ unconsumed, firstEnd }) => unconsumed !== undefined && unconsumed.offset < firstEnd,
+    'they have not expired, and have unconsumed messages; sends are rejected when the disk is full',
+  ],
   [
     ({ forcedLimit, firstEnd }) => forcedLimit < firstEnd,
     'almost the whole log consists of pending timer messages; use a larger disk',
@@ -57,7 +64,7 @@ export class PinnedSegments {
     const pinned = log.pin !== undefined && log.pin.offset < log.firstEnd ? log.pin.reason : undefined
     const reason = arePinned ? (reasons.find(([applies]) => applies(log))?.[1] ?? pinned) : undefined
     if (reason !== undefined && reason === this.#last) {
-      this.#warnings.warn({ offset: log.firstEnd }, `the disk is filling up, but no segment can be deleted: ${reason}`)
+      this.#warnings.warn({ ...log.unconsumed, offset: log.firstEnd }, `the disk is filling up, but no segment can be deleted: ${reason}`)
     }
     this.#last = reason
   }

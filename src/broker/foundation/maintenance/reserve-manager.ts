@@ -1,7 +1,7 @@
 /**
  * Manages the space reserve on the log's disk (`SpaceReserve`). Deleting segments requires a few writes first, so on a
- * full disk the reserve is released if that lets a segment be deleted. With a single segment, half of it is released to
- * keep consumers working.
+ * full disk the reserve is released if that lets a segment be deleted. Otherwise half of it is released, so that
+ * consumers can make segments deletable and an administrator can shorten the retention.
  */
 import { errorCode, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -14,7 +14,7 @@ export interface ReserveManagerDeps {
     readonly directory: Pick<DataDirectory, 'space'>
     readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
   }
-  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'queryLeader' | 'move' | 'whenIdle'>
+  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'isSpared' | 'queryLeader' | 'move' | 'whenIdle'>
   /** Whether any segment would be deleted if there were space to do so. */
   readonly hasDeletableSegments: () => Promise<boolean>
   readonly logger: Log
@@ -51,8 +51,8 @@ export class ReserveManager {
         await mover.queryLeader()
         if (!(await this.#wouldReserveHelp())) return
         if (!(await hasDeletableSegments())) {
-          // With several segments keep the whole reserve: they may become deletable, and deleting needs space.
-          if (log.segments().length === 1 && (await reserve.releaseHalf()))
+          // A node that the group can do without keeps the whole reserve for deleting its segments later.
+          if ((log.segments().length === 1 || !mover.isSpared) && (await reserve.releaseHalf()))
             logger.warn({}, 'disk full: released reserved space for consumer offsets and POP; sends are rejected')
           return
         }

@@ -16,7 +16,6 @@ import {
   RetentionClock,
   type RetentionInput,
   retentionOffset,
-  type RetentionOptions,
   SegmentAgeTracker,
   type SpaceReserve,
   timesOf,
@@ -25,15 +24,17 @@ import type { Proposals } from '../common/ports.ts'
 import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
+import type { UnconsumedMessage } from '../progress/consumer-progress.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { GroupSettings } from '../settings/group-settings.ts'
-import { reservedHeadroom, DiskHeadroom } from './disk-headroom.ts'
+import { reservedHeadroom, DiskHeadroom, type DiskOptions } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
 import {
   canSpare,
   fullerRatio,
   type KnownDisks,
   isNodeDisks,
+  isReportedByQuorum,
   type NodeDisks,
   availableForLog,
   availableOn,
@@ -63,6 +64,8 @@ export interface RetentionServiceDeps {
   readonly groupSettings: Pick<GroupSettings, 'isKnown'>
   readonly peers: PeerServices
   readonly logHolds: LogHolds
+  /** See `ConsumerProgress.firstUnconsumed`. */
+  readonly firstUnconsumed: (before: number) => Promise<UnconsumedMessage | undefined>
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** Notifies Raft that a prefix of the log was deleted. */
@@ -70,7 +73,7 @@ export interface RetentionServiceDeps {
   readonly clock: Clock
   readonly logger: Log
   readonly fatal: (error: Error) => void
-  readonly options: () => RetentionOptions
+  readonly options: () => DiskOptions
   readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
@@ -105,6 +108,8 @@ const THREATENED_FRACTION = 1 / 4
 const GRADUAL_MARGIN_RATIO = 0.05
 const FORCED_DELETION_WARNING =
   'the disk is nearly full: deleting unexpired messages, whether consumed or not (diskSpaceCleanForciblyRatio)'
+const EARLY_DELETION_WARNING =
+  'the disk is nearly full: deleting consumed messages before they expire (diskSpaceCleanForciblyRatio)'
 
 export class RetentionService {
   guard: RetentionGuard | undefined
@@ -123,6 +128,8 @@ export class RetentionService {
   #dueOffset = 0
   /** The usage of this node's log disk at the last check. */
   #logUsedRatio = 1
+  /** See `DiskOptions.rejectUsedRatio`. */
+  #isOverLimit = false
   #isClosed = false
   /** The decision in progress. */
   #deciding: Promise<void> | undefined
@@ -133,7 +140,7 @@ export class RetentionService {
   #progressCheckMs: number
 
   constructor(deps: RetentionServiceDeps) {
-    const options = (): RetentionOptions => {
+    const options = (): DiskOptions => {
       const configured = deps.options()
       return { ...configured, reservedMs: Math.max(configured.reservedMs, this.guard?.neededAgeMs ?? 0) }
     }
@@ -194,11 +201,11 @@ export class RetentionService {
     }
     try {
       const offset = await this.#desiredLogStart(isManual)
-      if (offset !== undefined && offset > this.#deps.table.offset) {
+      if (offset > this.#deps.table.offset) {
         const isForced = offset > this.#expiredOffset
         const deleted = this.guard && (await this.guard.count({ from: this.#deps.table.offset, to: offset, isForced }))
         await proposals.command(logStartCommands.move(offset, deleted))
-        if (isForced) logger.warn({ offset }, FORCED_DELETION_WARNING)
+        if (isForced) logger.warn({ offset }, this.#deps.options().deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING)
         else logger.info({ offset }, 'deleting old segments')
       }
       this.#decisions.succeeded()
@@ -212,12 +219,12 @@ export class RetentionService {
     return this.#dueOffset
   }
 
-  /** On the leader: the end of the segments that a filling disk will delete first, expired or not; 0 while there is enough space. */
+  /** On the leader: the end of the segments that a filling disk will delete first, consumed or not; 0 while there is enough space. */
   get threatenedOffset(): number {
     const { state, options } = this.#deps
-    const { forceUsedRatio } = options()
+    const { forceUsedRatio, deletesUnconsumed } = options()
     const usedRatio = this.#knownDisks === undefined ? 0 : usedDisks(this.#knownDisks).needed
-    if (forceUsedRatio >= 1 || usedRatio < forceUsedRatio - THREATENED_RATIO) return 0
+    if (!deletesUnconsumed || usedRatio < forceUsedRatio - THREATENED_RATIO) return 0
     const finished = state.log.segments().slice(0, -1)
     return finished[Math.floor(finished.length * THREATENED_FRACTION)]?.endOffset ?? 0
   }
@@ -227,9 +234,9 @@ export class RetentionService {
     this.#mover.move()
   }
 
-  /** Whether sends are rejected because the remaining disk space is reserved for deleting segments. */
+  /** Whether sends are rejected because the remaining disk space is reserved for consumers and for deleting segments. */
   get rejectsSends(): boolean {
-    return this.#deps.state.reserve.isReleased || this.#headroom.isExhausted
+    return this.#deps.state.reserve.isReleased || this.#headroom.isExhausted || this.#isOverLimit
   }
 
   async close(): Promise<void> {
@@ -251,7 +258,25 @@ export class RetentionService {
     if (this.#mover.offset > state.log.start.offset) return true
     if (this.#mover.isSpared) return false
     const input = this.#retentionInput(fullerRatio(await this.#ownDisks()))
-    return (retentionOffset({ ...input, replicatedOffset: Infinity }, options()) ?? 0) > table.offset
+    const { offset } = await this.#deletable({ ...input, replicatedOffset: Infinity }, options())
+    return offset > table.offset
+  }
+
+  /** The end of the segments that may be deleted, and the unconsumed message that limits it, if any. */
+  async #deletable(input: RetentionInput, options: DiskOptions) {
+    const offset = retentionOffset(input, options) ?? 0
+    const isLimited = !options.deletesUnconsumed && offset > Math.max(this.#expiredOffset, this.#deps.table.offset)
+    const unconsumed = isLimited ? await this.#deps.firstUnconsumed(offset) : undefined
+    if (unconsumed === undefined) return { offset, unconsumed }
+    const replicatedOffset = Math.min(input.replicatedOffset, unconsumed.offset)
+    return { offset: retentionOffset({ ...input, replicatedOffset }, options) ?? 0, unconsumed }
+  }
+
+  /** RocketMQ DefaultMessageStore.CleanCommitLogService.isSpaceToDelete. */
+  #checkLimit(usedRatio: number): void {
+    const { forceUsedRatio, rejectUsedRatio } = this.#deps.options()
+    const limit = this.#isOverLimit ? forceUsedRatio : Math.max(forceUsedRatio, rejectUsedRatio)
+    this.#isOverLimit = rejectUsedRatio < 1 && usedRatio > limit
   }
 
   /** The offset before which everything is older than `fileReservedTime`. */
@@ -288,10 +313,9 @@ export class RetentionService {
   }
 
   /**
-   * The desired log start, given disk usage, follower progress and pending messages in old segments. Undefined if
-   * nothing can be deleted.
+   * The desired log start, given disk usage, the progress of followers and consumers, and pending messages in old segments.
    */
-  async #desiredLogStart(isManual: boolean): Promise<number | undefined> {
+  async #desiredLogStart(isManual: boolean): Promise<number> {
     const { clock, options, state, status, table } = this.#deps
     const others = status()
     const checkMs = clock.monotonicMs()
@@ -304,7 +328,8 @@ export class RetentionService {
     const { maxUsedRatio, forceUsedRatio } = options()
     this.#isUnderPressure = fullest > maxUsedRatio
     const segments = state.log.segments()
-    const isForced = needed > forceUsedRatio && !isManual
+    this.#checkLimit(needed)
+    const isForced = needed > forceUsedRatio && !isManual && isReportedByQuorum(disks, ids)
     const chosen = {
       ...options(),
       ...(isManual && { deleteHours: [input.hour], maxSegments: Infinity }),
@@ -325,20 +350,22 @@ export class RetentionService {
     const replicated = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
     const forcedLimit = forcedOffset ?? replicated
     const replicatedOffset = Math.min(replicated, forcedLimit)
-    const offset = retentionOffset({ ...input, replicatedOffset }, chosen) ?? 0
+    const { offset, unconsumed } = await this.#deletable({ ...input, replicatedOffset }, chosen)
     const isFull = isForced || this.#headroom.isExhausted
     this.#dueOffset = offset
     const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
+    // A consumer may have been reset while messages were rewritten.
+    const rechecked = await this.#deletable({ ...input, replicatedOffset, coveredOffset: Math.min(offset, pending) }, chosen)
     // Last, so that little can change between a pin's answer and the proposal.
     const pin =
       offset > table.offset ? await this.#deps.logHolds.lowestPin(offset, isFull ? this.#expiredOffset : 0) : undefined
-    const coveredOffset = Math.min(pending, pin?.offset ?? Infinity)
-    const kept =
-      coveredOffset >= offset ? offset : retentionOffset({ ...input, replicatedOffset, coveredOffset }, chosen)
+    const coveredOffset = Math.min(rechecked.offset, pin?.offset ?? Infinity)
+    const kept = retentionOffset({ ...input, replicatedOffset, coveredOffset }, chosen) ?? 0
     const firstEnd = segments.slice(0, -1).find(({ endOffset }) => endOffset > table.offset)?.endOffset ?? 0
-    this.#pinned.check(isFull && (kept ?? 0) <= table.offset, {
+    this.#pinned.check(isFull && kept <= table.offset, {
       firstEnd,
       isForcible: forceUsedRatio < 1,
+      unconsumed,
       replicated,
       forcedLimit,
       pending,
@@ -399,7 +426,10 @@ export class RetentionService {
   async #updateLocalHeadroom(): Promise<void> {
     const { options, logger } = this.#deps
     try {
-      this.#headroom.update(availableOn(await this.#ownDisks(), reservedHeadroom(0, options())))
+      const disks = await this.#ownDisks()
+      this.#headroom.update(availableOn(disks, reservedHeadroom(0, options())))
+      this.#isOverLimit = false
+      this.#checkLimit(fullerRatio(disks))
     } catch (error) {
       logger.warn({ error: errorMessage(error) }, 'cannot determine the free disk space')
     }

@@ -76,6 +76,14 @@ test('waits only 30 seconds for a lagging member when disks are nearly full', as
   expect(proposed.map(({ args }) => args)).toEqual([[100], [100], [100], [300]])
 })
 
+test('the disk of the leader alone deletes nothing early while the other voters do not report theirs', async () => {
+  const { state, disks, proposed, advance } = setup({ voters: ['n0', 'n1', 'n2'] })
+  disks.log = used(93)
+  state.areSilent = true
+  await advance()
+  expect(proposed).toEqual([])
+})
+
 test('rejects sends while only the headroom for deleting segments remains', async () => {
   const { state, disks, service, advance } = setup({ voters: ['n0'] })
   const mb = 1_000_000

@@ -57,6 +57,8 @@ interface FakeState {
   written: number
   /** Whether the leader reports that the group can write without this node. */
   isSpared: boolean
+  /** Whether requests to the other members fail. */
+  areSilent: boolean
 }
 
 /** A leader whose log has four segments, each of 100 bytes and ten entries. The first `expired` have expired. */
@@ -88,6 +90,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     hasPending: false,
     written: 0,
     isSpared: false,
+    areSilent: false,
   }
   const segments: SegmentInfo[] = []
   const grow = (count: number): void => {
@@ -172,6 +175,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     peers: {
       handle: () => undefined,
       sendRequest: (peer, { method }) => {
+        if (state.areSilent) return Promise.reject(new Error('timeout'))
         const space = used(peer === 'n1' ? 100 * state.followerUsed : 10)
         const disks = { data: space, log: space, startOffset: state.log }
         const meta = method === 'logStart' ? { offset: state.leaderLogStart, isSpared: state.isSpared } : disks
@@ -179,6 +183,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       },
     },
     logHolds,
+    firstUnconsumed: () => Promise.resolve(undefined),
     status: () => ({
       leader: leadership.isReady ? 'n0' : 'n1',
       members: { voters, outgoing: [], learners: [] },
@@ -191,7 +196,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     clock,
     logger: log,
     fatal: (error) => fatals.push(error),
-    options: () => ({ ...DEFAULT_RETENTION_OPTIONS, deleteHours: [], maxSegments }),
+    options: () => ({ ...DEFAULT_RETENTION_OPTIONS, deleteHours: [], maxSegments, deletesUnconsumed: true, rejectUsedRatio: 1 }),
   })
   const advance = async (periodMs = PERIOD_MS): Promise<void> => {
     clock.advance(periodMs)

@@ -77,6 +77,7 @@ async function start(
     haListenPort: String(peerPort),
     storePathRootDir: dir,
     mappedFileSizeCommitLog: '65536',
+    cleanFileForciblyEnable: 'true',
     ...properties,
   }
   running = await startBroker(

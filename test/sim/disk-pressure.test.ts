@@ -1,0 +1,92 @@
+/** Whole groups on disks that other files fill, in simulated time. */
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { DiskView } from '../../sim/node/disk-view.ts'
+import { BROKER } from '../../sim/node/machine.ts'
+import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { idleGroup } from './scripted-requests.ts'
+
+const BODY = 'x'.repeat(20_000)
+const SENT = 20
+const DISK_BYTES = 10_000_000_000
+
+/** A group whose topic `Full` has a few segments of messages, which the consumer groups `fast` and `slow` have begun to read. */
+async function groupWith(properties: Record<string, string> = {}) {
+  const trace: string[] = []
+  const deps = { nodes: 3, tracesLogs: true, trace: (line: string) => void trace.push(line) }
+  const group = await idleGroup(deps, (cluster) => (cluster.propertiesOf = () => properties))
+  const { cluster, host, sendRequest, send, wait } = group
+  const queue = { topic: 'Full', queueId: 0 }
+  for (let sent = 0; sent < SENT; sent++) expect((await send('Full', BODY)).code).toBe(0)
+
+  async function commit(consumerGroup: string, commitOffset: number): Promise<void> {
+    const { remark = '' } = await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { ...queue, consumerGroup, commitOffset })
+    expect(remark).toBe('')
+    await wait(4_000)
+  }
+
+  /** Makes the disks report that other files use a share of them. */
+  async function fill(ratio: number): Promise<void> {
+    const space = { totalBytes: DISK_BYTES, freeBytes: DISK_BYTES * (1 - ratio) }
+    const spy = vi.spyOn(DiskView.prototype, 'space').mockResolvedValue(space)
+    onTestFinished(() => spy.mockRestore())
+    await wait(12_000)
+  }
+  const min = async (): Promise<number> => Number((await sendRequest(RequestCode.GET_MIN_OFFSET, queue)).fields.get('offset'))
+  const remark = async (): Promise<string> => (await send('Full', 'more')).remark ?? ''
+  for (const name of ['fast', 'slow']) await runWithTimeout(cluster, 10_000, 'a response', host.admin.createGroup(name))
+  await commit('fast', SENT)
+  await commit('slow', 0)
+  return { ...group, trace, commit, fill, min, remark }
+}
+
+test('by default, only consumed segments are deleted, and sends are rejected when the disk is full', async () => {
+  const { commit, fill, min, remark, trace } = await groupWith()
+  await fill(0.92)
+  expect([await min(), await remark()]).toEqual([0, ''])
+  expect(trace.join('\n')).toMatch(/no segment can be deleted: .* have unconsumed messages.* topic="Full" group="slow"/)
+  await fill(0.995)
+  expect([await min(), await remark()]).toEqual([0, expect.stringContaining('disk full')])
+  await commit('slow', 10)
+  expect(await min()).toBeGreaterThan(0)
+  expect(await min()).toBeLessThanOrEqual(10)
+  await commit('slow', SENT)
+  expect(await min()).toBeGreaterThan(10)
+})
+
+test('a topic that no group has read yet is kept', async () => {
+  const { send, commit, fill, sendRequest } = await groupWith()
+  for (let sent = 0; sent < 10; sent++) await send('Unread', BODY)
+  await commit('slow', SENT)
+  await fill(0.92)
+  expect((await sendRequest(RequestCode.GET_MIN_OFFSET, { topic: 'Unread', queueId: 0 })).fields.get('offset')).toBe('0')
+})
+
+test('with cleanFileForciblyEnable=false, consumed segments are kept too', async () => {
+  const { commit, fill, min } = await groupWith({ cleanFileForciblyEnable: 'false' })
+  await commit('slow', SENT)
+  await fill(0.92)
+  expect(await min()).toBe(0)
+})
+
+test('with cleanFileForciblyEnable=true, unconsumed segments are deleted, and sends are rejected from 90% down to 85%', async () => {
+  const { fill, min, remark } = await groupWith({ cleanFileForciblyEnable: 'true' })
+  await fill(0.88)
+  expect(await min()).toBeGreaterThan(0)
+  const remarks = [await remark()]
+  for (const ratio of [0.92, 0.88, 0.84]) remarks.push(await fill(ratio).then(remark))
+  expect(remarks).toEqual(['', expect.stringContaining('disk full'), expect.stringContaining('disk full'), ''])
+})
+
+test.each(['a consumer', 'an administrator'])('%s can free disks that have no space at all', async (who) => {
+  const { cluster, host, send, commit, min, wait } = await groupWith()
+  for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes
+  while ((await send('Full', BODY).catch(() => undefined))?.code === 0);
+  await wait(5_000)
+  expect(await min()).toBe(0)
+  if (who === 'a consumer') await commit('slow', SENT)
+  else await runWithTimeout(cluster, 10_000, 'a response', host.admin.updateConfig(BROKER, { fileReservedTime: '0' }))
+  await wait(15_000)
+  expect(await min()).toBeGreaterThan(0)
+  expect((await send('Full', 'more')).code).toBe(0)
+})
