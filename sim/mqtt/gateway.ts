@@ -90,7 +90,17 @@ export class SimulatedGateway {
     const limits = { version: 4, receiveMax: 16, packetBytesMax: Infinity }
     const channel = { write, isBackedUp: false }
     const outbox = new OutgoingMessages(
-      { clientId, ...limits, channel, updates, shards, stats: new MqttStats(), clock, isAuthorized: () => true, fail },
+      {
+        clientId,
+        ...limits,
+        channel,
+        updates,
+        shards,
+        stats: new MqttStats(),
+        groupNowMs: () => clock.nowMs(),
+        isAuthorized: () => true,
+        fail,
+      },
       state,
     )
     const connection: Connection = {

@@ -20,7 +20,11 @@ async function groupWith(properties: Record<string, string> = {}) {
   for (let sent = 0; sent < SENT; sent++) expect((await send('Full', BODY)).code).toBe(0)
 
   async function commit(consumerGroup: string, commitOffset: number): Promise<void> {
-    const { remark = '' } = await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { ...queue, consumerGroup, commitOffset })
+    const { remark = '' } = await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, {
+      ...queue,
+      consumerGroup,
+      commitOffset,
+    })
     expect(remark).toBe('')
     await wait(4_000)
   }
@@ -32,7 +36,8 @@ async function groupWith(properties: Record<string, string> = {}) {
     onTestFinished(() => spy.mockRestore())
     await wait(12_000)
   }
-  const min = async (): Promise<number> => Number((await sendRequest(RequestCode.GET_MIN_OFFSET, queue)).fields.get('offset'))
+  const min = async (): Promise<number> =>
+    Number((await sendRequest(RequestCode.GET_MIN_OFFSET, queue)).fields.get('offset'))
   const remark = async (): Promise<string> => (await send('Full', 'more')).remark ?? ''
   for (const name of ['fast', 'slow']) await runWithTimeout(cluster, 10_000, 'a response', host.admin.createGroup(name))
   await commit('fast', SENT)
@@ -59,7 +64,9 @@ test('a topic that no group has read yet is kept', async () => {
   for (let sent = 0; sent < 10; sent++) await send('Unread', BODY)
   await commit('slow', SENT)
   await fill(0.92)
-  expect((await sendRequest(RequestCode.GET_MIN_OFFSET, { topic: 'Unread', queueId: 0 })).fields.get('offset')).toBe('0')
+  expect((await sendRequest(RequestCode.GET_MIN_OFFSET, { topic: 'Unread', queueId: 0 })).fields.get('offset')).toBe(
+    '0',
+  )
 })
 
 test('with cleanFileForciblyEnable=false, consumed segments are kept too', async () => {

@@ -29,6 +29,8 @@ import { PacketType, protocolOf, type UserProperties } from './validation.ts'
 
 export interface ConnectionDeps extends ChannelDeps {
   readonly clock: Clock
+  /** The time by which messages expire. */
+  readonly groupNowMs: () => number
   readonly gateway: string
   readonly link: BrokerLink
   readonly shards: Shards
@@ -517,7 +519,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   #newOutbox(state: MqttSessionState, receiveMaximum = Infinity): OutgoingMessages {
-    const { shards, stats, clock, options } = this.#deps
+    const { shards, stats, groupNowMs, options } = this.#deps
     const deps = {
       clientId: this.#clientId,
       version: this.#version,
@@ -527,7 +529,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       updates: this.#updates,
       shards,
       stats,
-      clock,
+      groupNowMs,
       isAuthorized: this.#isAuthorized.bind(this),
       fail: this.fail.bind(this),
     }

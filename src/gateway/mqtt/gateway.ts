@@ -35,6 +35,8 @@ const RESYNC_MS = 30_000
 /** The cursors of idle sessions are stored when they are this far behind, which bounds their reads after a crash. */
 const CURSOR_LAG_MAX = 5_000
 const CURSOR_INTERVAL_MS = 5_000
+/** A smaller difference from the group's time may be the delay of the response that carried it. */
+const CLOCK_TOLERANCE_MS = 1_000
 
 export class MqttGateway implements ProtocolGateway {
   readonly #deps: ProtocolGatewayDeps
@@ -49,6 +51,8 @@ export class MqttGateway implements ProtocolGateway {
   #sweeper: Timer | undefined
   #lastToken = 0
   #cursorsStoredAtMs = 0
+  /** The group's time at the last poll, less the monotonic clock. A proxy's own clock must not expire messages. */
+  #groupOffsetMs: number | undefined
   #isClosing = false
 
   constructor(deps: ProtocolGatewayDeps) {
@@ -76,6 +80,7 @@ export class MqttGateway implements ProtocolGateway {
         onChange: () => this.#connections.forEach(({ outbox }) => outbox?.followShards()),
       }),
       stats: new MqttStats(),
+      groupNowMs: () => this.#groupNowMs(),
       clock,
       warnings,
       options,
@@ -159,6 +164,13 @@ export class MqttGateway implements ProtocolGateway {
     for (const connection of this.#connections.values()) connection.fail(error)
   }
 
+  #groupNowMs(): number {
+    const { clock } = this.#deps
+    const ownMs = clock.nowMs()
+    const groupMs = this.#groupOffsetMs === undefined ? ownMs : clock.monotonicMs() + this.#groupOffsetMs
+    return Math.abs(groupMs - ownMs) > CLOCK_TOLERANCE_MS ? groupMs : ownMs
+  }
+
   /** Keeps the lease on this node's sessions, and receives their events. */
   async #poll(): Promise<void> {
     const { link, gateway, shards, clock, warnings } = this.#shared
@@ -181,6 +193,7 @@ export class MqttGateway implements ProtocolGateway {
           idle: this.#idleSessions(),
         })
         receipt = events.receipt
+        if (events.nowMs !== undefined) this.#groupOffsetMs = events.nowMs - clock.monotonicMs()
         Object.assign(shards.holder, { end: events.end, endAtMs })
         // A proxy outlives a restore of the brokers. Only a leader that has confirmed its leadership reports `owned`.
         if (events.owned !== undefined && isRolledBack(events.shards)) {

@@ -21,7 +21,6 @@ import {
 import { MqttRecord } from '../../broker/extensions/mqtt/records.ts'
 import { deliveryBytes } from '../../broker/extensions/mqtt/table.ts'
 import { isShared } from '../../broker/extensions/mqtt/topics.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { Updates } from './broker-link.ts'
 import type { Channel } from './channel.ts'
@@ -40,7 +39,7 @@ export interface OutboxDeps {
   readonly updates: Updates
   readonly shards: Shards
   readonly stats: MqttStats
-  readonly clock: Clock
+  readonly groupNowMs: () => number
   /** After it has returned false, `pump` is called or the connection is closed. */
   readonly isAuthorized: () => boolean
   readonly fail: (error: Error) => void
@@ -319,13 +318,13 @@ export class OutgoingMessages implements ReaderOwner {
 
   /** Returns false if the message must wait for an acknowledgement. */
   #send(item: Item, outgoing: OutgoingMessage | null): boolean {
-    const { updates, version, receiveMax, packetBytesMax, clock } = this.#deps
+    const { updates, version, receiveMax, packetBytesMax, groupNowMs } = this.#deps
     const { source, serial, delivery: limits } = item
     const isResend = source === 'resend'
     const pending = isResend ? this.#inflight.get(limits.packetId) : undefined
     // Skip a resend if the client has acknowledged the original delivery meanwhile.
     if (isResend && pending !== limits) return true
-    const nowMs = clock.nowMs()
+    const nowMs = groupNowMs()
     if (outgoing === null || (!isResend && outgoing.expiresAtMs <= nowMs)) return this.#discard(item)
     const { message } = outgoing
     const qos = lower(limits.qos, message.qos)

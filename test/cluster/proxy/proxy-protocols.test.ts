@@ -6,6 +6,7 @@ import { register as clusterCommand } from '../../../src/cli/commands/cluster/cl
 import { Admin } from '../../../src/client/index.ts'
 import { Shards } from '../../../src/gateway/mqtt/shards.ts'
 import { present } from '../../../src/lib/assert.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { bodies, Client } from '../../gateway/amqp/harness.ts'
@@ -13,12 +14,12 @@ import { Clients, eventually, PERSISTENT } from '../../gateway/mqtt/harness.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith, terminal } from '../../support/terminal.ts'
-import { securedCluster, startProxy } from '../support/proxy-fixture.ts'
+import { clusterSecret, securedCluster, startProxy } from '../support/proxy-fixture.ts'
 
-async function proxyOf(namesrv: string, settings = {}) {
+async function proxyOf(namesrv: string, settings = {}, clock = systemClock) {
   const [mqttPort = 0, amqpPort = 0] = await unusedPorts(2, systemRandom)
   const protocols = { enableMqtt: true, enableAmqp: true, mqttPort, amqpPort, mqttNodeTimeoutMs: 60_000 }
-  const { proxy } = await startProxy(namesrv, { ...protocols, ...settings })
+  const { proxy } = await startProxy(namesrv, { ...protocols, ...settings }, { clusterSecret, clock })
   return {
     proxy,
     mqtt: opened(new Clients([`127.0.0.1:${mqttPort}`])),
@@ -56,6 +57,17 @@ test('serves both protocols through a leader kill, a move of their state and the
   await backend.publish('commands', 'last', 2)
   const again = await two.mqtt.connect({ clientId: 'device', ...PERSISTENT })
   expect((await again.receiveUntil('last')).filter((text) => text !== 'end')).toEqual(['while away'])
+})
+
+test('does not expire MQTT messages by its own clock', async () => {
+  const cluster = await securedCluster({ nodes: 1 })
+  const ahead = { ...systemClock, nowMs: () => systemClock.nowMs() + 8 * 3_600_000 }
+  const { mqtt } = await proxyOf(cluster.namesrv, {}, ahead)
+  const client = await mqtt.connect()
+  await client.subscribe('news', { qos: 1 })
+  await client.publish('news', 'fresh', 1, { properties: { messageExpiryInterval: 3_600 } })
+  await client.publish('news', 'end', 1)
+  expect(await client.receiveUntil('end')).toEqual(['fresh'])
 })
 
 test('has the brokers check passwords, and reports a cluster that it cannot reach', async () => {

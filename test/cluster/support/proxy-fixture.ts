@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { ClientEvent, ClientSession } from '../../../src/broker/foundation/api/context.ts'
 import { ClusterClient } from '../../../src/gateway/routing/cluster-client.ts'
 import { type Cluster, type StartClusterOptions, startCluster } from '../../../src/index.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
+import { type Clock, systemClock } from '../../../src/lib/clock.ts'
 import { ClusterSecret } from '../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
@@ -32,7 +32,7 @@ export async function securedCluster(options: StartClusterOptions): Promise<Clus
 export async function startProxy(
   namesrvAddr: string,
   settings: Readonly<Record<string, string | number | boolean>> = {},
-  parts: { readonly clusterSecret?: ClusterSecret | undefined } = { clusterSecret },
+  parts: { readonly clusterSecret?: ClusterSecret | undefined; readonly clock?: Clock } = { clusterSecret },
 ): Promise<{ readonly proxy: ProxyServer; readonly address: string }> {
   const defaults = {
     namesrvAddr,

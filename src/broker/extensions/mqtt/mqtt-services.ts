@@ -291,7 +291,7 @@ export class MqttServices implements Lifecycle {
           }
           const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
           this.#updateSweeper()
-          return { end: queue.end, shards: shards.view, ...events }
+          return { end: queue.end, shards: shards.view, nowMs: clock.nowMs(), ...events }
         }),
     }
   }

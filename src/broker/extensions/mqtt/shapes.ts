@@ -155,5 +155,7 @@ export const MqttEvents = shape({
   owned: maybe(arrayOf(isCount)),
   shards: maybe(MqttShards),
   end: isCount,
+  /** The group's time, by which messages expire. Release 0.1.0 neither sends nor reads it. */
+  nowMs: maybe(isNumber),
 })
 export type MqttEvents = Guarded<typeof MqttEvents>

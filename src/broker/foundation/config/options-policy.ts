@@ -115,7 +115,12 @@ function raftEquivalent(setting: Setting): string {
 
 export const brokerFileRules: Omit<FilePolicy, 'table' | 'keys'> = {
   lenient: new Set(words(lenient)),
-  clamped: new Set(['diskMaxUsedSpaceRatio', 'diskSpaceCleanForciblyRatio', 'diskSpaceWarningLevelRatio', 'registerNameServerPeriod']),
+  clamped: new Set([
+    'diskMaxUsedSpaceRatio',
+    'diskSpaceCleanForciblyRatio',
+    'diskSpaceWarningLevelRatio',
+    'registerNameServerPeriod',
+  ]),
   safety: new RegExp(`^(?:${words(safety).join('|')})$`),
   unsupportedSettings: rejections,
 }

@@ -64,7 +64,10 @@ export class PinnedSegments {
     const pinned = log.pin !== undefined && log.pin.offset < log.firstEnd ? log.pin.reason : undefined
     const reason = arePinned ? (reasons.find(([applies]) => applies(log))?.[1] ?? pinned) : undefined
     if (reason !== undefined && reason === this.#last) {
-      this.#warnings.warn({ ...log.unconsumed, offset: log.firstEnd }, `the disk is filling up, but no segment can be deleted: ${reason}`)
+      this.#warnings.warn(
+        { ...log.unconsumed, offset: log.firstEnd },
+        `the disk is filling up, but no segment can be deleted: ${reason}`,
+      )
     }
     this.#last = reason
   }

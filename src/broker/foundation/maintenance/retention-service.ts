@@ -205,7 +205,11 @@ export class RetentionService {
         const isForced = offset > this.#expiredOffset
         const deleted = this.guard && (await this.guard.count({ from: this.#deps.table.offset, to: offset, isForced }))
         await proposals.command(logStartCommands.move(offset, deleted))
-        if (isForced) logger.warn({ offset }, this.#deps.options().deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING)
+        if (isForced)
+          logger.warn(
+            { offset },
+            this.#deps.options().deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING,
+          )
         else logger.info({ offset }, 'deleting old segments')
       }
       this.#decisions.succeeded()
@@ -355,7 +359,10 @@ export class RetentionService {
     this.#dueOffset = offset
     const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
     // A consumer may have been reset while messages were rewritten.
-    const rechecked = await this.#deletable({ ...input, replicatedOffset, coveredOffset: Math.min(offset, pending) }, chosen)
+    const rechecked = await this.#deletable(
+      { ...input, replicatedOffset, coveredOffset: Math.min(offset, pending) },
+      chosen,
+    )
     // Last, so that little can change between a pin's answer and the proposal.
     const pin =
       offset > table.offset ? await this.#deps.logHolds.lowestPin(offset, isFull ? this.#expiredOffset : 0) : undefined

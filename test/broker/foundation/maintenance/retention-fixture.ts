@@ -196,7 +196,13 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     clock,
     logger: log,
     fatal: (error) => fatals.push(error),
-    options: () => ({ ...DEFAULT_RETENTION_OPTIONS, deleteHours: [], maxSegments, deletesUnconsumed: true, rejectUsedRatio: 1 }),
+    options: () => ({
+      ...DEFAULT_RETENTION_OPTIONS,
+      deleteHours: [],
+      maxSegments,
+      deletesUnconsumed: true,
+      rejectUsedRatio: 1,
+    }),
   })
   const advance = async (periodMs = PERIOD_MS): Promise<void> => {
     clock.advance(periodMs)
