@@ -3,6 +3,7 @@ import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
 import { createTables, type Tables } from '../../broker/features.ts'
+import { BROKER_OWNER } from '../../broker/foundation/limits/owner.ts'
 import { encodeCommand } from '../../broker/foundation/metadata/command-codec.ts'
 import type { ReplicatedState } from '../../broker/foundation/node/replicated-state.ts'
 import { encodeMembership } from '../../broker/foundation/replication/raft-log.ts'
@@ -84,6 +85,26 @@ export function offlineTables(
     topicDeleted: (topic, index) => state()?.store.deleteTopic(topic, index),
   }
   return createTables(context, featuresOf(parts))
+}
+
+/** For a dry run: throws `BROKER_LIMIT_EXCEEDED` where `Destination.append` would. */
+export function rehearse({ owners, byName }: ReplicatedState<Tables>, { command, drafts, timestampMs }: Entry): void {
+  if (command === undefined) return
+  owners.checkRoom([command])
+  // A command with records needs their positions in the log.
+  if (drafts === undefined) byName.get(command.table)?.apply(command.op, command.args, { timestampMs })
+  owners.chargeTo(BROKER_OWNER)
+}
+
+/** Throws `MIGRATION_REFUSED` if the directory has an interrupted migration of another log. Returns whether it has one of this log. */
+export function isResumable(options: BrokerOptions, clusterId: string): boolean {
+  const marker = markerOf(options)
+  // Without anything beside it, the marker may be incomplete.
+  if (entriesOf(options).every((entry) => entry === marker)) return false
+  if (existsSync(marker) && readFileSync(marker, 'utf8') === clusterId) return true
+  throw refused(
+    `${options.storePathRootDir} has an interrupted migration with another source, configuration or version; empty it to start again`,
+  )
 }
 
 export class Destination {
@@ -226,16 +247,10 @@ export class Destination {
   }
 
   #claim(): void {
+    if (isResumable(this.#options, this.#clusterId)) return
     const marker = markerOf(this.#options)
-    // Without anything beside it, the marker may be incomplete.
-    if (entriesOf(this.#options).every((entry) => entry === marker)) {
-      rmSync(marker, { force: true })
-      return createPrivateFile(marker, this.#clusterId)
-    }
-    if (existsSync(marker) && readFileSync(marker, 'utf8') === this.#clusterId) return
-    throw refused(
-      `${this.#options.storePathRootDir} has an interrupted migration with another source, configuration or version; empty it to start again`,
-    )
+    rmSync(marker, { force: true })
+    createPrivateFile(marker, this.#clusterId)
   }
 
   #saveHardState(isSynced: boolean): Promise<void> {

@@ -22,7 +22,7 @@ import type { BrokerParts } from '../../server/running-broker.ts'
 import { compareSettings, equivalentSettings } from './configuration.ts'
 import { Converter, type Tally } from './convert.ts'
 import { definitionsOf } from './definitions.ts'
-import { checkDestination, checkSpace, Destination, offlineTables } from './destination.ts'
+import { checkDestination, checkSpace, Destination, isResumable, offlineTables, rehearse } from './destination.ts'
 import { migrationErrors, refused } from './errors.ts'
 import { describeFindings, type Finding, type FindingKind, Findings } from '../../lib/findings.ts'
 import { StockStore } from './stock-store.ts'
@@ -115,15 +115,17 @@ export async function migrate(deps: MigrationDeps): Promise<MigrationReport> {
   const storeHost = storeHostOf(options)
   const logId = logIdOf(store, plan, options, { storeHost, version: parts.version })
   const destination = isDryRun ? undefined : new Destination(options, parts, logId)
-  const { tables } = destination?.replicated ?? offlineTables(options, parts, () => undefined)
-  const converter = new Converter({ store, plan, tables, storeHost })
+  if (isDryRun && deps.configuration !== undefined) isResumable(options, logId)
+  const replicated = destination?.replicated ?? offlineTables(options, parts, () => undefined)
+  const converter = new Converter({ store, plan, tables: replicated.tables, storeHost })
   const sourceBytes = plan.endOffset - plan.startOffset
   let resumedBytes = 0
   try {
     resumedBytes = (await destination?.open(plan.firstMs)) ?? 0
     const copying = progressOf(deps, isDryRun ? 'counting' : 'copying')
     for (const entry of converter.entries()) {
-      await destination?.append(entry)
+      if (destination === undefined) rehearse(replicated, entry)
+      else await destination.append(entry)
       await copying(Math.min(converter.offset - start, sourceBytes - 1), sourceBytes)
     }
     if (sourceBytes > 0) await copying(sourceBytes, sourceBytes)

@@ -1,5 +1,7 @@
 /** `raftmq migrate`, on the stores of real RocketMQ brokers. */
+import { once } from 'node:events'
 import { appendFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { encodeRecallHandle } from '../../../src/broker/messaging/schedule/recall-handle.ts'
@@ -282,6 +284,27 @@ describe('a dry run', () => {
     expect(configuration).toContain(aclFile)
   })
 
+  test.each(['5.5-master', '5.5-compacted'])('counts what the migration of %s then copies', async (name) => {
+    const [source, node] = [recorded(name), await Node.master()]
+    expect((await node.migrate(source, '--dry-run')).counts).toEqual((await node.migrate(source)).counts)
+  })
+
+  test('fails like the migration if a table would be full, or a member is running', async () => {
+    const source = written(load(5))
+    const groups = Array.from({ length: 20_000 }, (_, at) => [`group${at}`, { groupName: `group${at}` }])
+    const file = join(source.store, 'config/subscriptionGroup.json')
+    writeFileSync(file, JSON.stringify({ subscriptionGroupTable: Object.fromEntries(groups) }))
+    const small = await Node.master({ maxStateBytes: '1048576' })
+    const { error } = await small.run(source, ['--dry-run'])
+    expect([error, error]).toEqual([expect.stringContaining('budget'), (await small.run(source)).error])
+    const [node, peer] = await Node.group(3)
+    const { port } = new URL(`tcp://${peer?.settings['dLegerPeers']?.split(';')[1]?.slice(3)}`)
+    const server = createServer((socket) => socket.destroy()).listen(Number(port), '127.0.0.1')
+    onTestFinished(() => void server.close())
+    await once(server, 'listening')
+    expect((await node?.run(source, ['--dry-run']))?.error).toContain('stop all nodes before migrating')
+  })
+
   test('finds a disk that would be full enough for messages to be deleted', async () => {
     const space = vi.spyOn(nodeFileSystem, 'space').mockResolvedValue({ totalBytes: 10e6, freeBytes: 3e6 })
     onTestFinished(() => space.mockRestore())
@@ -396,7 +419,8 @@ describe('the destination', () => {
     const { error } = await node.run(source, [], at).finally(() => spy.mockRestore())
     expect(error).toContain('repeat the command')
     await expect(node.start(source.recordedMs)).rejects.toMatchObject({ code: 'STORE_MIGRATION_INCOMPLETE' })
-    expect((await node.run(written(load(5)))).error).toContain('interrupted migration with another source')
+    for (const args of [['--dry-run'], []])
+      expect((await node.run(written(load(5)), args)).error).toContain('interrupted migration with another source')
     const { resumedBytes, counts } = await node.migrate(source)
     expect([resumedBytes > 8e6, counts.messages]).toEqual([true, 12_000])
     await node.start(source.recordedMs)

@@ -11,5 +11,8 @@ export function acceptOption(allowed: readonly FindingKind[]): Option {
   return new Option(
     '--accept <findings>',
     `proceed despite these, separated by commas: ${allowed.join(', ')}`,
-  ).argParser((text, earlier: readonly FindingKind[] = []) => [...earlier, ...text.split(',').map(kindOf)])
+  ).argParser((text, earlier: readonly FindingKind[] | undefined) => [
+    ...(earlier ?? []),
+    ...text.split(',').map(kindOf),
+  ])
 }

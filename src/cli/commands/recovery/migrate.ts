@@ -61,12 +61,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 async function run(flags: MigrateFlags, version: string | undefined, io: ClientIo): Promise<void> {
   const { configFile, fromConfig, dryRun: isDryRun = false } = flags
   const configuration = configFile === undefined ? undefined : await loadBrokerConfiguration({ configFile })
-  const running =
-    configuration === undefined || isDryRun ? undefined : await runningPeer(configuration.options, io.clock)
-  if (running !== undefined)
+  const running = configuration && (await runningPeer(configuration.options, io.clock))
+  const checkStopped = (): void => {
+    if (running === undefined) return
     throw refused(
       `${running}: stop all nodes before migrating. If the group is already migrated, start this node empty instead`,
     )
+  }
+  // A dry run prints its report first.
+  if (!isDryRun) checkStopped()
   const { moreFeatures } = machineOverrides()
   const signal = io.interrupted()
   const report = await migrate({
@@ -89,6 +92,7 @@ async function run(flags: MigrateFlags, version: string | undefined, io: ClientI
   else await print(io, describe(report, isDryRun))
   const open = report.findings.filter(({ isAccepted }) => !isAccepted)
   if (open.length > 0) throw refused(describeFindings(open))
+  checkStopped()
   if (isDryRun || configuration === undefined) return printStatus(io, 'the store can be migrated; nothing was written')
   const { nodeId, storePathRootDir, peers } = configuration.options
   const next =
