@@ -15,7 +15,7 @@ import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.
 import type { Queue, QueueCopier, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
-import type { MirroredQueue, QueueHistory, Stop } from './queue-history.ts'
+import { type MirroredQueue, type QueueHistory, type Stop, stopOf } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { type SourceBounds, type SourcePage, unreadable } from './source.ts'
 import { mirrorCommands } from './tables.ts'
@@ -34,12 +34,6 @@ interface Divergence {
   readonly kind: Stop['kind']
   readonly reason: string
   readonly resumeAt: number
-}
-
-const REMEDIES = {
-  expired: 'to discard the older messages here and continue after the gap',
-  recreated: 'to discard this copy and take the new queue',
-  truncated: 'to discard this copy and take the queue as the source has it',
 }
 
 /** The messages of the source in the queue offsets `[from, next)`, where `from` is the end of the copy. */
@@ -65,6 +59,7 @@ const GRACE_MIN_MS = 5_000
 
 const fingerprintOf = ({ storeTimestampMs, bornTimestampMs, bodyCrc }: StoredMessage): string =>
   `${storeTimestampMs} ${bornTimestampMs} ${bodyCrc}`
+const storeTimeOf = (fingerprint: string): number => Number.parseInt(fingerprint, 10)
 
 export class QueueFollower {
   readonly queue: Queue
@@ -253,11 +248,8 @@ export class QueueFollower {
     if ('kind' in found) {
       const wasOtherQueue = stop !== undefined && stop.kind !== 'expired'
       this.#repair = { resumeAt: found.resumeAt, isOtherQueue: wasOtherQueue || found.kind !== 'expired' }
-      if (stop === undefined || (!wasOtherQueue && found.kind !== 'expired')) {
-        const remedy = `${REMEDIES[found.kind]}, run raftmq mirror resync ${this.#session.mirror.name} --topic ${queue.topic}`
-        const message = `queue ${queue.queueId} of topic ${queue.topic} has stopped: ${found.reason}; ${remedy}`
-        this.#update({ stop: { kind: found.kind, message } })
-      }
+      if (stop === undefined || (!wasOtherQueue && found.kind !== 'expired'))
+        this.#update({ stop: stopOf(this.#session.mirror.name, queue, found.kind, found.reason) })
     } else if (stop === undefined) return found
     else if (found.isConfirmed && stop.kind !== 'expired') this.#repair = undefined
     else this.#repair = { resumeAt: found.min, isOtherQueue: !found.isConfirmed }
@@ -300,6 +292,8 @@ export class QueueFollower {
       (theirs !== undefined && last !== undefined && !isConfirmed) ||
       (page.max < end && (await source.end(queue)) < end)
     )
+      return this.#divergence(page)
+    if (allowsGaps && last !== undefined && theirs === undefined && (await this.#beginsDifferently(page, last)))
       return this.#divergence(page)
     const isNew = min === end && !mirror.isPositioned && this.sourceEnd === undefined && this.stop === undefined
     // Nothing shows that an adopted queue has ever had the messages before its end.
@@ -350,6 +344,19 @@ export class QueueFollower {
 
   #remember(message: StoredMessage): void {
     this.#update({ last: { queueOffset: message.queueOffset, fingerprint: fingerprintOf(message) } })
+  }
+
+  /**
+   * Compares a compacted queue whose source no longer has `last`. It is another queue if its oldest message differs from the one here
+   * or, if that is compacted away too, was stored after `last`.
+   */
+  async #beginsDifferently({ min }: SourcePage, last: NonNullable<MirroredQueue['last']>): Promise<boolean> {
+    if (min >= last.queueOffset) return false
+    const [oldest] = (await this.#session.source.read(this.queue, min, 1)).messages
+    if (oldest === undefined || oldest.queueOffset >= last.queueOffset) return false
+    const ours = await this.#stored(oldest.queueOffset)
+    if (ours !== undefined) return fingerprintOf(ours) !== fingerprintOf(oldest)
+    return oldest.storeTimestampMs > storeTimeOf(last.fingerprint)
   }
 
   /** The latest message that this group is known to have had. It may have expired, and so may later ones. */

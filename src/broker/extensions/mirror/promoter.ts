@@ -59,6 +59,7 @@ const CATCH_UPS_MAX = 5
 /** What is pending is counted this often, and less often if that would take more than a fiftieth of the time. */
 const COUNT_MS = 10_000
 const COUNT_PAUSE_FACTOR = 50
+const COUNTING = 'count of pending messages'
 const OBSTACLES_MAX = 50
 const READS_AT_A_TIME = 64
 const RESETS_PER_COMMAND = 100
@@ -97,10 +98,11 @@ export class Promoter {
       try {
         await this.#count()
         tookMs = clock.monotonicMs() - startMs
+        session.succeeded(COUNTING)
       } catch (error) {
         // A user may be allowed to copy but not to promote, and the source records each refusal.
-        if (errorCode(error) === 'BROKER_NO_PERMISSION') return
-        this.#deps.log.debug({ mirror: session.mirror.name, reason: reasonOf(error) }, 'cannot count pending messages')
+        if (errorCode(error) === 'BROKER_NO_PERMISSION') return session.succeeded(COUNTING)
+        session.failed(COUNTING, error)
         if (session.silentMs < LOST_MS) tookMs = clock.monotonicMs() - startMs
       }
       await session.sleep(Math.max(COUNT_MS, COUNT_PAUSE_FACTOR * tookMs))

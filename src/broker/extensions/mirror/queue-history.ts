@@ -23,6 +23,17 @@ const isStopKind = literal('expired', 'recreated', 'truncated')
 const Stop = shape({ kind: isStopKind, message: isString })
 export type Stop = Guarded<typeof Stop>
 
+const REMEDIES = {
+  expired: 'to discard the older messages here and continue after the gap',
+  recreated: 'to discard this copy and take the new queue',
+  truncated: 'to discard this copy and take the queue as the source has it',
+}
+
+export function stopOf(mirrorName: string, { topic, queueId }: Queue, kind: Stop['kind'], reason: string): Stop {
+  const remedy = `${REMEDIES[kind]}, run raftmq mirror resync ${mirrorName} --topic ${topic}`
+  return { kind, message: `queue ${queueId} of topic ${topic} has stopped: ${reason}; ${remedy}` }
+}
+
 const MirroredQueue = shape({
   topic: isString,
   queueId: isCount,
@@ -32,7 +43,7 @@ const MirroredQueue = shape({
 export type MirroredQueue = Guarded<typeof MirroredQueue>
 
 const TABLE = 'mirroredQueues'
-export const HISTORY_LEVEL = 2
+const HISTORY_LEVEL = 2
 const ROWS_PER_COMMAND = 1_000
 
 const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`

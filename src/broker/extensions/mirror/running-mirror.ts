@@ -159,6 +159,7 @@ export class RunningMirror implements Copy {
     const { session, topics } = this
     const { clock } = this.#deps
     if (!session.hasContact || clock.monotonicMs() < this.#dueMs.sync) return
+    // This comes first, because the source may just have become unreachable.
     await this.history.save()
     const isSurveyDue = clock.monotonicMs() >= this.#dueMs.survey
     await (isSurveyDue ? this.survey() : topics.sync())

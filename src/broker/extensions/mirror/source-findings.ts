@@ -2,7 +2,7 @@
 import { errorCode } from '../../../lib/errors.ts'
 import { type Finding, Findings } from '../../../lib/findings.ts'
 import type { AclDetails, UserDetails } from '../../foundation/api/shapes.ts'
-import type { Acls } from '../../foundation/auth/acls.ts'
+import type { Acls, Policy } from '../../foundation/auth/acls.ts'
 import { parsePolicy } from '../../foundation/auth/handlers.ts'
 import type { Users } from '../../foundation/auth/users.ts'
 import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
@@ -46,6 +46,8 @@ export async function findingsOf(
   return findings.all
 }
 
+const rulesOf = ({ policyType, entries }: Policy): string[] => entries.map((entry) => canonicalRow([policyType, entry]))
+
 function isCopied({ users, acls }: SourceFindingsDeps, theirs: UserDetails, acl: AclDetails | undefined): boolean {
   const { username, password = '', userType = 'Normal', userStatus = 'enable' } = theirs
   const own = users.get(username)
@@ -53,8 +55,6 @@ function isCopied({ users, acls }: SourceFindingsDeps, theirs: UserDetails, acl:
   // Each cluster usually has its own password for its administrator.
   if (own.userType === 'Super') return true
   if (!/^\**$/.test(password) && password !== own.password) return false
-  const rulesOf = ({ policyType, entries }: ReturnType<typeof parsePolicy>): string[] =>
-    entries.map((entry) => canonicalRow([policyType, entry]))
   const ownRules = new Set(acls.get(username)?.flatMap(rulesOf))
   try {
     const policies = acl?.policies.filter(({ entries }) => entries.length > 0) ?? []

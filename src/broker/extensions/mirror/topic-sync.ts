@@ -18,7 +18,7 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import { type FollowerDeps, QueueFollower } from './follower.ts'
 import { MergedCopy } from './merged-copy.ts'
-import type { QueueHistory } from './queue-history.ts'
+import { type QueueHistory, stopOf } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import type { SourceTopics } from './source.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.ts'
@@ -112,10 +112,23 @@ export class TopicSync {
       if (source.configs.has(topic) || !selects(mirror.topics, topic)) continue
       const message = `topic ${topic} was deleted in the source; its copy is kept until you delete it here`
       problems.push({ kind: 'deleted', topic, message })
+      this.#stopDeleted(topic)
     }
     for (const topic of this.followers.keys()) if (!copied.has(topic)) this.forget(topic)
     this.source = source
     this.problems = problems
+    if (problems.some(({ kind }) => kind === 'deleted')) await this.#history.save()
+  }
+
+  /** A topic that returns has other queues, although a comparison may be unable to show that. */
+  #stopDeleted(topic: string): void {
+    const { store } = this.#deps
+    const reason = 'the source has deleted the topic, so it has a different queue of this name'
+    for (const queueId of store.queueIds(topic)) {
+      const queue = { topic, queueId }
+      if (this.#history.get(queue)?.stop?.kind !== 'recreated' && (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
+        this.#history.update(queue, { stop: stopOf(this.#session.mirror.name, queue, 'recreated', reason) })
+    }
   }
 
   close(): void {

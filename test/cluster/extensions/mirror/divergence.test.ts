@@ -2,6 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { mirrorCommands } from '../../../../src/broker/extensions/mirror/tables.ts'
 import { FeatureLevel } from '../../../../src/broker/foundation/metadata/feature-level.ts'
+import { RemotingSource } from '../../../../src/gateway/mirror/remoting-source.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { until } from '../../../support/until.ts'
 import { bodiesOf, createTopic, kindsOf, linkTo, numbered, poll, type Site, site } from './sites.ts'
@@ -98,6 +99,59 @@ test('a gap stays reported when the source has been recreated since', async () =
   await poll(() => kindsOf(standby)).toEqual(['expired'])
   await recreate(source, numbered('new', 8))
   await expectResyncNeeded(standby)
+})
+
+test('a deleted topic stays stopped when it returns with messages that cannot be compared', async () => {
+  const { source, standby, link } = await expiredCopy(2)
+  await source.admin.deleteTopic('orders')
+  await poll(() => kindsOf(standby)).toEqual(['deleted'])
+  link.cut()
+  await createTopic(source, 'orders')
+  await source.send('orders', numbered('new', 8))
+  await source.succeed('topic purge orders --queue 0 --to 5')
+  await restart(standby)
+  link.heal()
+  await poll(() => kindsOf(standby)).toEqual(['recreated'])
+})
+
+test('a recreated compacted topic is noticed although the compared message is compacted away', async () => {
+  const [source, standby] = [await site(), await site()]
+  const link = await linkTo(source)
+  async function fill(keys: string): Promise<void> {
+    await createTopic(source, 'orders', { cleanupPolicy: 'COMPACTION' })
+    for (const key of keys.split('')) await source.producer.send({ topic: 'orders', keys: [key], body: key })
+  }
+  await fill('abc')
+  await standby.succeed(`mirror create dr --from ${link.namesrv} -t orders`)
+  await poll(() => bodiesOf(standby, 'orders')).toHaveLength(3)
+  link.cut()
+  await source.admin.deleteTopic('orders')
+  await fill('xyzz')
+  await poll(() => source.run('topic compact orders').then(() => bodiesOf(source, 'orders'))).toEqual(['x', 'y', 'z'])
+  link.heal()
+  await poll(() => kindsOf(standby)).toEqual(['recreated'])
+  await standby.succeed('mirror resync dr --yes')
+  await poll(() => bodiesOf(standby, 'orders')).toEqual(['x', 'y', 'z'])
+})
+
+test('a resync keeps the copy if the source has the same messages again', async () => {
+  const [source, standby] = [await site(), await site()]
+  await createTopic(source, 'orders')
+  await source.send('orders', numbered('old', 5))
+  await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders`)
+  await poll(() => bodiesOf(standby, 'orders')).toHaveLength(5)
+  const spies = [
+    vi.spyOn(RemotingSource.prototype, 'end').mockResolvedValue(0),
+    vi.spyOn(RemotingSource.prototype, 'read').mockResolvedValue({ min: 0, max: 0, next: 0, messages: [] }),
+  ]
+  const restore = (): void => spies.forEach((spy) => spy.mockRestore())
+  onTestFinished(restore)
+  await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('has stopped')
+  restore()
+  await source.send('orders', ['later'])
+  expect((await standby.run('mirror promote dr --dry-run')).error).toContain('has stopped')
+  expect((await standby.succeed('mirror resync dr --yes')).notes).toContain('discarded 0 messages in 1 queue')
+  await poll(() => bodiesOf(standby, 'orders')).toEqual([...numbered('old', 5), 'later'])
 })
 
 test('an adopted queue whose messages have expired is copied from the start', async () => {
