@@ -25,7 +25,7 @@ export interface JmsDeps extends Pick<BasicDeps, 'listen'>, Omit<DestinationServ
   readonly writeGuards: Pick<WriteGuards, 'afterMeasuring'>
 }
 
-interface JmsTableDeps extends MovableJmsStateDeps {
+export interface JmsTableDeps extends MovableJmsStateDeps {
   readonly holdings: Holdings
   readonly groupSubscriptions: GroupSubscriptions
   readonly topicDependents: Pick<TopicDependents, 'add'>
