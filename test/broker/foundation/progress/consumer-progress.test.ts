@@ -5,6 +5,7 @@ import { type MessageSpec, StoreHarness } from '../../../store/consumequeue/stor
 import { progressOver } from './progress-fixture.ts'
 
 const reader = { topic: 'T', group: 'g' }
+const tagged = (at: number) => ({ tag: at % 500 === 499 ? 'rare' : 'common' })
 
 async function setUp() {
   const harness = await StoreHarness.create()
@@ -12,7 +13,7 @@ async function setUp() {
   return {
     ...fixture,
     harness,
-    send(count: number, specOf: (at: number) => Partial<MessageSpec> = () => ({})) {
+    send: (count: number, specOf: (at: number) => Partial<MessageSpec> = () => ({})) => {
       for (let at = 0; at < count; at++) harness.send({ topic: 'T', queueId: 0, ...specOf(at) })
     },
     commit: (queueOffset: number, group = 'g', topic = 'T') =>
@@ -64,7 +65,6 @@ describe('a backlog', () => {
     ['SQL92', "TAGS = 'rare'"],
   ])('is receivable only where it passes the %s filter of the connected consumers', async (type, expression) => {
     const { progress, subscriptions, send, commit, subscribe, count } = await setUp()
-    const tagged = (at: number) => ({ tag: at % 500 === 499 ? 'rare' : 'common' })
     send(2_400, tagged)
     commit(500)
     subscribe(expression, type)
