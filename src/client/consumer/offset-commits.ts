@@ -136,7 +136,7 @@ export class OffsetCommits {
         const queueOffset = feed.uncommitted
         return queueOffset === undefined ? [] : [{ feed, messages: feed.messages, queue: feed.queue, queueOffset }]
       })
-      const offsets = due.map(({ queue, queueOffset }) => ({ queue, queueOffset }))
+      const offsets = due.map(({ feed, queue, queueOffset }) => ({ queue, queueOffset, storedMs: feed.lastStoredMs }))
       if (offsets.length > 0) await this.#deps.store.commit(offsets, signal)
       // Also cleared if nothing was due: the queues that failed earlier have been reassigned.
       this.#failures.delete(brokerName)

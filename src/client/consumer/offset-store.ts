@@ -5,7 +5,7 @@ import { dirname } from 'node:path'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
 import { PRIVATE_FILE } from '../../lib/private-files.ts'
-import { queryOffset, updateOffset } from '../core/broker-client.ts'
+import { minOffset, queryOffset, searchOffset, updateOffset } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
@@ -21,11 +21,27 @@ export interface OffsetStore {
 export interface QueueOffset {
   readonly queue: MessageQueue
   readonly queueOffset: number
+  /** The broker's store time of a message that the queue had when this offset was valid, if one is known. */
+  readonly storedMs?: number | undefined
 }
+
+/** Returns the start of the queue if all its messages were stored after `storedMs`, and otherwise undefined. */
+type StartIfNewer = (queue: MessageQueue, storedMs: number, signal?: AbortSignal) => Promise<number | undefined>
 
 export function offsetStoreOf(core: ClientCore, options: ResolvedGroupOptions): OffsetStore {
   const { model, offsetFile, group, requestTimeoutMs } = options
-  return model === 'broadcast' ? localOffsetStore(offsetFile, core) : clusterOffsetStore(core, group, requestTimeoutMs)
+  if (model === 'cluster') return clusterOffsetStore(core, group, requestTimeoutMs)
+  return localOffsetStore(offsetFile, core, (queue, storedMs, signal) =>
+    core.callLeader(
+      queue,
+      async (address, limits) => {
+        const newer = await searchOffset(core.invoke, address, { queue, timestampMs: storedMs + 1 }, limits)
+        const start = await minOffset(core.invoke, address, queue, limits)
+        return newer <= start ? start : undefined
+      },
+      { timeoutMs: requestTimeoutMs, signal, isRead: true },
+    ),
+  )
 }
 
 /** Broker-side store, shared by the group (RocketMQ RemoteBrokerOffsetStore). */
@@ -54,27 +70,40 @@ function clusterOffsetStore(core: ClientCore, group: string, timeoutMs: number):
 // Local store for broadcast consumers (RocketMQ LocalFileOffsetStore). Each commit writes a temporary file, fsyncs it
 // and renames it over the old one, so a crash leaves either the old or the new offsets. Format:
 //
-//     { "version": 1, "offsets": { "topic@broker@queueId": 42 } }
+//     { "version": 1, "offsets": { "topic@broker@queueId": 42 }, "storedMs": { "topic@broker@queueId": 1767225600000 } }
+//
+// No broker can reset this file when a topic is recreated, so `storedMs` serves to detect that: a queue whose messages are all newer is
+// read from its start. That is also right if the older ones have expired.
 
 const VERSION = 1
+
+/** By queue key. */
+interface Table {
+  readonly offsets: Map<string, number>
+  readonly storedMs: Map<string, number>
+}
 
 /**
  * `owner` makes the temporary file name unique, in case two members share a path. `read` and `commit` throw
  * `CLIENT_OFFSET_FILE`.
  */
-export function localOffsetStore(path: string, owner: { readonly clientId: string } = { clientId: '' }): OffsetStore {
+export function localOffsetStore(
+  path: string,
+  owner: { readonly clientId: string } = { clientId: '' },
+  startIfNewer?: StartIfNewer,
+): OffsetStore {
   const temporary = `${path}.${owner.clientId.replaceAll(/[^\w.-]/g, '_')}.tmp`
-  let loaded: Promise<Map<string, number>> | undefined
+  let loaded: Promise<Table> | undefined
   /** The topics of earlier runs. Queues that were added to them since are read from their start. */
   const consumedTopics = new Set<string>()
   /** Serializes writes so that renames cannot race. */
   let writing: Promise<void> = Promise.resolve()
 
   /** Loads the file once, so that concurrent callers share one table. */
-  const table = async (): Promise<Map<string, number>> => {
-    loaded ??= load(path).then((offsets) => {
-      for (const key of offsets.keys()) consumedTopics.add(key.slice(0, key.indexOf('@')))
-      return offsets
+  const table = async (): Promise<Table> => {
+    loaded ??= load(path).then((rows) => {
+      for (const key of rows.offsets.keys()) consumedTopics.add(key.slice(0, key.indexOf('@')))
+      return rows
     })
     try {
       return await loaded
@@ -85,38 +114,45 @@ export function localOffsetStore(path: string, owner: { readonly clientId: strin
   }
 
   return {
-    async read(queue) {
-      return (await table()).get(queueKey(queue)) ?? (consumedTopics.has(queue.topic) ? 0 : undefined)
+    async read(queue, signal) {
+      const rows = await table()
+      const storedMs = rows.storedMs.get(queueKey(queue))
+      const start = storedMs === undefined ? undefined : await startIfNewer?.(queue, storedMs, signal)
+      const queueOffset = rows.offsets.get(queueKey(queue)) ?? (consumedTopics.has(queue.topic) ? 0 : undefined)
+      return start === undefined ? queueOffset : Math.min(start, queueOffset ?? start)
     },
     async commit(changes) {
-      const offsets = await table()
-      for (const { queue, queueOffset } of changes) offsets.set(queueKey(queue), queueOffset)
-      const write = writing.then(() => save({ path, temporary }, offsets))
+      const rows = await table()
+      for (const { queue, queueOffset, storedMs } of changes) {
+        rows.offsets.set(queueKey(queue), queueOffset)
+        if (storedMs !== undefined) rows.storedMs.set(queueKey(queue), storedMs)
+      }
+      const write = writing.then(() => save({ path, temporary }, rows))
       writing = write.catch(() => undefined)
       await write
     },
   }
 }
 
-async function load(path: string): Promise<Map<string, number>> {
+async function load(path: string): Promise<Table> {
   let text: string
   try {
     text = await readFile(path, 'utf8')
   } catch (error) {
-    if (errorCode(error) === 'ENOENT') return new Map()
+    if (errorCode(error) === 'ENOENT') return { offsets: new Map(), storedMs: new Map() }
     throw clientErrors.create('CLIENT_OFFSET_FILE', `${path}: ${errorMessage(error)}`, error)
   }
-  const offsets = parse(text)
-  if (offsets === undefined) {
+  const rows = parse(text)
+  if (rows === undefined) {
     throw clientErrors.create(
       'CLIENT_OFFSET_FILE',
       `${path} is not a valid offset file; delete it to reset the offsets`,
     )
   }
-  return offsets
+  return rows
 }
 
-function parse(text: string): Map<string, number> | undefined {
+function parse(text: string): Table | undefined {
   let value: unknown
   try {
     value = JSON.parse(text)
@@ -124,21 +160,31 @@ function parse(text: string): Map<string, number> | undefined {
     return undefined
   }
   if (typeof value !== 'object' || value === null || !('version' in value) || !('offsets' in value)) return undefined
-  const { version, offsets } = value
-  if (version !== VERSION || typeof offsets !== 'object' || offsets === null) return undefined
+  const [offsets, storedMs] = [countsOf(value.offsets), countsOf('storedMs' in value ? value.storedMs : {})]
+  return value.version !== VERSION || offsets === undefined || storedMs === undefined
+    ? undefined
+    : { offsets, storedMs }
+}
+
+function countsOf(value: unknown): Map<string, number> | undefined {
+  if (typeof value !== 'object' || value === null) return undefined
   const rows = new Map<string, number>()
-  for (const [key, queueOffset] of Object.entries(offsets)) {
-    if (typeof queueOffset !== 'number' || !Number.isSafeInteger(queueOffset) || queueOffset < 0) return undefined
-    rows.set(key, queueOffset)
+  for (const [key, count] of Object.entries(value)) {
+    if (typeof count !== 'number' || !Number.isSafeInteger(count) || count < 0) return undefined
+    rows.set(key, count)
   }
   return rows
 }
 
 async function save(
   { path, temporary }: { readonly path: string; readonly temporary: string },
-  offsets: ReadonlyMap<string, number>,
+  { offsets, storedMs }: Table,
 ): Promise<void> {
-  const text = JSON.stringify({ version: VERSION, offsets: Object.fromEntries(offsets) })
+  const text = JSON.stringify({
+    version: VERSION,
+    offsets: Object.fromEntries(offsets),
+    storedMs: Object.fromEntries(storedMs),
+  })
   try {
     makeDirectory(dirname(path))
     const isNew = !existsSync(path)

@@ -62,6 +62,8 @@ export class QueueFeed implements Feed {
   #inFlight = 0
   readonly rates: TopicRates
   lastPullMs: number
+  /** The broker's store time of the last message that was pulled. */
+  lastStoredMs: number | undefined = undefined
   lastConsumeMs: number
   isReady = false
   workers = 0
@@ -267,6 +269,7 @@ export class QueueFeed implements Feed {
     )
     this.#pullSize.adapt({ lag: response.maxOffset - nextOffset, waiting: messages.waiting })
     const last = all.at(-1)
+    this.lastStoredMs = last?.storeTimestampMs ?? this.lastStoredMs
     messages.append(matching, Math.max(nextOffset, last === undefined ? 0 : last.queueOffset + 1))
     this.rates.pulled(matching.length, { startMs: this.lastPullMs, nowMs: options.clock.monotonicMs() })
     if (matching.length === 0) return

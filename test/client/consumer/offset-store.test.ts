@@ -26,6 +26,7 @@ test('a commit preserves the offsets of other queues', async () => {
   expect(JSON.parse(readFileSync(path, 'utf8'))).toEqual({
     version: 1,
     offsets: { 'T@broker-a@0': 7, 'T@broker-a@1': 9 },
+    storedMs: {},
   })
 })
 

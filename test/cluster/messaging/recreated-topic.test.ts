@@ -6,6 +6,7 @@ import { expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import { startCluster } from '../../../src/index.ts'
 import { opened } from '../../support/open.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { leaderOf, nextLeader } from '../support/cluster-state.ts'
 
@@ -40,6 +41,28 @@ test.each(['broadcast', 'cluster'] as const)(
     await rm(directory, { recursive: true })
   },
 )
+
+test('a broadcast consumer that is stopped while its topic is recreated starts again at the beginning', async () => {
+  const { namesrv } = opened(await startCluster({ nodes: 1 }))
+  const admin = opened(new Admin({ namesrv }))
+  const producer = opened(new Producer({ namesrv, group: 'senders' }))
+  await producer.start()
+  const offsetFile = join(temporaryDirectory(), 'offsets')
+  const sendAndConsume = async (...sent: string[]): Promise<string[]> => {
+    await admin.createTopic({ topic: 'demo', queues: 1 })
+    for (const body of sent) await producer.send({ topic: 'demo', body })
+    const bodies: string[] = []
+    const consumer = new PushConsumer({ namesrv, group: 'readers', model: 'broadcast', from: 'first', offsetFile })
+    await consumer.subscribe('demo').run((message) => void bodies.push(message.body.toString()))
+    await until('the last message', () => bodies.at(-1) === sent.at(-1))
+    await consumer.close()
+    return bodies
+  }
+  expect(await sendAndConsume('old 0')).toEqual(['old 0'])
+  expect(await sendAndConsume('old 1')).toEqual(['old 1'])
+  await admin.deleteTopic('demo')
+  expect(await sendAndConsume('new 0', 'new 1', 'new 2')).toEqual(['new 0', 'new 1', 'new 2'])
+}, 60_000)
 
 test('a consumer receives all messages of a recreated topic if the leader dies right after the deletion', {
   timeout: 60_000,
