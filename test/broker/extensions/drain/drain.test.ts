@@ -104,7 +104,7 @@ describe('a draining group', () => {
     a.topics.apply('create', [topicConfig(topic)], AT)
     await a.sendRequest(10, sendHeader(topic, { queueId: 0, properties: `${IN_A_MINUTE}\u0002` }), 'follows')
     a.topics.apply('delete', [topic], AT)
-    a.placements.homeOf = (name) => (name === topic ? 'b' : undefined)
+    a.queueLocations.homeOf = (name) => (name === topic ? 'b' : undefined)
     setState('a', 'draining')
     await wait(a, 1_500)
     expect(b.timerIndex.pending.size).toBe(1)

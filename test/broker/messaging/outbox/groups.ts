@@ -51,7 +51,7 @@ export function createGroups() {
     // Each group has its own copy of the cluster-wide rows, and `setState` changes all of them.
     for (const name of NAMES)
       group.brokerGroups.apply('register', [{ name, generation: 0, members: [], nameServers: [] }])
-    group.queueHomes.homeOf = (topic, queueId) => (topic === 'T' ? homes.get(queueId) : undefined)
+    group.queueLocations.homeOf = (topic, queueId) => (topic === 'T' ? homes.get(queueId) : undefined)
     group.cluster.moveMetadata = () => Promise.resolve()
     group.schedule.start()
     group.mover.start()
