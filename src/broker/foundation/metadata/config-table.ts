@@ -36,10 +36,9 @@ export interface ConfigTableDeps<Row extends Config> {
   readonly deleted: (name: string, detail: unknown, row: Row | undefined) => void
 }
 
-const isObjectRow = <Row>(value: unknown): value is Row => typeof value === 'object' && value !== null
-
 export function configCommands<Row extends Config>(table: string) {
-  const isRow = isObjectRow<Row>
+  // oxlint-disable-next-line unicorn/consistent-function-scoping -- it captures the type of the rows
+  const isRow = (value: unknown): value is Row => typeof value === 'object' && value !== null
   return defineCommands(table, {
     /** Adds the missing rows of a new group. */
     initialize: command<[rows: readonly Row[]]>(arrayOf(isRow)),

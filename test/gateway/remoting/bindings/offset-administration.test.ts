@@ -411,9 +411,10 @@ describe('a consumer of a deleted and re-created topic', () => {
   })
 })
 
+const pull = (harness: Harness, origin: FakeOrigin, queueOffset: number) =>
+  harness.sendRequest(11, pullHeader('T', { queueOffset }), '', { origin })
+
 describe('a consumer that is paused while another member starts on the re-created topic', () => {
-  const pull = (harness: Harness, origin: FakeOrigin, queueOffset: number) =>
-    harness.sendRequest(11, pullHeader('T', { queueOffset }), '', { origin })
   const commitAs = (harness: Harness, origin: FakeOrigin, commitOffset: number) =>
     committed(harness, harness.sendRequest(15, { ...position, commitOffset }, '', { origin, oneway: false }))
   const position = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
