@@ -2,7 +2,7 @@
  * One round of an endurance run. New combinations run under faults, queue moves and backups, and are judged at their consumers.
  * Their topics are then read again from the mirror, after the log has expired and after a restore, and are deleted.
  */
-import { mkdirSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
@@ -30,6 +30,8 @@ const COMBINATIONS = 4
 /** Deliveries to each consumer before and after the faults. */
 const DELIVERIES = 10
 const RESTORE_SHARE = 0.3
+const UNMOUNT_SHARE = 0.25
+const UNMOUNTED_MAX_MS = 12_000
 const MIRROR = 'endurance'
 
 /** `bodyOf` allows only letters in the prefix of an id. */
@@ -189,9 +191,24 @@ export class EnduranceRound {
     })
     if (backsUp) activities.push(meanwhile(fork(), 'operations: backups', () => this.#primary.backUp(this.#backups)))
     const strikes = struck.map((cluster) => this.#strike(cluster, fork()))
+    if (random.next() < UNMOUNT_SHARE) strikes.push(this.#unmountTier(random.integer(100, UNMOUNTED_MAX_MS)))
     await Promise.allSettled(strikes)
     ended.abort()
     await Promise.all([...strikes, ...activities])
+  }
+
+  /** Leaves an empty directory in its place, like a mount point. */
+  async #unmountTier(durationMs: number): Promise<void> {
+    const { sites, sleep, count, note } = this.#deps
+    const { tierDir } = sites
+    if (!existsSync(tierDir)) return
+    note('the tier directory is unmounted')
+    renameSync(tierDir, `${tierDir}.away`)
+    mkdirSync(tierDir, { recursive: true })
+    await sleep(durationMs)
+    rmSync(tierDir, { recursive: true, maxRetries: 3 })
+    renameSync(`${tierDir}.away`, tierDir)
+    count('faults: the tier directory is unmounted')
   }
 
   async #strike(cluster: ProcessCluster, random: Random): Promise<void> {

@@ -13,10 +13,18 @@ export const tierMutants: readonly Mutant[] = [
   {
     name: 'the collector deletes objects that were uploaded after its claim',
     file: 'broker/extensions/tier/claims',
-    find: 'name.epoch >= epoch',
-    replace: 'name.epoch > epoch',
+    find: 'name.epoch >= claim.epoch',
+    replace: 'name.epoch > claim.epoch',
     scope: 'tier',
     reference: 'Iceberg: removing orphan files during a write corrupts the table',
+  },
+  {
+    name: 'any store is taken for that of the group',
+    file: 'broker/extensions/tier/remote',
+    find: "if (errorCode(error) !== 'OBJECT_NOT_FOUND') throw error",
+    replace: "if (errorCode(error) === 'OBJECT_NOT_FOUND') return true",
+    scope: 'tier',
+    reference: 'a directory that is not mounted accepts writes',
   },
   {
     name: 'tiered pages are served without their checksum being verified',

@@ -1,5 +1,6 @@
 /** Runs one seed of the tier scope: one group whose log expires at once, with a faulty object store. */
 import { type Random, seededRandom } from '../../src/lib/prng.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { StoreFault } from '../../testkit/object-store/memory-store.ts'
 import { tierStateOf } from '../../testkit/tier.ts'
 import { convergedIndex } from '../node/audit.ts'
@@ -23,6 +24,8 @@ const SETTLE_MS = 120_000
 /** A collection takes several seconds, so the faults last for several rounds of the schedule. */
 const ROUNDS = 3
 const POLL_MS = 500
+/** By then, whatever the log still had is uploaded again. */
+const REPAIR_MS = 60_000
 
 /** For up to three seconds, a share of the requests of one node or of all have a fault. */
 const storeFault =
@@ -37,8 +40,17 @@ const storeFault =
     })
   }
 
+/** Often so briefly that it falls between two requests. */
+const storeVanishes: Fault<Harness> = ({ cluster, store }, random) => {
+  // A group that has never used a store accepts any.
+  if (store.keys.length === 0) return
+  store.setMounted(false)
+  cluster.scheduler.after(random.next() * (random.next() < 0.5 ? 50 : 12_000), () => store.setMounted(true))
+}
+
 const faults = {
   ...nodeFaults,
+  storeVanishes,
   storeDown: storeFault(() => ({ fail: 'before' })),
   storeLosesResponses: storeFault(() => ({ fail: 'after' })),
   storeCorrupts: storeFault(() => ({ corrupt: true })),
@@ -51,6 +63,7 @@ const schedule: Schedule<Harness, keyof typeof faults> = {
     ...nodeSchedule.frequencies,
     changeMode: [0, 0],
     createTopic: [0, 0],
+    storeVanishes: [0.6, 1],
     storeDown: [0.6, 1],
     storeLosesResponses: [0.5, 1],
     storeCorrupts: [0.6, 1],
@@ -94,6 +107,7 @@ export async function runTierSeed({ seed, nodes = 3, without = new Set(), trace 
     cluster.log('-- recovery phase')
     clearFaults(harness)
     harness.store.fault = () => undefined
+    harness.store.setMounted(true)
     await runWithTimeout(cluster, SETTLE_MS, 'the clients finish', workload.stop())
     const members = await runWithTimeout(
       cluster,
@@ -122,6 +136,8 @@ async function settle({ cluster, host, operator, store }: Harness): Promise<read
     const state = runtime && tierStateOf(runtime)
     if (state === undefined || state.pendingBytes > 0) continue
     if (state.objects === store.keys.length) return members
+    if (state.objects > store.keys.length && polls * POLL_MS > REPAIR_MS)
+      throw new Violation('tier', `the store has lost ${state.objects - store.keys.length} of ${state.objects} objects`)
     // An upload that arrives after the last collection stays until the hourly one, or until the next leader's.
     if (polls % 50 === 0) operator.transferLeader(members.find((member) => member !== leader)?.id ?? '')
   }

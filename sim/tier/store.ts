@@ -14,6 +14,9 @@ export class SimulatedStore {
   readonly objects: StoredObjects = new Map()
   readonly calls: Record<StoreCall, number> = { put: 0, get: 0, list: 0, delete: 0 }
   fault: (call: StoreCall, key: string, machine: Machine) => StoreFault | undefined = () => undefined
+  /** What lies beneath the mount point, or while the store is unmounted, the store. */
+  #hidden: StoredObjects = new Map()
+  #isMounted = true
 
   /** Gives every node that starts from now on tiered storage. A node whose `tierUrl` is changed gets an empty store. */
   constructor(cluster: Cluster, random: Random) {
@@ -28,6 +31,16 @@ export class SimulatedStore {
         }
         return Promise.resolve(store)
       }
+  }
+
+  /** While it is unmounted, requests succeed in another store, like a bare mount point or a bucket that was replaced. */
+  setMounted(isMounted: boolean): void {
+    if (isMounted === this.#isMounted) return
+    const visible = new Map(this.objects)
+    this.objects.clear()
+    for (const [key, object] of this.#hidden) this.objects.set(key, object)
+    this.#hidden = visible
+    this.#isMounted = isMounted
   }
 
   /** Without the claims. */

@@ -36,8 +36,9 @@ export class DirectoryStore implements ObjectStore {
   /** A call on a hung mount cannot be cancelled and keeps a thread of the pool that the CommitLog also needs. */
   readonly #threads = new Semaphore(1)
   #hasSwept = false
+  #hasSeenRoot = false
 
-  /** `path` is absolute. It is created by the first `put`. */
+  /** `path` is absolute. It is created by the first `put`, but not again if it vanishes, as a file system may when it is unmounted. */
   constructor(path: string, deps: ObjectStoreDeps) {
     this.url = path
     this.#deps = deps
@@ -49,7 +50,9 @@ export class DirectoryStore implements ObjectStore {
     const write = (step: () => Promise<void>): Promise<void> => this.#request(`write ${path}`, options, step)
     try {
       await write(async () => {
-        await makeDirectories(dirname(partial))
+        if (!this.#hasSeenRoot) await makeDirectories(this.url)
+        this.#hasSeenRoot = true
+        await makeDirectories(dirname(partial), this.url)
         await withFile(partial, 'wx', async (file) => this.#sweep((await file.stat()).mtimeMs))
       })
       // The file is not kept open between requests, so a request that times out leaves nothing to close.
@@ -58,7 +61,7 @@ export class DirectoryStore implements ObjectStore {
       }
       await write(async () => {
         await withFile(partial, 'r+', (file) => file.sync())
-        await makeDirectories(dirname(path))
+        await makeDirectories(dirname(path), this.url)
         await rename(partial, path)
         // Another writer may have created a directory of the key without having synced its parent yet.
         for (let at = dirname(path); at.length >= this.url.length && at !== dirname(at); at = dirname(at))
@@ -88,6 +91,7 @@ export class DirectoryStore implements ObjectStore {
     }
     const bytes = await this.#request(`read ${path}`, options, () => unlessMissing(withFile(path, 'r', read)))
     if (bytes === undefined) throw notFound(this.url, key, range)
+    this.#hasSeenRoot = true
     return bytes
   }
 
@@ -95,6 +99,7 @@ export class DirectoryStore implements ObjectStore {
     checkDirectory(directory)
     const path = join(this.url, directory)
     const names = (await this.#request(`list ${path}`, options, () => unlessMissing(readdir(path)))) ?? []
+    this.#hasSeenRoot ||= names.length > 0
     const keys = names.map((name) => directory + name).filter(isKey)
     for (let first = 0; first < keys.length; first += FILES_PER_REQUEST) {
       const page = await this.#request(`list ${path}`, options, async () => {
@@ -160,10 +165,11 @@ function unlessMissing<T>(work: Promise<T>): Promise<T | undefined> {
   })
 }
 
-/** Like the functions of `lib/directories.ts`, which would block the event loop on a hung mount. */
-async function makeDirectories(path: string): Promise<void> {
+/** Like the functions of `lib/directories.ts`, which would block the event loop on a hung mount. `root` is not created. */
+async function makeDirectories(path: string, root?: string): Promise<void> {
   if ((await unlessMissing(stat(path))) !== undefined) return
-  await makeDirectories(dirname(path))
+  if (path === root) throw new Error(`${root} no longer exists; mount it, or create it`)
+  await makeDirectories(dirname(path), root)
   await mkdir(path, PRIVATE_DIRECTORY).catch((error: unknown) => {
     if (errorCode(error) !== 'EEXIST') throw error
   })

@@ -163,6 +163,16 @@ describe('the directory store', () => {
     expect(statSync(join(path, 'a')).mode & 0o777).toBe(0o600)
   })
 
+  test('does not create its directory again once it has vanished', async () => {
+    const path = join(root, 'vanishing/store')
+    const [writer, reader] = [await opened(path), await opened(path)]
+    await writer.put('a/b', Buffer.alloc(1))
+    await reader.get('a/b')
+    rmSync(path, { recursive: true })
+    for (const store of [writer, reader]) await expect(store.put('a/c', Buffer.alloc(1))).rejects.toThrow('no longer exists')
+    expect(readdirSync(join(root, 'vanishing'))).toEqual([])
+  })
+
   test('times out on a hung file system, and leaves the thread pool to others', async () => {
     // Opening a FIFO blocks until it has a writer.
     execFileSync('mkfifo', [join(root, 'hung')])

@@ -375,6 +375,109 @@ describe('a faulty store', () => {
   })
 })
 
+describe('a store that loses objects', () => {
+  test('nothing is written or deleted while it is unmounted, and everything is uploaded afterwards', async () => {
+    const { define, put, expire, readAll, store, state, wait, findings } = await tieredGroup(3)
+    await define('Old')
+    await put('Old', ['m0'])
+    await expire()
+    const { logStart } = await state()
+    store.setMounted(false)
+    for (const key of ['m1', 'm2']) {
+      await put('Old', [key])
+      await expire()
+    }
+    expect([await state(), store.objects.size]).toMatchObject([{ state: 'mismatch', logStart }, 0])
+    expect(await findings()).toHaveLength(3)
+    store.setMounted(true)
+    await wait(10_000)
+    await expire()
+    expect((await state()).logStart).toBeGreaterThan(logStart)
+    expect([await readAll('Old'), await findings()]).toEqual([numbered('m', 3), []])
+  })
+
+  test('a new leader does not take a bare mount point for the store, even before the first upload', async () => {
+    const { define, put, expire, readAll, store, wait, restart, leader } = await tieredGroup()
+    await define('Old')
+    await wait(3_000)
+    store.setMounted(false)
+    await restart(leader())
+    await put('Old', ['m0'])
+    await expire()
+    expect(store.objects.size).toBe(0)
+    store.setMounted(true)
+    await wait(10_000)
+    await expire()
+    expect(await readAll('Old')).toEqual(['m0'])
+  })
+
+  /** 40 packs of two queues, of which 32 are in a catalog. Only the first ten have left the log. */
+  async function partlyExpired() {
+    const group = await tieredGroup()
+    const { define, put, seal, wait, expire } = group
+    await define('Old', YEAR, 2)
+    for (const [at, key] of numbered('m', 40).entries()) {
+      await put('Old', [key])
+      await put('Old', [`other${at}`], 1)
+      await (at === 9 ? expire() : seal())
+      await wait(1_100)
+    }
+    expect(await group.state()).toMatchObject({ objects: 41, pendingBytes: 0 })
+    return group
+  }
+
+  test.each([
+    ['packs in and after a catalog', (keys: readonly string[]) => [keys[15], keys[20], keys[38]]],
+    ['the last pack', (keys: readonly string[]) => [keys.at(-1)]],
+  ])('uploads %s again before their segments are deleted', async (_name, choose) => {
+    const { store, expire, wait, readAll, state, findings, byKey } = await partlyExpired()
+    const { logStart } = await state()
+    for (const key of choose(store.keys)) store.objects.delete(key ?? '')
+    await expire()
+    await expire()
+    await wait(CLEANUP_MS)
+    expect((await state()).logStart).toBeGreaterThan(logStart)
+    expect([await readAll('Old'), await readAll('Old', { queueId: 1 })]).toEqual([
+      numbered('m', 40),
+      numbered('other', 40),
+    ])
+    expect([await byKey('Old', 'm17'), await findings(), (await state()).objects]).toEqual([
+      ['m17'],
+      [],
+      store.keys.length,
+    ])
+  })
+
+  test('an emptied store gets what the log still has once it is confirmed, and the rest is reported', async () => {
+    const { store, expire, wait, pull, state, findings } = await partlyExpired()
+    const { logStart, prefix } = await state()
+    store.objects.clear()
+    await expire()
+    expect([await state(), store.objects.size]).toMatchObject([{ state: 'mismatch', logStart }, 0])
+    store.objects.set(`${prefix}/identity`, { data: Buffer.alloc(0), modifiedMs: 0 })
+    await wait(CLEANUP_MS)
+    await expire()
+    expect((await state()).logStart).toBeGreaterThan(logStart)
+    expect(bodiesOf(await pull('Old', 10))).toEqual(numbered('m', 30, 10))
+    expect((await pull('Old', 9)).remark).toMatch(/^BROKER_TIER_UNAVAILABLE/)
+    expect(await findings()).toContainEqual(expect.stringContaining('lacks 33 objects'))
+  })
+
+  test('a store without an identity, as earlier releases left it, is recognized by its objects', async () => {
+    const { define, put, expire, readAll, store, state, restart, leader } = await tieredGroup()
+    await define('Old')
+    await put('Old', ['m0'])
+    await expire()
+    const identity = `${(await state()).prefix}/identity`
+    store.objects.delete(identity)
+    await restart(leader())
+    await put('Old', ['m1'])
+    await expire()
+    expect([store.objects.has(identity), await state()]).toMatchObject([true, { state: 'ok', objects: 2 }])
+    expect(await readAll('Old')).toEqual(['m0', 'm1'])
+  })
+})
+
 test.each([
   ['no store', {}],
   ['another store', { tierUrl: '/private' }],

@@ -21,6 +21,7 @@ const ABANDONED_MS = 24 * 3_600_000
 const FAILURES: Readonly<Record<Activity, readonly [TierFinding['severity'], what: string, fix: string]>> = {
   upload: ['error', 'upload to', 'Repair the store. Until then the log grows, and a full disk rejects sends'],
   read: ['error', 'read from', 'Repair the store, or restore the object. Consumers wait, and skip nothing'],
+  verification: ['error', 'verify the objects in', 'Repair the store. Until then their segments are not deleted'],
   cleanup: ['warning', 'clean up', 'Allow the nodes to list and delete objects, or restore the object'],
 }
 
@@ -34,13 +35,15 @@ export function tierMembers(nodes: readonly BrokerNode[]): TierMember[] {
 }
 
 export function* tierFindings(nodes: readonly BrokerNode[], nowMs: number): Generator<TierFinding> {
-  for (const { broker, id, state, problem, failures, otherWriters } of tierMembers(nodes)) {
+  for (const { broker, id, state, problem, failures, missingObjects = 0, otherWriters } of tierMembers(nodes)) {
     const name = `${broker} ${id}`
     if (state === 'unconfigured' || state === 'mismatch') {
       yield {
         severity: 'error',
         problem: `${name} cannot serve tiered messages, so its group deletes no segments: ${problem}`,
-        fix: `Set tierUrl to the store of the other members, and restart the node. A directory must be shared ${GUIDE}.`,
+        fix:
+          'Mount the directory, or set tierUrl to the store of the other members and restart the node. If the store was emptied or ' +
+          `replaced for good, create the missing key as an empty object, and the group uploads what its log still has ${GUIDE}.`,
       }
     } else if (state === 'unavailable') {
       yield {
@@ -52,6 +55,13 @@ export function* tierFindings(nodes: readonly BrokerNode[], nowMs: number): Gene
       for (const { activity, reason } of failures) {
         const [severity, what, fix] = FAILURES[activity]
         yield { severity, problem: `${name} has failed to ${what} tiered storage: ${reason}`, fix: `${fix} ${GUIDE}.` }
+      }
+    }
+    if (missingObjects > 0) {
+      yield {
+        severity: 'error',
+        problem: `the tiered storage of ${broker} lacks ${missingObjects} ${missingObjects === 1 ? 'object' : 'objects'}`,
+        fix: `The group uploads what its log still has. Restore the others from a version or a replica of the store ${GUIDE}.`,
       }
     }
     for (const { writer, publishedMs } of otherWriters) {

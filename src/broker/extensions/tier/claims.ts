@@ -7,6 +7,8 @@
  */
 import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { arrayOf, type Guarded, isCount, isNumber, isString, shape } from '../../../lib/guards.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
 import type { Manifest } from './manifest.ts'
 import {
   claimsDirectory,
@@ -53,35 +55,50 @@ export async function writeClaim(remote: Remote, prefix: string, claim: Claim): 
   await (await remote.store()).put(key, buffer, { signal: remote.signal })
 }
 
-/** The claims of all writers but `own`. Rejects if one cannot be read, because nothing may be deleted then. */
+/**
+ * The claims of all writers but `own`, which has published one. Rejects if one cannot be read, or if the listing may be that of another
+ * store, because nothing may be deleted then.
+ */
 export async function otherClaims(remote: Remote, prefix: string, own: string): Promise<Claim[]> {
   const [store, { signal }] = [await remote.store(), remote]
   const claims: Claim[] = []
+  let hasOwn = false
   for await (const { key } of store.list(claimsDirectory(prefix), { signal })) {
-    if (key === claimsDirectory(prefix) + own) continue
+    if (key === claimsDirectory(prefix) + own) {
+      hasOwn = true
+      continue
+    }
     const stored = await store.get(key, { signal })
     const text = stored.length > storedLength(1) ? unsealPages(key, stored, 0)?.toString() : undefined
     const claim: unknown = text === undefined ? undefined : JSON.parse(text)
     if (!Claim(claim)) throw tierErrors.create('TIER_CORRUPT', `${store.url}/${key} is not a valid claim`)
     claims.push(claim)
   }
+  await remote.confirm()
+  if (!hasOwn) throw brokerError('BROKER_TIER_UNAVAILABLE', `${store.url} lacks the claim of this group; retry`)
   return claims
 }
 
-/** Deletes the objects that neither `own` nor another claim covers, and resolves with their number. */
+/**
+ * Deletes the objects that neither `own` nor another claim covers. Resolves with their number, and with the number of objects in the trees
+ * of `roots`, which `own` must cover, that the store lacks. Those below a damaged catalog count as missing.
+ */
 export async function collectGarbage(
   remote: Remote,
   prefix: string,
   own: Claim,
   mayContinue: () => boolean,
-): Promise<number> {
+  roots = own.roots,
+): Promise<{ readonly deleted: number; readonly missing: number }> {
   const [store, { signal }] = [await remote.store(), remote]
   let claims = [own, ...(await otherClaims(remote, prefix, own.writer))]
   const unclaimedWriters = new Set<string>()
   /** `undefined` for a damaged catalog. */
   const catalogs = new Map<string, readonly ObjectRef[] | undefined>()
 
-  async function isReachable(refs: readonly ObjectRef[], key: string, name: ObjectName): Promise<boolean> {
+  /** Undefined if only a damaged catalog could tell. */
+  async function isReachable(refs: readonly ObjectRef[], key: string, name: ObjectName): Promise<boolean | undefined> {
+    let isInDoubt = false
     for (const ref of refs) {
       if (ref.key === key) return true
       if (ref.level === 0 || name.from < ref.from || name.from >= ref.to) continue
@@ -89,14 +106,15 @@ export async function collectGarbage(
       catalogs.delete(ref.key)
       catalogs.set(ref.key, children)
       evictOldest(catalogs, CACHED_CATALOGS)
-      // A damaged catalog may refer to anything in its range, and may yet be restored.
-      if (children === undefined || (await isReachable(children, key, name))) return true
+      const isBelow = children && (await isReachable(children, key, name))
+      if (isBelow === true) return true
+      isInDoubt ||= isBelow === undefined
     }
-    return false
+    return isInDoubt ? undefined : false
   }
 
   const readChildren = (catalog: ObjectRef): Promise<ObjectRef[] | undefined> =>
-    childrenOf(remote.read, catalog).catch((error: unknown) => {
+    childrenOf(remote.read, catalog).catch(() => childrenOf(remote.read, catalog)).catch((error: unknown) => {
       if (!isDamagedObject(error)) throw error
       return undefined
     })
@@ -107,21 +125,28 @@ export async function collectGarbage(
       claims = [own, ...(await otherClaims(remote, prefix, own.writer))]
       unclaimedWriters.add(name.writer)
     }
-    for (const { writer, epoch, roots } of claims)
-      if ((writer === name.writer && name.epoch >= epoch) || (await isReachable(roots, key, name))) return true
+    for (const claim of claims) {
+      if (claim.writer === name.writer && name.epoch >= claim.epoch) return true
+      // A damaged catalog may refer to anything in its range, and may yet be restored.
+      if ((await isReachable(claim.roots, key, name)) !== false) return true
+    }
     return false
   }
 
   let deleted = 0
+  let missing = sumOf(roots, ({ objects }) => objects)
   const garbage: string[] = []
   const flush = async (): Promise<void> => {
     deleted += (await Promise.all(garbage.splice(0).map((key) => store.delete(key, { signal })))).length
   }
   for await (const { key } of store.list(objectsDirectory(prefix), { signal })) {
-    if (!mayContinue()) return deleted
+    if (!mayContinue()) return { deleted, missing: 0 }
     const name = parseObjectKey(key)
-    if (name !== undefined && !(await isCovered(key, name)) && garbage.push(key) === PARALLEL_DELETIONS) await flush()
+    if (name === undefined) continue
+    if ((await isReachable(roots, key, name)) === true) missing--
+    else if (!(await isCovered(key, name)) && garbage.push(key) === PARALLEL_DELETIONS) await flush()
   }
   await flush()
-  return deleted
+  await remote.confirm()
+  return { deleted, missing: Math.max(0, missing) }
 }

@@ -58,6 +58,7 @@ function createTier(deps: TierDeps) {
     topics: tieredTopics.size,
     objects: total('objects'),
     storedBytes: total('storedBytes'),
+    missingObjects: service.missingObjects,
     pendingBytes: service.pendingBytes,
     heldUntilMs: manifest.current?.holds.at(-1)?.untilMs,
     otherWriters: service.otherWriters.map(({ writer, publishedMs }) => ({ writer, publishedMs })),
@@ -85,6 +86,11 @@ function createTier(deps: TierDeps) {
   logHolds.addPin({
     reason: 'they are not uploaded to tiered storage yet (raftmq tier status)',
     offset: () => service.pinnedOffset(),
+  })
+  logHolds.addPin({
+    reason: 'their objects are not verified in tiered storage (raftmq tier status)',
+    isFinalCheck: true,
+    offset: (wanted) => service.verifiedOffset(wanted),
   })
   return { remote, cache, service, isUsed, total, report }
 }
@@ -169,7 +175,7 @@ export const tierFeature = defineFeature({
     {
       name: 'raftmq_tier_failures_total',
       type: 'counter',
-      help: 'Failed attempts to use tiered storage, by `activity`: upload, read or cleanup',
+      help: 'Failed attempts to use tiered storage, by `activity`: upload, read, verification or cleanup',
       samples: ({ tier }) =>
         (tier.isUsed() ? ACTIVITIES : []).map((activity) => ({
           labels: { activity },

@@ -111,6 +111,11 @@ export class TieredTopics extends RowTable<TieredTopic> implements ReplicatedTab
     return lowest
   }
 
+  get hasStarted(): boolean {
+    for (const { uploadedOffset } of this.stored.values()) if (uploadedOffset !== undefined) return true
+    return false
+  }
+
   set(topic: string, row: TieredTopic): void {
     this.stored.set(topic, row)
   }

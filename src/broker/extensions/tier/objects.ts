@@ -161,6 +161,8 @@ const LOG_BYTES_PER_DIRECTORY = 2 ** 36
 const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0')
 
 export const objectsDirectory = (prefix: string): string => `${prefix}/objects/`
+/** An empty object that marks the group's store. The prefix is random, so no other store has it. */
+export const identityKey = (prefix: string): string => `${prefix}/identity`
 export const claimsDirectory = (prefix: string): string => `${prefix}/claims/`
 
 /** `nonce` makes the key unique, so that no object is ever written twice. */

@@ -4,7 +4,7 @@
  * to the root, and leaves the old ones to the garbage collection (`claims.ts`).
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { recordSize } from '../../../message/record.ts'
+import { recordOffset, recordSize } from '../../../message/record.ts'
 import { catalogOf } from './catalog.ts'
 import { seriesOf, type TieredTopics } from './manifest.ts'
 import { bodyStart, CHILDREN_MAX, type Entry, type ObjectRef } from './objects.ts'
@@ -90,7 +90,7 @@ export class Pruner {
       if (ref.level === 0) {
         if (!this.#isWorthRewriting(ref, entries, live, names)) return ref
         rewrites++
-        return this.#rewrite(session, ref, live)
+        return rewritePack(this.#read, session, ref, { entries: live })
       }
       const mask = entries.reduce((bits, entry) => (entry.first < floorOf(entry) ? bits | entry.where : bits), 0)
       if (mask === 0) return ref
@@ -142,15 +142,22 @@ export class Pruner {
     if (live.every((entry) => entry.maxMs + periodMs(names.get(entry.topicId) ?? '') <= untilMs)) return false
     return 2 * bytesOf(live) <= bytesOf(entries) || nowMs - writtenMs >= writtenMs - maxMs
   }
+}
 
-  async #rewrite(session: Session, pack: ObjectRef, live: readonly Entry[]): Promise<ObjectRef> {
-    const records = await this.#read(pack, bodyStart(pack), pack.length - bodyStart(pack))
-    const builder = session.newPack()
-    for (const { topicId, queueId, generation, where, bytes } of live) {
-      const series = { topicId, queueId, generation }
-      for (let at = where; at < where + bytes; at += recordSize(records, at)) builder.add(series, records, at)
-      await session.spend(1 + (bytes >>> 8))
-    }
-    return session.writePack(builder)
+/** Writes the records of `entries` whose CommitLog offsets lie in `[from, to)` as a new pack. Undefined if there are none. */
+export async function rewritePack(
+  read: Read,
+  session: Session,
+  pack: ObjectRef,
+  { entries, from = 0, to = Infinity }: { entries: readonly Entry[]; from?: number; to?: number },
+): Promise<ObjectRef | undefined> {
+  const records = await read(pack, bodyStart(pack), pack.length - bodyStart(pack))
+  const builder = session.newPack()
+  for (const { topicId, queueId, generation, where, bytes } of entries) {
+    const series = { topicId, queueId, generation }
+    for (let at = where; at < where + bytes; at += recordSize(records, at))
+      if (recordOffset(records, at) >= from && recordOffset(records, at) < to) builder.add(series, records, at)
+    await session.spend(1 + (bytes >>> 8))
   }
+  return builder.cost === 0 ? undefined : session.writePack(builder)
 }

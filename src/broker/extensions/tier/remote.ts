@@ -7,11 +7,12 @@ import type { Clock } from '../../../lib/clock.ts'
 import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
 import { pace } from '../../../lib/pacing.ts'
 import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
-import type { ObjectStore } from '../../../object-store/object-store.ts'
+import type { ByteRange, ObjectStore } from '../../../object-store/object-store.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { ManifestTable } from './manifest.ts'
+import type { ManifestTable, TieredTopics } from './manifest.ts'
 import {
   claimsDirectory,
+  identityKey,
   type ObjectRef,
   PAGE_BYTES,
   pageCount,
@@ -30,6 +31,7 @@ export const tierErrors = defineErrors({
 
 export interface RemoteDeps {
   readonly manifest: Pick<ManifestTable, 'current' | 'roots'>
+  readonly tieredTopics: Pick<TieredTopics, 'hasStarted'>
   readonly openObjectStore: (url: string, options: { readonly timeoutMs: number }) => Promise<ObjectStore>
   readonly options: { readonly tierUrl: string | undefined }
   readonly clock: Clock
@@ -38,7 +40,7 @@ export interface RemoteDeps {
 
 /** A pack of 8 MiB needs a link of 2.3 Mbit/s to arrive in this time. */
 const REQUEST_TIMEOUT_MS = 30_000
-const CHECK_PERIOD_MS = 30_000
+const CHECK_PERIOD_MS = 5_000
 const RECHECK_MS = 2_000
 const PAGES_PER_READ = 16
 /** The work of moving and checksumming a page (`pacing.ts`). */
@@ -51,7 +53,7 @@ export const isDamagedObject = (error: unknown): boolean =>
   errorCode(error) === 'TIER_CORRUPT' || errorCode(error) === 'OBJECT_NOT_FOUND'
 
 export class Remote {
-  readonly failures: Record<Activity, number> = { upload: 0, read: 0, cleanup: 0 }
+  readonly failures: Record<Activity, number> = { upload: 0, read: 0, verification: 0, cleanup: 0 }
   readonly transferredBytes = { upload: 0, download: 0 }
   damagedReads = 0
   readonly #deps: RemoteDeps
@@ -91,6 +93,8 @@ export class Remote {
     this.#lastFailures.set(activity, { reason, atMs: this.#deps.clock.monotonicMs() })
     // The other activities are background tasks, which log their own failures.
     if (activity === 'read') this.#deps.warnings.warn({ reason }, 'tiered storage: read failed, and will be retried')
+    if (activity === 'verification')
+      this.#deps.warnings.warn({ reason }, 'tiered storage: cannot verify the objects, so their segments are kept')
   }
 
   succeeded(activity: Activity): void {
@@ -118,18 +122,15 @@ export class Remote {
 
   /** Never rejects. */
   async check(): Promise<StoreAccess> {
-    const { manifest, clock, warnings } = this.#deps
-    const [subject, hasObjects] = [this.#subject, manifest.roots.length > 0]
-    const directory = claimsDirectory(manifest.current?.prefix ?? 'tier/none')
+    const { clock, warnings } = this.#deps
+    const [subject, prefix] = [this.#subject, this.#prefix]
     let access: StoreAccess
     let url: string | undefined
     try {
-      const store = await this.store()
-      url = store.url
-      let claims = 0
-      for await (const _claim of store.list(directory, { signal: this.signal })) claims++
-      const problem = `${url} lacks ${directory}, so it is not the store to which this group has uploaded`
-      access = claims > 0 || !hasObjects ? { state: 'ok', url } : { state: 'mismatch', url, problem }
+      url = (await this.store()).url
+      const isOwn = (await this.#has(identityKey(prefix))) || subject === '' || (await this.#hasTraces())
+      const problem = `${url} lacks ${identityKey(prefix)}, so it is not the store that this group has used`
+      access = isOwn ? { state: 'ok', url } : { state: 'mismatch', url, problem }
     } catch (error) {
       access = { state: 'unavailable', url, problem: errorMessage(error) }
     }
@@ -137,6 +138,26 @@ export class Remote {
       warnings.warn({ reason: access.problem }, 'tiered storage: this node cannot use the object store')
     this.#checked = { subject, access, atMs: clock.monotonicMs() }
     return access
+  }
+
+  /**
+   * Rejects unless the store has the group's identity at this moment. A directory that is not mounted, or a bucket that was replaced,
+   * accepts writes and lists nothing, so a success or an absence means nothing without this.
+   */
+  async confirm(): Promise<void> {
+    const key = identityKey(this.#prefix)
+    if (await this.#retried(() => this.#has(key))) return
+    const { problem = `the object store lacks ${key}` } = await this.check()
+    throw brokerError('BROKER_TIER_UNAVAILABLE', problem)
+  }
+
+  /** Like `confirm`, but first stores the identity if the group has used no store yet, or if this one has its traces. */
+  async identify(): Promise<void> {
+    const key = identityKey(this.#prefix)
+    if (await this.#has(key)) return
+    if (this.#subject === '' || (await this.#hasTraces()))
+      await (await this.store()).put(key, Buffer.alloc(0), { signal: this.signal })
+    await this.confirm()
   }
 
   /** Reads and verifies the pages `[first, end)` in one request. Rejects with `TIER_CORRUPT` or `OBJECT_*`. */
@@ -167,7 +188,7 @@ export class Remote {
 
   /**
    * Stores the first `length` bytes of `buffer`, which must have room for their checksums and is overwritten. The object is read
-   * back, because the log is deleted on the strength of this call. Resolves with whether `buffer` may be used again, which it
+   * back, and the store's identity is checked before and after the write. Resolves with whether `buffer` may be used again, which it
    * may not if an abandoned attempt could still send it.
    */
   async write(key: string, buffer: Buffer, length: number): Promise<boolean> {
@@ -178,11 +199,13 @@ export class Remote {
       await pace(this.#deps.clock, PAGE_UNITS)
     }
     let attempts = 0
-    await this.#retried(() => {
+    await this.#retried(async () => {
+      await this.confirm()
       attempts++
       return store.put(key, buffer.subarray(0, storedLength(length)), { signal: this.signal })
     })
     this.transferredBytes.upload += storedLength(length)
+    await this.confirm()
     for (let page = 0; page < pages; page += PAGES_PER_READ)
       await this.#retried(() => this.pages({ key, length }, page, Math.min(pages, page + PAGES_PER_READ)))
     return attempts === 1
@@ -198,9 +221,35 @@ export class Remote {
     return request().catch(request)
   }
 
-  /** The result of a check holds until this changes. */
+  async #has(key: string, range?: ByteRange): Promise<boolean> {
+    try {
+      await (await this.store()).get(key, { range, signal: this.signal })
+      return true
+    } catch (error) {
+      if (errorCode(error) !== 'OBJECT_NOT_FOUND') throw error
+      return false
+    }
+  }
+
+  /** Recognizes a store without an identity, which earlier releases did not write: by its oldest object, or else by a claim. */
+  async #hasTraces(): Promise<boolean> {
+    const [oldest] = this.#deps.manifest.roots
+    if (oldest !== undefined) return this.#has(oldest.key, { position: 0, length: 1 })
+    const store = await this.store()
+    for await (const _claim of store.list(claimsDirectory(this.#prefix), { signal: this.signal })) return true
+    return false
+  }
+
+  get #prefix(): string {
+    return this.#deps.manifest.current?.prefix ?? 'tier/none'
+  }
+
+  /**
+   * Empty while any store will do. The result of a check holds until this changes. A topic is started only once the store has the
+   * identity, so the log records that there is one.
+   */
   get #subject(): string {
-    const { manifest } = this.#deps
-    return manifest.roots.length === 0 ? '' : (manifest.current?.prefix ?? '')
+    const { manifest, tieredTopics } = this.#deps
+    return manifest.roots.length > 0 || tieredTopics.hasStarted ? this.#prefix : ''
   }
 }

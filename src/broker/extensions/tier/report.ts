@@ -1,7 +1,7 @@
 /** What a node reports about tiered storage, in the row `raftmq.tier` of its runtime information. */
 import { arrayOf, type Guarded, isCount, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
 
-/** `unchecked` is transient. `mismatch`: the store works, but has nothing of this group, which has uploaded objects. */
+/** `unchecked` is transient. `mismatch`: the store works, but is not the one that this group has used. */
 export const StoreAccess = shape({
   state: literal('ok', 'unchecked', 'unconfigured', 'mismatch', 'unavailable'),
   url: maybe(isString),
@@ -9,7 +9,7 @@ export const StoreAccess = shape({
 })
 export type StoreAccess = Guarded<typeof StoreAccess>
 
-export const ACTIVITIES = ['upload', 'read', 'cleanup'] as const
+export const ACTIVITIES = ['upload', 'read', 'verification', 'cleanup'] as const
 export type Activity = (typeof ACTIVITIES)[number]
 
 export const TierReport = shape({
@@ -21,6 +21,8 @@ export const TierReport = shape({
   topics: isCount,
   objects: isCount,
   storedBytes: isCount,
+  /** On the leader: how many of the objects the store lacked when it was last listed. */
+  missingObjects: maybe(isCount),
   /** The part of the log that is due for upload, and cannot be deleted before. */
   pendingBytes: isCount,
   /** Until when objects are kept for a backup. */

@@ -1,6 +1,7 @@
 /**
  * The leader's part of tiered storage. One worker, so that its changes never overlap, selects the tiered topics, uploads them and
- * prunes the objects. Garbage is collected beside it. The log start is held back until its messages are in the manifest.
+ * prunes the objects. Garbage is collected beside it. The log start is held back until its messages are in the manifest, and
+ * their objects have just been seen in the store.
  */
 import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
@@ -17,10 +18,13 @@ import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import { type Claim, collectGarbage, otherClaims } from './claims.ts'
 import type { Change, ManifestTable, TieredTopics } from './manifest.ts'
-import { claimsDirectory } from './objects.ts'
+import { claimsDirectory, type ObjectRef } from './objects.ts'
 import { Pruner } from './pruner.ts'
+import { isDamagedObject } from './remote.ts'
+import { type RepairDeps, repairStep } from './repair.ts'
 import { Session, type SessionDeps, TOPICS_PER_CHANGE } from './session.ts'
 import { nextUpload, sealedOffset, type UploaderDeps, uploadStep } from './uploader.ts'
+import { Verifier } from './verifier.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
@@ -77,13 +81,16 @@ class Chore {
   }
 }
 
-type Step = 'upload' | 'cleanup' | 'sweep' | 'start of a collection' | 'collection'
+type Step = 'upload' | 'repair' | 'cleanup' | 'sweep' | 'start of a collection' | 'collection'
 
 export class TierService implements Lifecycle {
   /** The claims of other groups, as of the last collection. */
   otherWriters: readonly Claim[] = []
+  /** How many objects of the manifest the store lacked at the last collection. */
+  missingObjects = 0
   readonly #deps: TierServiceDeps
-  readonly #uploader: UploaderDeps
+  readonly #verifier: Verifier
+  readonly #uploader: RepairDeps
   readonly #pruner: Pruner
   readonly #task: Task
   readonly #sweep = new Chore()
@@ -95,6 +102,8 @@ export class TierService implements Lifecycle {
   #selectedAtMs = -Infinity
   /** When the topics that were added recently were added. */
   readonly #newTopics = new Map<string, number>()
+  /** Objects with messages before this CommitLog offset may be missing. 0 if none is suspected. */
+  #suspectOffset = 0
   #retryMs = 0
   #retryAtMs = 0
 
@@ -104,6 +113,7 @@ export class TierService implements Lifecycle {
       retentionPolicy.maxAgeMs(topics.get(topic) ?? { topicName: topic, attributes: {} })
     this.#deps = deps
     this.#uploader = { ...deps, periodMs }
+    this.#verifier = new Verifier({ ...deps, onMissing: (end) => this.#suspect(end) })
     this.#pruner = new Pruner({
       ...deps,
       periodMs,
@@ -127,6 +137,13 @@ export class TierService implements Lifecycle {
     const unstarted = [...tieredTopics.all()].flatMap(([topic, row]) => (row.uploadedOffset === undefined ? topic : []))
     const offsets = await collectPaced(clock, [...untracked, ...unstarted], (topic) => this.#oldestOffset(topic), 10)
     return offsets.reduce((a, b) => Math.min(a, b), tieredTopics.uploadedOffset)
+  }
+
+  /** The CommitLog offset before which the store has just been seen to have the objects; Infinity if that includes `wanted`. */
+  verifiedOffset(wanted: number): Promise<number> {
+    const { state } = this.#deps
+    const end = state.log.segments().findLast(({ endOffset }) => endOffset <= wanted)?.endOffset ?? 0
+    return this.#verifier.verifiedOffset(end).then((offset) => (offset < end ? offset : Infinity))
   }
 
   get pendingBytes(): number {
@@ -165,6 +182,7 @@ export class TierService implements Lifecycle {
     // The last leader may have left objects behind.
     this.#sweep.isNeeded = this.#collection.isNeeded = true
     this.otherWriters = []
+    this.missingObjects = this.#suspectOffset = 0
     this.#selectedForMs = undefined
     this.#retryAtMs = 0
   }
@@ -178,6 +196,8 @@ export class TierService implements Lifecycle {
     const { options, manifest, remote, leadership, clock } = this.#deps
     if (options.tierUrl === undefined && manifest.current === undefined) return
     remote.checkIfDue()
+    // The store may come back with fewer objects.
+    if (remote.access.problem !== undefined) this.#collection.isNeeded = true
     if (this.#task.isRunning()) return
     if (!leadership.isReady) this.#session = undefined
     else if (clock.monotonicMs() >= this.#retryAtMs) void this.#task.attempt(() => this.#work())
@@ -191,6 +211,7 @@ export class TierService implements Lifecycle {
         await this.#selectTopics()
         return this.#upload()
       })
+      if (this.#suspectOffset > 0 && (await this.#attempt('repair', () => this.#repair())) === undefined) hasUploaded = undefined
       await this.#attempt('cleanup', () => this.#cleanUp())
     } while (hasUploaded === true)
     this.#session?.rest()
@@ -209,7 +230,7 @@ export class TierService implements Lifecycle {
       this.#collection.isNeeded = true
       this.#task.failed(error, step)
       if (leadership.isReady && errorCode(error) !== 'BROKER_NOT_LEADER')
-        remote.failed(step === 'upload' ? step : 'cleanup', error)
+        remote.failed(step === 'upload' || step === 'repair' ? 'upload' : 'cleanup', error)
       return undefined
     }
   }
@@ -239,7 +260,7 @@ export class TierService implements Lifecycle {
 
   /** Makes the tracked topics match the attributes. It looks again at the next tick until nothing is left to do. */
   async #selectTopics(): Promise<void> {
-    const { retentionPolicy, tieredTopics, clock, log } = this.#deps
+    const { retentionPolicy, tieredTopics, clock } = this.#deps
     const nowMs = clock.monotonicMs()
     if (this.#selectedForMs === retentionPolicy.logAgeMs || nowMs - this.#selectedAtMs < TICK_MS / 2) return
     this.#selectedAtMs = nowMs
@@ -255,15 +276,22 @@ export class TierService implements Lifecycle {
       if (track.length + unsettled.length === 0) return
       this.#selectedForMs = undefined
       const session = await this.#currentSession()
-      const { start, untrack } = this.#settle(unsettled)
-      if (start.length + untrack.length === 0) return
-      await session.commit({ start, untrack })
-      this.#sweep.isNeeded = true
-      log.info({ added: start.length, removed: untrack.length }, 'changed the topics in tiered storage')
+      // Topics are removed without the store, so that a group can give up one that is lost.
+      const { untrack } = this.#settle(unsettled)
+      if (untrack.length > 0) await this.#changeTopics(session, { untrack })
+      if (this.#settle(unsettled).start.length === 0) return
+      await session.publish()
+      await this.#changeTopics(session, { start: this.#settle(unsettled).start })
     } catch (error) {
       this.#selectedForMs = undefined
       throw error
     }
+  }
+
+  async #changeTopics(session: Session, { start = [], untrack = [] }: Change): Promise<void> {
+    await session.commit({ start, untrack })
+    this.#sweep.isNeeded = true
+    this.#deps.log.info({ added: start.length, removed: untrack.length }, 'changed the topics in tiered storage')
   }
 
   /** Whether the log alone can provide the topic's maximum age. It does not depend on `tierUrl`, which a leader may lack. */
@@ -306,6 +334,35 @@ export class TierService implements Lifecycle {
     await uploadStep(this.#uploader, await this.#currentSession())
     remote.succeeded('upload')
     return true
+  }
+
+  #suspect(offset: number): void {
+    this.#suspectOffset = Math.max(this.#suspectOffset, offset)
+  }
+
+  /** Uploads again what the store lacks and the log still has. */
+  async #repair(): Promise<true> {
+    const { manifest, log } = this.#deps
+    const end = this.#suspectOffset
+    this.#suspectOffset = 0
+    try {
+      let missing = manifest.roots.length === 0 ? [] : await this.#verifier.findMissing(end)
+      if (missing.length === 0) return true
+      const fields = { objects: missing.length, key: missing[0]?.key }
+      log.warn(fields, 'objects of tiered storage are missing or corrupt; uploading them again from the log')
+      // The store may have lost the claim too, and a new session publishes it.
+      await this.#newSession()
+      while (missing.length > 0) {
+        missing = await repairStep(this.#uploader, await this.#currentSession(), missing)
+        await this.#upload()
+      }
+      this.#collection.isNeeded = true
+      return true
+    } catch (error) {
+      // A step also fails on a missing object that reaches beyond `end`.
+      this.#suspect(isDamagedObject(error) ? Infinity : end)
+      throw error
+    }
   }
 
   async #cleanUp(): Promise<void> {
@@ -356,14 +413,14 @@ export class TierService implements Lifecycle {
     // If it does not start, it is attempted again after a pause.
     this.#collection.retrySoon(clock.monotonicMs())
     const session = await this.#newSession()
-    const { prefix } = session.manifest
+    const { prefix, roots } = session.manifest
     this.#collection.isNeeded = false
-    this.#collecting = this.#attempt('collection', () => this.#collect(session, prefix)).then(() => {
+    this.#collecting = this.#attempt('collection', () => this.#collect(session, prefix, roots)).then(() => {
       this.#collecting = undefined
     })
   }
 
-  async #collect(session: Session, prefix: string): Promise<void> {
+  async #collect(session: Session, prefix: string, roots: readonly ObjectRef[]): Promise<void> {
     const { remote, clock, options, leadership, log } = this.#deps
     const { claim } = session
     await session.publish()
@@ -371,7 +428,13 @@ export class TierService implements Lifecycle {
     await sleep(clock, GRACE_MS + options.maxUnflushedMs, remote.signal)
     const startedMs = clock.monotonicMs()
     this.otherWriters = await otherClaims(remote, prefix, claim.writer)
-    const objects = await collectGarbage(remote, prefix, claim, () => leadership.isReady)
+    const { deleted: objects, missing } = await collectGarbage(remote, prefix, claim, () => leadership.isReady, roots)
+    if (missing > 0 && missing !== this.missingObjects) {
+      this.#suspect(Infinity)
+      // A second count corrects one that a faulty read has caused.
+      this.#collection.isNeeded = true
+    }
+    this.missingObjects = missing
     this.#collection.ended(startedMs, clock.monotonicMs())
     remote.succeeded('cleanup')
     if (objects > 0) log.info({ objects }, 'deleted unused objects from tiered storage')

@@ -111,16 +111,14 @@ export class Session {
     }
   }
 
-  /**
-   * Stores the claim, which must exist before the session's objects. The store is checked first, because writing a claim to the wrong store
-   * would make it pass that check from then on.
-   */
+  /** Stores the claim, which must exist before the session's objects. */
   async publish(): Promise<void> {
     const { remote } = this.#deps
     if (this.#isPublished && remote.access.state !== 'mismatch') return
-    const { state, problem = state } = await remote.check()
-    if (state !== 'ok') throw brokerError('BROKER_TIER_UNAVAILABLE', problem)
+    this.#isPublished = false
+    await remote.identify()
     await writeClaim(remote, this.manifest.prefix, this.claim)
+    await remote.confirm()
     this.#isPublished = true
   }
 

@@ -121,7 +121,14 @@ export async function locate(
   if (found === undefined) return undefined
   const { ref, entries } = found
   if (ref.level === 0) return { pack: ref, blocks: entries, first: firstOf(entries), end: endOf(entries) }
-  return locate(read, await childrenOf(read, ref, entries[0]?.where), series, queueOffset)
+  try {
+    return await locate(read, await childrenOf(read, ref, entries[0]?.where), series, queueOffset)
+  } catch (error) {
+    // A catalog that has come back after a repair still lists the objects that later ones have replaced.
+    const copy = isDamagedObject(error) ? await locate(read, refs.slice(found.at + 1), series, queueOffset) : undefined
+    if (copy === undefined || copy.first > queueOffset) throw error
+    return copy
+  }
 }
 
 const firstOf = (entries: readonly Entry[]): number => entries[0]?.first ?? 0

@@ -10,7 +10,7 @@ import { takesQueueOffset } from '../../../message/sys-flag.ts'
 import type { CommitLog, MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import { seriesOf, type TieredTopics } from './manifest.ts'
+import { type Change, seriesOf, type TieredTopics } from './manifest.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
 import type { PackBuilder } from './pack-builder.ts'
 import { PACK_BYTES, type Session } from './session.ts'
@@ -28,7 +28,7 @@ export interface UploaderDeps {
 }
 
 /** A step commits after this much of the log, so that a failure or an election repeats little. */
-const STEP_BYTES = CHILDREN_MAX * PACK_BYTES
+export const STEP_BYTES = CHILDREN_MAX * PACK_BYTES
 /** Periods within a factor of 2^(1/4), or 19%, share packs. */
 const CLASSES_PER_DOUBLING = 4
 /**
@@ -58,10 +58,32 @@ export function nextUpload(deps: UploaderDeps): number | undefined {
 
 /** Uploads and commits the next part of the log, for the topics that have got that far. */
 export async function uploadStep(deps: UploaderDeps, session: Session): Promise<void> {
+  const from = nextUpload(deps)
+  if (from === undefined) return
+  const start = Math.max(from, deps.state.log.start.offset)
+  const { to, packs, sizes } = await writePacks(deps, session, {
+    start,
+    end: Math.min(sealedOffset(deps), start + STEP_BYTES),
+    includes: (uploadedOffset, offset) => uploadedOffset >= from && offset >= uploadedOffset,
+  })
+  await session.commit({ upload: { from, to, packs }, sizes })
+}
+
+/** Records in the frames that overlap `[start, end)`. */
+interface Selection {
+  readonly start: number
+  readonly end: number
+  /** Decides for a record, given how far its topic is uploaded. */
+  readonly includes: (uploadedOffset: number, offset: number) => boolean
+}
+
+/** Writes the selected records of the tiered topics, without committing them. `to` is the end of the last frame that was read. */
+export async function writePacks(
+  deps: UploaderDeps,
+  session: Session,
+  { start, end, includes }: Selection,
+): Promise<{ to: number; packs: ObjectRef[]; sizes: NonNullable<Change['sizes']> }> {
   const { tieredTopics, state, store } = deps
-  const [next, sealed] = [nextUpload(deps), sealedOffset(deps)]
-  if (next === undefined) return
-  const from = next
   const builders = new Map<number, PackBuilder>()
   const periodClasses = new Map<string, number>()
   const usedClasses: number[] = []
@@ -99,7 +121,7 @@ export async function uploadStep(deps: UploaderDeps, session: Session): Promise<
       while (cost > 0 && cost + recordSize(frame, at) > PACK_BYTES) await writeLargest()
       const [topic, queueId, offset] = [recordTopic(frame, at), recordQueueId(frame, at), recordOffset(frame, at)]
       const row = tieredTopics.get(topic)
-      if (row?.uploadedOffset === undefined || row.uploadedOffset < from || offset < row.uploadedOffset) continue
+      if (row?.uploadedOffset === undefined || !includes(row.uploadedOffset, offset)) continue
       if (!takesQueueOffset(recordSysFlag(frame, at)) || !store.isQueued(topic, queueId, offset)) continue
       const builder = builderOf(topic)
       cost -= builder.cost
@@ -112,8 +134,8 @@ export async function uploadStep(deps: UploaderDeps, session: Session): Promise<
     }
   }
 
-  let offset = Math.max(from, state.log.start.offset)
-  for (const end = Math.min(sealed, offset + STEP_BYTES); offset < end; ) {
+  let offset = start
+  while (offset < end) {
     session.check()
     const lease = new Lease()
     const frame = state.log.frameInMemory(offset, lease) ?? (await readFrame(deps, offset, lease))
@@ -127,7 +149,7 @@ export async function uploadStep(deps: UploaderDeps, session: Session): Promise<
     lease.end()
   }
   while (builders.size > 0) await writeLargest()
-  await session.commit({ upload: { from, to: offset, packs }, sizes: [...sizes.values()] })
+  return { to: offset, packs, sizes: [...sizes.values()] }
 }
 
 /** The frame at `offset`, or the end of the corrupt range there if no replica can repair it. */

@@ -22,6 +22,8 @@ export interface MessagesInFlight {
 export interface RetentionPin {
   /** Completes "no segment can be deleted: " in the log. */
   readonly reason: string
+  /** Asked after the other pins, and only about what they release, because its answer is costly and soon out of date. */
+  readonly isFinalCheck?: boolean
   /**
    * The lowest CommitLog offset that must be kept, or Infinity. `wanted` is the log start that is due. `expendable` is the end of the
    * expired segments if a disk is nearly full, and otherwise 0.
@@ -73,8 +75,9 @@ export class LogHolds implements RewrittenMessages, MessagesInFlight {
   /** See `RetentionPin.offset`. */
   async lowestPin(wanted: number, expendable: number): Promise<{ offset: number; reason: string } | undefined> {
     let lowest: { offset: number; reason: string } | undefined
-    for (const pin of this.#pins) {
-      const offset = await pin.offset(wanted, expendable)
+    for (const pin of this.#pins.toSorted((a, b) => Number(a.isFinalCheck ?? false) - Number(b.isFinalCheck ?? false))) {
+      const due = pin.isFinalCheck === true ? Math.min(wanted, lowest?.offset ?? Infinity) : wanted
+      const offset = await pin.offset(due, expendable)
       if (offset < (lowest?.offset ?? Infinity)) lowest = { offset, reason: pin.reason }
     }
     return lowest

@@ -60,7 +60,7 @@ function describe(members: readonly TierMember[]): string {
   const rows = members.map((member) => [
     member.broker,
     member.isLeader ? `${member.id} (leader)` : member.id,
-    member.state,
+    member.state === 'ok' && (member.missingObjects ?? 0) > 0 ? 'incomplete' : member.state,
     member.topics,
     member.objects,
     formatBytes(member.storedBytes),

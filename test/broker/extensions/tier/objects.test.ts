@@ -39,6 +39,7 @@ function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopic
   const warnings = new RateLimitedLogger({ clock, log: silentLog })
   const remote = new Remote({
     manifest,
+    tieredTopics,
     clock,
     warnings,
     options: { tierUrl: '/' },
@@ -88,7 +89,7 @@ function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopic
     await pruner.sweep(await begin(), async () => {})
     const session = await begin()
     await session.publish()
-    return collectGarbage(remote, session.manifest.prefix, session.claim, () => true)
+    return (await collectGarbage(remote, session.manifest.prefix, session.claim, () => true)).deleted
   }
 
   const first = async (queueId: number, queueOffset: number, read: Read = remote.read) =>
@@ -102,6 +103,7 @@ const objectsIn = ({ objects }: MemoryStore): number =>
 test('an upload with messages of 100,000 topics can be committed', async () => {
   const { tieredTopics, manifest, begin, pack } = group(new MemoryStore(systemClock))
   const session = await begin()
+  await session.publish()
   const sizes = Array.from({ length: 100_000 }, (_, id) => [String(id).padEnd(100, 'x'), id, 1, 200] as const)
   for (const [topic, id] of sizes) tieredTopics.set(topic, { id, uploadedOffset: 0, queues: {}, messages: 0, bytes: 0 })
   await session.commit({ upload: { from: 0, to: 1, packs: [await pack(session, [[0, 0]])] }, sizes })
@@ -204,8 +206,8 @@ describe('garbage collection', () => {
     }
     expect([await command(change), manifest.roots]).toEqual([false, []])
     // The deposed leader collects with its old claim.
-    expect(await collectGarbage(remote, stale.prefix, old.claim, () => true)).toBe(0)
-    expect(await collectGarbage(remote, stale.prefix, next.claim, () => true)).toBe(1)
+    expect(await collectGarbage(remote, stale.prefix, old.claim, () => true)).toMatchObject({ deleted: 0 })
+    expect(await collectGarbage(remote, stale.prefix, next.claim, () => true)).toMatchObject({ deleted: 1 })
     expect([store.objects.has(late.key), store.objects.has(pending.key)]).toEqual([false, true])
   })
 
