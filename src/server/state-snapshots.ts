@@ -81,6 +81,7 @@ export class StateSnapshots {
     const close = (): void => void file?.close().catch(() => undefined)
     try {
       const start = present(after ?? file?.start.position, 'the start of a backup')
+      const membership = log.state().memberships.findLast(({ index }) => index <= start.index)?.bytes
       // Read after the snapshot, because the log must reach at least as far as its tables.
       if (file !== undefined) await barrier()
       const [createdMs, { appliedIndex: commitIndex, endOffset }] = [Math.floor(clock.nowMs()), store]
@@ -91,6 +92,7 @@ export class StateSnapshots {
       return {
         start,
         end,
+        membership,
         commitIndex,
         createdMs,
         logStartOffset: log.start.offset,

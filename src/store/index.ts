@@ -58,7 +58,7 @@ export { DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from './recovery/open-log.t
 export type { TailCorruption } from './recovery/tail-corruption.ts'
 export { UnrecoverableEntries } from './recovery/unrecoverable-entries.ts'
 export type { CorruptRange } from './segment/corrupt-ranges.ts'
-export { validFrames } from './segment/frame-parser.ts'
+export { membershipOf, validFrames } from './segment/frame-parser.ts'
 export { installSnapshot } from './snapshot/install-snapshot.ts'
 export { saveQueueStarts } from './snapshot/queue-starts.ts'
 export { type SnapshotHeader, stageSnapshot } from './snapshot/snapshot-format.ts'

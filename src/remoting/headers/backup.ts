@@ -16,6 +16,7 @@ export const OpenBackupResponseHeader = defineHeader({
   startTerm: required(integer),
   startOffset: required(integer),
   startCrc: required(integer),
+  membership: optional(name),
   index: required(integer),
   crc: required(integer),
   commitIndex: required(integer),

@@ -50,6 +50,8 @@ export const BackupHeader = shape({
   startTerm: count,
   startOffset: count,
   startCrc: count,
+  /** The membership at `startIndex`, as in the log, in base64. From feature level 2 on. */
+  membership: maybe(isString),
   /** The last entry of the log. In a backup file, it is `commitIndex`. */
   index: count,
   crc: count,
@@ -252,7 +254,7 @@ export const verifyBackup = (file: BackupFile, onProgress?: OnProgress): Promise
 function contentError(frame: Buffer, index: number): string | undefined {
   if (frameIndex(frame, 0) !== index) return `index ${frameIndex(frame, 0)}`
   try {
-    // Membership entries are not checked, because a restore discards them. Every table is accepted, because
+    // Membership entries are not checked, because a restore decodes only the last. Every table is accepted, because
     // the header has the feature level.
     if (frameKind(frame, 0) !== FrameKind.membership) checkReceived([frame], [], { has: () => true })
     return undefined

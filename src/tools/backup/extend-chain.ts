@@ -5,8 +5,10 @@ import { Admin } from '../../client/index.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { BackupHeader } from './backup-file.ts'
 import {
+  type Chain,
   type ChainObject,
   chainName,
+  coverageOf,
   groupTag,
   groupTagOf,
   isSnapshot,
@@ -14,13 +16,15 @@ import {
   newObject,
   spansOf,
 } from './chain.ts'
-import { backupErrors } from './errors.ts'
+import { backupErrors, damaged } from './errors.ts'
 import { type ChainAccess, ChainReader, isObjectDamage, openObject } from './read-chain.ts'
 import { type Download, download, type DownloadDeps } from './take-backup.ts'
 
 export interface ExtendChainDeps extends DownloadDeps, ChainAccess {
   /** Otherwise a new chain is started. */
   readonly isIncremental: boolean
+  /** Fails if the store has no backup of the group, because it may then be a bare mount point or a replaced bucket. */
+  readonly requiresExisting?: boolean
   /** Called when an incremental backup has to start a new chain. */
   readonly onNewChain?: (reason: string) => void
   readonly logObjectBytes?: number
@@ -49,12 +53,16 @@ const LOG_OBJECT_BYTES = 256 * 1024 * 1024
 
 const endOffsetOf = ({ startOffset, logBytes }: BackupHeader): number => startOffset + logBytes
 
-/** Each object is read back before the next is written. Rejects with `BACKUP_*`, `CLIENT_*` or `OBJECT_*`. */
+/** Each object is read back before the next is written, and at the end one store must have them all. Rejects with `BACKUP_*`, `CLIENT_*` or `OBJECT_*`. */
 export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   const { connection, passphrase, onNewChain, logObjectBytes: maxLogBytes = LOG_OBJECT_BYTES } = deps
   const broker = deps.group.brokerName
   const tag = await tagOfGroup(deps, deps.group)
-  let cursor = deps.isIncremental ? await resume(deps, broker, tag) : undefined
+  const chains = await listChains(deps.store, { broker, signal: deps.signal })
+  if (deps.requiresExisting === true && chains.length === 0)
+    throw backupErrors.create('BACKUP_NOT_FOUND', `${deps.store.url} has no backup of ${broker}; check that it is mounted, and is the right store`)
+  let cursor = deps.isIncremental ? await resume(deps, chains, tag) : undefined
+  const written: ChainObject[] = []
   let [isNewChain, needsSnapshot, hasSnapshot, bytes] = [false, false, false, 0]
   /** The moments of this run that the log has not reached yet. */
   let moments: BackupHeader[] = []
@@ -83,20 +91,38 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
     const selection = end ? { afterOffset: endOffsetOf(end), afterCrc: end.crc, maxLogBytes } : { maxLogBytes: 0 }
     const object = await download({ ...deps, group }, selection, passphrase, store)
     await readBack(deps, object)
+    written.push(object)
     bytes += object.bytes
     // A snapshot counts only when the log has reached it, so the moments before it do not end the run.
     if (isSnapshot(object)) moments = moments.slice(-1)
     const reached = moments.findLast(({ commitIndex }) => commitIndex <= object.index)
-    if (reached !== undefined && !needsSnapshot)
-      return {
-        broker,
-        chain: object.chain,
-        isNewChain,
-        createdMs: reached.createdMs,
-        index: reached.commitIndex,
-        bytes,
-      }
+    if (reached === undefined || needsSnapshot) continue
+    const backup = { broker, chain: object.chain, isNewChain, createdMs: reached.createdMs, index: reached.commitIndex, bytes }
+    await checkStored(deps, backup, written, chains)
+    return backup
   }
+}
+
+/**
+ * An object can be written and read back in a directory that is not mounted, or in a bucket that was replaced. So one listing must have the
+ * objects of this run, all that a restore of it needs, and something of what the store had `before`.
+ */
+async function checkStored(
+  { store, signal }: ChainAccess,
+  { broker, chain, createdMs }: ChainBackup,
+  written: readonly ChainObject[],
+  before: readonly Chain[],
+): Promise<void> {
+  const chains = await listChains(store, { broker, signal })
+  const sizes = new Map(chains.flatMap(({ objects }) => objects.map(({ key, bytes }) => [key, bytes] as const)))
+  const isStored = ({ key, bytes }: ChainObject): boolean => sizes.get(key) === bytes
+  const isRestorable = chains
+    .filter(({ name }) => name === chain)
+    .flatMap(coverageOf)
+    .some(({ fromMs, untilMs }) => fromMs <= createdMs && createdMs <= untilMs)
+  const isSameStore = before.length === 0 || before.some(({ objects }) => objects.some(isStored))
+  if (isRestorable && isSameStore && written.every(isStored)) return
+  throw damaged(`${store.url}, chain ${chain},`, 'objects vanished during the backup; check that the store is mounted, and run it again')
 }
 
 /** Tells a group from its restored copies, which have the same name. */
@@ -106,12 +132,12 @@ async function tagOfGroup({ connection }: DownloadDeps, group: BrokerGroup): Pro
 }
 
 /** Finds the end of the group's latest chain, or reports why it cannot be continued. */
-async function resume(deps: ExtendChainDeps, broker: string, tag: string): Promise<Cursor | undefined> {
-  const { store, signal, onNewChain } = deps
+async function resume(deps: ExtendChainDeps, chains: readonly Chain[], tag: string): Promise<Cursor | undefined> {
+  const { store, onNewChain } = deps
+  const broker = deps.group.brokerName
   const startNewChain = (reason: string): undefined => {
     onNewChain?.(reason)
   }
-  const chains = await listChains(store, { broker, signal })
   const chain = chains.findLast((each) => groupTag(each) === tag)
   if (chain === undefined && chains.length === 0) return startNewChain(`${store.url} has no backup of ${broker}`)
   if (chain === undefined) return startNewChain(`${broker} was restored or replaced after its backups in ${store.url}`)

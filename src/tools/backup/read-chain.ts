@@ -11,7 +11,7 @@ import {
   type OnProgress,
   type ReadBackup,
 } from './backup-file.ts'
-import { type Chain, type ChainObject, gapsOf, isSnapshot, type RestorePlan } from './chain.ts'
+import { type Chain, type ChainObject, coverageOf, gapsOf, isSnapshot, type RestorePlan } from './chain.ts'
 import type { Passphrase } from './encryption.ts'
 import { damaged } from './errors.ts'
 
@@ -99,6 +99,30 @@ export async function verifyChain(access: ChainAccess, chain: Chain, onProgress?
       if (!isObjectDamage(error)) throw error
       problems.push(errorMessage(error))
     }
+  }
+  return problems
+}
+
+/**
+ * Reads the backups that take the place of `deleted` among the chains of one group: what remains of its chains, and the latest complete one.
+ * Resolves with what is wrong.
+ */
+export async function verifySuccessors(
+  access: ChainAccess,
+  chains: readonly Chain[],
+  deleted: readonly ChainObject[],
+  progress?: () => OnProgress,
+): Promise<string[]> {
+  if (deleted.length === 0) return []
+  const keys = new Set(deleted.map(({ key }) => key))
+  const latest = chains.findLast((chain) => coverageOf(chain).length > 0)
+  const problems: string[] = []
+  for (const chain of chains) {
+    const objects = chain.objects.filter(({ key }) => !keys.has(key))
+    const isSuccessor = objects.length < chain.objects.length || chain === latest
+    if (objects.length === 0 || !isSuccessor) continue
+    for (const problem of await verifyChain(access, { ...chain, objects }, progress?.()))
+      problems.push(`${chain.broker}, chain ${chain.name}: ${problem}`)
   }
   return problems
 }

@@ -1,10 +1,10 @@
 /**
  * Builds a node's data directory from a backup, as a follower would: it installs the snapshot and appends the entries.
  *
- * The result belongs to a new Raft group, whose members are those of the node's configuration and whose cluster id is
- * derived from the backup. Nodes restored from the same file therefore have the same log, and reject both the old group's
+ * The result belongs to a new Raft group, whose cluster id is derived from the backup and its voters
+ * (`restored-members.ts`). Nodes restored from the same file therefore have the same log, and reject both the old group's
  * nodes and nodes restored from another file. The old membership entries become no-ops of the same length, so that no node
- * ever dials an old address, and every message keeps its offset.
+ * ever dials a former member, and every message keeps its offset.
  */
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync } from 'node:fs'
@@ -15,7 +15,6 @@ import { supportedLevelOf } from '../../broker/foundation/node/replicated-state.
 import { frameIndex, FrameKind, frameKind, frameTerm, rechainFrame } from '../../message/entry-frame.ts'
 import { withoutEmpty } from '../../raft/membership/memberships.ts'
 import type { Membership } from '../../raft/protocol/types.ts'
-import { configuredMembership } from '../../server/core-options.ts'
 import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
 import { type BrokerParts, featuresOf } from '../../server/running-broker.ts'
 import { untouchedTables } from '../../server/single-node-recovery.ts'
@@ -23,21 +22,30 @@ import { type CommitLog, type DataDirectory, nodeFileSystem, rejectRocketMqStore
 import {
   type BackupFile,
   type BackupSink,
-  DISCARD,
   type OnProgress,
   type ReadBackup,
   readBackupFile,
   type VerifiedBackup,
 } from './backup-file.ts'
 import { backupErrors } from './errors.ts'
+import { chooseMembers, listMembers, type Member, type MemberSource, verifyWithMembership } from './restored-members.ts'
 
 export interface RestoreDeps {
   /** Names the backup in errors. */
   readonly path: string
   readonly options: BrokerOptions
   readonly parts: BrokerParts
+  /** By default, the log unless the group is restored elsewhere. */
+  readonly membersFrom?: MemberSource | undefined
+  /** Called before anything is written, and may reject. */
+  readonly checkMembers?: (members: readonly Member[], source: MemberSource) => Promise<void>
   readonly signal?: AbortSignal | undefined
   readonly progress?: ((phase: 'verifying' | 'restoring') => OnProgress) | undefined
+}
+
+export interface RestoredBackup extends VerifiedBackup {
+  readonly members: readonly Member[]
+  readonly membersFrom: MemberSource
 }
 
 /** Created by `mkfs` at the top of a volume. */
@@ -45,11 +53,11 @@ const LOST_AND_FOUND = 'lost+found'
 
 const refused = (message: string): Error => backupErrors.create('BACKUP_REFUSED', message)
 
-export const restoreBackup = (deps: RestoreDeps & BackupFile): Promise<VerifiedBackup> =>
+export const restoreBackup = (deps: RestoreDeps & BackupFile): Promise<RestoredBackup> =>
   restoreFrom(readBackupFile(deps), deps)
 
 /** Rejects with `BACKUP_*` before anything is written. After a later failure, it removes what it has written. */
-export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<VerifiedBackup> {
+export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<RestoredBackup> {
   const { path, options, parts, signal } = deps
   const progress = (phase: 'verifying' | 'restoring'): OnProgress => {
     const report = deps.progress?.(phase)
@@ -63,25 +71,28 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
   for (const directory of [options.storePathRootDir, options.storePathCommitLog])
     await rejectRocketMqStore(nodeFileSystem, directory)
   checkEmpty(options)
-  const backup = await read(DISCARD, progress('verifying'))
+  const [backup, logged] = await verifyWithMembership(read, path, progress('verifying'))
   checkSupported(path, backup, parts)
   if (backup.broker !== options.brokerName) {
     throw refused(`${path} is a backup of ${backup.broker}, but this node's brokerName is ${options.brokerName}`)
   }
+  const { source, membership } = chooseMembers(logged, options, deps.membersFrom)
+  const members = listMembers(membership)
+  await deps.checkMembers?.(members, source)
   // Check again: verification can take hours, and the directory may have been used in the meantime.
   checkEmpty(options)
   const directory = await openDataDirectory(options, parts)
   const { isNew } = directory
   try {
     if (!isNew) throw refused(`a node was started in ${directory.path} during the restore`)
-    await fill(directory, backup, deps, (sink) => read(sink, progress('restoring')))
+    await fill(directory, backup, membership, deps, (sink) => read(sink, progress('restoring')))
   } catch (error) {
     await directory.close()
     if (isNew) for (const entry of entriesOf(options)) await rm(entry, { recursive: true, force: true })
     throw error
   }
   await directory.close()
-  return backup
+  return { ...backup, members, membersFrom: source }
 }
 
 /** Throws `BACKUP_REFUSED` if this build could not run the restored node. */
@@ -119,11 +130,11 @@ export function entriesOf({ storePathRootDir, storePathCommitLog }: BrokerOption
 async function fill(
   directory: DataDirectory,
   backup: VerifiedBackup,
+  members: Membership,
   { path, options, parts }: RestoreDeps,
   read: (sink: BackupSink) => Promise<VerifiedBackup>,
 ): Promise<void> {
-  const configured = configuredMembership(options)
-  const clusterId = clusterIdOf(backup, configured)
+  const clusterId = clusterIdOf(backup, members)
   let state: NodeState | undefined = undefined
   let failure: Error | undefined
   const fail = (error: Error): void => {
@@ -147,7 +158,7 @@ async function fill(
       async snapshot({ startIndex: index, startTerm: term, snapshotBytes: byteLength }, chunks) {
         await stableStore.save({ ...hardState, term })
         await directory.join(clusterId)
-        const membership = { index, membership: withoutEmpty({ ...configured, clusterId }) }
+        const membership = { index, membership: withoutEmpty({ ...members, clusterId }) }
         await opened.installSnapshot({ start: { index, term }, membership, byteLength }, chunks)
       },
       frames(frames) {

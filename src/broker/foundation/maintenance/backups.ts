@@ -28,6 +28,8 @@ export interface BackupSource {
   /** The position before the first entry of the backup, and that after its last. */
   readonly start: LogPosition
   readonly end: LogPosition
+  /** The encoded membership at `start`. */
+  readonly membership: Uint8Array | undefined
   /** The group had committed up to `commitIndex` at `createdMs`. The snapshot is not newer. */
   readonly commitIndex: number
   readonly createdMs: number
@@ -96,18 +98,20 @@ export class Backups {
         throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
       }
       this.#restartExpiry(id, backup)
-      const { start, end, commitIndex, createdMs, logStartOffset, snapshotBytes, logBytes } = backup.source
+      const { start, end, membership, commitIndex, createdMs, logStartOffset, snapshotBytes, logBytes } = backup.source
       const { brokerName: broker } = identity
+      const featureLevel = this.#deps.featureLevel.current
       const hasPasswords = this.#deps.users.size > 0
       return {
         id,
         broker,
         hasPasswords,
-        featureLevel: this.#deps.featureLevel.current,
+        featureLevel,
         startIndex: start.index,
         startTerm: start.term,
         startOffset: start.offset,
         startCrc: start.crc,
+        membership: featureLevel >= 2 && membership !== undefined ? Buffer.from(membership).toString('base64') : undefined,
         index: end.index,
         crc: end.crc,
         commitIndex,

@@ -28,6 +28,7 @@ export const maintenanceOperations = defineOperations({
       startTerm: isInteger,
       startOffset: isInteger,
       startCrc: isInteger,
+      membership: maybe(isString),
       index: isInteger,
       crc: isInteger,
       commitIndex: isInteger,

@@ -4,6 +4,7 @@ import type { ObjectStore } from '../../../object-store/object-store.ts'
 import {
   type Chain,
   type ChainFilter,
+  type ChainObject,
   coverageOf,
   formatCoverage,
   gapsOf,
@@ -13,7 +14,7 @@ import {
 } from '../../../tools/backup/chain.ts'
 import { passphraseFrom } from '../../../tools/backup/encryption.ts'
 import { backupErrors } from '../../../tools/backup/errors.ts'
-import { bytesOf, verifyChain } from '../../../tools/backup/read-chain.ts'
+import { bytesOf, verifyChain, verifySuccessors } from '../../../tools/backup/read-chain.ts'
 import { positiveArgument } from '../../support/arguments.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
 import { chainOption, isStore, STORE_HELP, withStore } from '../../support/backup-store.ts'
@@ -38,6 +39,7 @@ interface Flags extends ChainFilter, PassphraseFlags {
 type Action = (store: ObjectStore, chains: readonly Chain[], flags: Flags, io: ClientIo) => Promise<void>
 
 const DAY_MS = 86_400_000
+const PROBLEMS_SHOWN = 10
 
 export function addChainCommands(parent: Command, io: ClientIo): void {
   const add = (name: string, summary: string, action: Action): Command =>
@@ -60,7 +62,7 @@ export function addChainCommands(parent: Command, io: ClientIo): void {
   add('verify', 'read every object of the chains in a store, and check it', verify)
     .addOption(chainOption())
     .addOption(passphraseOption('file with the passphrase of encrypted backups'))
-  add('prune', 'delete the backups that only a restore to an earlier time needs', prune).requiredOption(
+  add('prune', 'delete the backups that only a restore to an earlier time needs, after verifying their successors', prune).addOption(passphraseOption('file with the passphrase of encrypted backups')).requiredOption(
     '--keep-days <days>',
     'keep every time of this period restorable, and always the latest backup',
     positiveArgument,
@@ -109,8 +111,24 @@ const verify: Action = async (store, chains, flags, io) => {
 
 const prune: Action = async (store, chains, flags, io) => {
   const cutoffMs = Math.max(0, Math.floor(io.clock.nowMs() - flags.keepDays * DAY_MS))
-  const objects = prunable(chains, cutoffMs)
-  for (const { key } of objects) await store.delete(key)
+  const access = { store, passphrase: passphraseFrom(await passphraseOf(flags, io)), signal: io.interrupted() }
+  const objects: ChainObject[] = []
+  const problems: string[] = []
+  // A group that fails does not stop the pruning of the others.
+  for (const broker of new Set(chains.map((chain) => chain.broker))) {
+    const own = chains.filter((chain) => chain.broker === broker)
+    const old = prunable(own, cutoffMs)
+    const found = await verifySuccessors(access, own, old, () => byteProgress(io)('verifying'))
+    problems.push(...found.slice(0, PROBLEMS_SHOWN))
+    for (const object of found.length === 0 ? old : []) {
+      await store.delete(object.key)
+      objects.push(object)
+    }
+  }
+  if (problems.length > 0) {
+    const summary = 'the older backups of these groups were kept, because the newer ones failed verification'
+    throw backupErrors.create('BACKUP_DAMAGED', [`${summary}:`, ...problems].join('\n'))
+  }
   const bytes = bytesOf(objects)
   const line = `deleted ${pluralize(objects.length, 'object')} (${formatBytes(bytes)}) that no restore to ${isoTime(cutoffMs)} or later needs`
   await reportChange(io, flags, line, {

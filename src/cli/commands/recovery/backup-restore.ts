@@ -1,12 +1,14 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { BrokerOptions } from '../../../broker/foundation/config/options.ts'
+import { parseAddress } from '../../../broker/foundation/config/options-values.ts'
 import { machineOverrides } from '../../../process/machine-overrides.ts'
-import { DISCARD, type ReadBackup, readBackupFile, type VerifiedBackup } from '../../../tools/backup/backup-file.ts'
+import { type ReadBackup, readBackupFile, type VerifiedBackup } from '../../../tools/backup/backup-file.ts'
 import { isoTime, listChains, planRestore } from '../../../tools/backup/chain.ts'
 import { passphraseFrom } from '../../../tools/backup/encryption.ts'
 import { readPlan } from '../../../tools/backup/read-chain.ts'
 import { backupErrors } from '../../../tools/backup/errors.ts'
 import { checkSupported, restoreFrom } from '../../../tools/backup/restore-backup.ts'
+import { formatMembers, listMembers, type Member, MEMBER_SOURCES, type MemberSource, verifyWithMembership } from '../../../tools/backup/restored-members.ts'
 import { loadBrokerConfiguration } from '../../../process/broker-configuration.ts'
 import { systemRandom } from '../../../lib/prng.ts'
 import { runningPeer } from '../../support/accepts-connections.ts'
@@ -20,6 +22,7 @@ interface RestoreFlags extends PassphraseFlags {
   readonly configFile?: string
   readonly time?: Date
   readonly chain?: string
+  readonly members?: MemberSource
   readonly check?: boolean
   readonly json?: boolean
 }
@@ -35,6 +38,7 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
     .option('-c, --config-file <file>', "the node's broker.properties, as for raftmq broker")
     .option('--time <time>', 'restore from a store as of this ISO 8601 time (default: the latest backup)', timeArgument)
     .addOption(chainOption())
+    .addOption(new Option('--members <source>', "take the members from the backup's log or from dLegerPeers (default: the log, unless all addresses are new)").choices(MEMBER_SOURCES))
     .option('--check', 'only verify the backup')
     .addOption(passphraseOption('file with the passphrase of an encrypted backup'))
     .addOption(jsonOption())
@@ -71,10 +75,12 @@ const describe = ({ broker, index, featureLevel, createdMs }: VerifiedBackup): s
 const locationOf = (path: string, { chain }: VerifiedBackup) => (chain === undefined ? { file: path } : { store: path })
 
 async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
-  const backup = await read(DISCARD, byteProgress(io)('verifying'))
+  const [backup, membership] = await verifyWithMembership(read, path, byteProgress(io)('verifying'))
   checkSupported(path, backup, machineOverrides())
-  const line = `${path} ${backup.chain === undefined ? 'is' : 'has'} a valid backup of ${describe(backup)}`
-  await reportChange(io, flags, line, { command: 'backup restore --check', ...locationOf(path, backup), ...backup })
+  const members = membership && listMembers(membership)
+  const withMembers = members === undefined ? '' : `\nmembers: ${formatMembers(members)}`
+  const line = `${path} ${backup.chain === undefined ? 'is' : 'has'} a valid backup of ${describe(backup)}${withMembers}`
+  await reportChange(io, flags, line, { command: 'backup restore --check', ...locationOf(path, backup), ...backup, members })
 }
 
 async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
@@ -82,16 +88,24 @@ async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo
   await checkPeersStopped(options, io)
   const { moreFeatures } = machineOverrides()
   const parts = { moreFeatures, log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
-  const backup = await restoreFrom(read, { path, options, parts, signal: io.interrupted(), progress: byteProgress(io) })
-  const { nodeId: node, storePathRootDir: dir, peers } = options
+  const { nodeId: node, storePathRootDir: dir } = options
+  const checkMembers = async (members: readonly Member[], source: MemberSource): Promise<void> => {
+    const dialPeers = members.flatMap(({ id, address = '' }) => {
+      const parsed = parseAddress(address)
+      return id === node || parsed === undefined ? [] : { id, ...parsed }
+    })
+    if (source === 'log') await checkPeersStopped({ nodeId: node, dialPeers }, io)
+  }
+  const backup = await restoreFrom(read, { path, options, parts, membersFrom: flags.members, checkMembers, signal: io.interrupted(), progress: byteProgress(io) })
+  const origin = backup.membersFrom === 'log' ? "the backup's log" : "this node's file"
   const same = backup.chain === undefined ? 'from the same file' : `with --time ${isoTime(backup.createdMs)}`
-  const next = peers.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
-  const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}`
+  const next = backup.members.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
+  const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}\nmembers, from ${origin}: ${formatMembers(backup.members)}`
   await reportChange(io, flags, line, { command: 'backup restore', ...locationOf(path, backup), node, dir, ...backup })
 }
 
 /** A node restored into a running group would vote without entries that it has acknowledged. */
-async function checkPeersStopped(options: BrokerOptions, { clock }: ClientIo): Promise<void> {
+async function checkPeersStopped(options: Pick<BrokerOptions, 'nodeId' | 'dialPeers'>, { clock }: ClientIo): Promise<void> {
   const running = await runningPeer(options, clock)
   if (running === undefined) return
   throw backupErrors.create(

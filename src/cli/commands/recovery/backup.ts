@@ -27,6 +27,7 @@ import { addRestoreCommand } from './backup-restore.ts'
 interface BackupFlags extends PassphraseFlags, ClientFlags {
   readonly broker?: string
   readonly incremental?: boolean
+  readonly requireExisting?: boolean
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -38,11 +39,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   )
     .summary('back up running broker groups to a new file or to a store')
     .option('--incremental', 'add only what is new to the latest chain in the store')
+    .option('--require-existing', 'fail if the store has no backup of a group, as when it is not mounted')
     .option('--broker <name>', 'broker group (default: all; a file holds only one)')
     .addOption(passphraseOption('encrypt the backup with the passphrase in this file'))
     .action((destination: string, flags: BackupFlags) =>
       withConnection(flags, io, (connection) =>
-        flags.incremental === true || isStore(destination)
+        flags.incremental === true || flags.requireExisting === true || isStore(destination)
           ? withStore(destination, (store) => toStore(connection, store, flags, io))
           : toFile(connection, destination, flags, io),
       ),
@@ -91,6 +93,7 @@ async function toStore(
     store,
     passphrase: passphraseFrom(await passphraseOf(flags, io)),
     isIncremental: flags.incremental === true,
+    requiresExisting: flags.requireExisting === true,
     onNewChain: (reason: string) => printStatus(io, `starting a new chain with a full backup: ${reason}`),
     onPlainPasswords: passwordWarning(store.url, io),
     signal: io.interrupted(),

@@ -272,6 +272,44 @@ test('survives a failure at every request to the store, corrupt reads and concur
   expect(await expectRestorable(store, await run(store))).toHaveLength(1)
 })
 
+test('reports a backup only if the store in which it began has all of it', SLOW, async () => {
+  const { connection, send, backUp } = await source()
+  const group = await connection.brokerOf('broker-a')
+  const run = (store: MemoryStore, isIncremental: boolean) =>
+    extendChain({ connection, group, store, passphrase: undefined, isIncremental })
+  for (const [isIncremental, write] of [[true, 1], [false, 1], [false, 2]] as const) {
+    const store = new MemoryStore(systemClock)
+    await run(store, true)
+    await send('new')
+    let writes = 0
+    store.fault = (call) => void (call === 'put' && ++writes === write && store.objects.clear())
+    await expect(run(store, isIncremental)).rejects.toThrow('objects vanished during the backup')
+  }
+  const mountPoint = temporaryDirectory()
+  await expect(backUp(mountPoint, '--require-existing')).rejects.toThrow('check that it is mounted')
+  expect(readdirSync(mountPoint)).toEqual([])
+  await backUp(mountPoint)
+  await backUp(mountPoint, '--require-existing')
+})
+
+test('prunes a backup only after reading the one that replaces it', SLOW, async () => {
+  const { namesrv } = await source()
+  const store = temporaryDirectory()
+  for (let runs = 0; runs < 2; runs++) await raftmq(['backup', 'create', store, '-n', namesrv])
+  const files = filesOf(store)
+  const newest = present(files.at(-1), 'an object of the second chain')
+  const bytes = readFileSync(newest)
+  const prune = () => {
+    const at = terminal()
+    const io = { ...at.io, clock: { ...systemClock, nowMs: () => Date.now() + 2 * 86_400_000 } }
+    return raftmq(['backup', 'prune', store, '--keep-days', '1'], { ...at, io })
+  }
+  writeFileSync(newest, bytes.subarray(0, -1))
+  expect([(await prune()).error, filesOf(store)]).toEqual([expect.stringContaining('failed verification'), files])
+  writeFileSync(newest, bytes)
+  expect([(await prune()).error, filesOf(store)]).toEqual([undefined, files.slice(2)])
+})
+
 test('detects missing, modified, renamed and foreign objects', SLOW, async () => {
   const { connection, send, backUp } = await source()
   const store = temporaryDirectory()

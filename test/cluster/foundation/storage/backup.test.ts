@@ -2,6 +2,9 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
+import { register as memberCommand } from '../../../../src/cli/commands/cluster/member.ts'
+import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
+import { leaderAddress } from '../../../../src/client/admin/base/connection.ts'
 import { pendingMessages } from '../../../../src/client/admin/messages/pending-messages.ts'
 import { ScriptFilters } from '../../../../src/client/admin/consumer-groups/script-filters.ts'
 import { Access, Admin, AdminConnection, Producer, TransactionProducer } from '../../../../src/client/index.ts'
@@ -15,6 +18,7 @@ import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { bodies as amqpBodies, Client } from '../../../gateway/amqp/harness.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
+import { runWith } from '../../../support/terminal.ts'
 import { consume, newGroup, PATIENT, raftmq, restore, startNode } from '../../support/restored-groups.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
@@ -150,6 +154,50 @@ test('restores a log that retention has shortened, with its queue offsets', { ti
   const another = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
   await another.start()
   expect(await another.send(keyed)).toMatchObject({ messageId, wasDeduplicated: true })
+})
+
+test('a group that is restored in place has the members of its log, also after those entries have expired', { timeout: 240_000 }, async () => {
+  const settings = { mappedFileSizeCommitLog: String(1024 * 1024), fileReservedTime: '0' }
+  const { namesrv, nodes } = await newGroup(settings)
+  const [kept = {}, replaced = {}, added = {}]: Record<string, string>[] = nodes
+  // The files of the first two nodes never learn of the third.
+  const dLegerPeers = kept['dLegerPeers']?.split(';').slice(0, 2).join(';') ?? ''
+  const [keptFile, replacedFile] = [{ ...kept, dLegerPeers }, { ...replaced, dLegerPeers }]
+  const brokers = await Promise.all([keptFile, replacedFile].map(startNode))
+  const run = runWith([memberCommand, backupCommand])
+  const succeeds = (...args: string[]) =>
+    vi.waitFor(async () => expect((await run([...args, '--broker', 'broker-a', '-n', namesrv])).error).toBeUndefined(), PATIENT)
+  const address = added['dLegerPeers']?.split('n7-')[1] ?? ''
+  await succeeds('member', 'add', '--id', 'n7', '--address', address)
+  brokers.push(await startNode(added))
+  await succeeds('member', 'replace', '--id', 'n6', '--with', 'n7')
+  const [withEntries = '', path = ''] = ['a', 'b'].map((name) => join(temporaryDirectory(), name))
+  await succeeds('backup', 'create', withEntries)
+  const connection = opened(new AdminConnection({ namesrv }))
+  const admin = new Admin(connection)
+  await admin.createTopic({ topic: 'T', queues: 1 })
+  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, sendTimeoutMs: 60_000 }))
+  await producer.start()
+  for (let n = 0; n < 3; n++) await producer.send({ topic: 'T', body: String(n).padEnd(700_000) })
+  await vi.waitFor(async () => {
+    const group = await connection.brokerOf('broker-a')
+    await connection.leader(group, { code: RequestCode.DELETE_EXPIRED_COMMITLOG })
+    const runtime = await admin.runtimeInfo(leaderAddress(group))
+    expect(Number(runtime.get('raftmq.startIndex'))).toBeGreaterThan(1)
+  }, PATIENT)
+  await succeeds('backup', 'create', path)
+  const emptied = (file: Record<string, string>) => ({ ...file, storePathRootDir: temporaryDirectory() })
+  for (const broker of brokers.slice(0, 2)) await broker.close()
+  expect((await restore(path, emptied(keptFile))).error).toMatch('n7 is running')
+  await brokers[2]?.close()
+
+  const members = new RegExp(`members, from the backup's log: n5 at \\S+, n7 at ${address}\n`)
+  expect((await restore(withEntries, emptied(keptFile))).notes).toMatch(members)
+  expect((await restore(path, emptied(replacedFile))).error).toMatch('n6 is not among the members')
+  const files = [keptFile, added].map(emptied)
+  for (const file of files) expect((await restore(path, file)).notes).toMatch(members)
+  await Promise.all(files.map(startNode))
+  await consume({ namesrv }, 'readers', (bodies) => bodies.includes('2'))
 })
 
 test('restores JMS queues and durable subscriptions, and redelivers what was unacknowledged', {
