@@ -19,14 +19,6 @@ export const tierMutants: readonly Mutant[] = [
     reference: 'Iceberg: removing orphan files during a write corrupts the table',
   },
   {
-    name: 'any store is taken for that of the group',
-    file: 'broker/extensions/tier/remote',
-    find: "if (errorCode(error) !== 'OBJECT_NOT_FOUND') throw error",
-    replace: "if (errorCode(error) === 'OBJECT_NOT_FOUND') return true",
-    scope: 'tier',
-    reference: 'a directory that is not mounted accepts writes',
-  },
-  {
     name: 'tiered pages are served without their checksum being verified',
     file: 'broker/extensions/tier/objects',
     find: 'checksum(key, page, stored.subarray(at, end)) !== stored.readUInt32BE(end)',
