@@ -2,6 +2,7 @@
  * Replaces missing objects from the log. What a missing pack held is unknown, so a whole range of the log is uploaded again, and takes the
  * place of that range in all trees. One change of the manifest does that, so no message is without an object in between.
  */
+import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { catalogOf } from './catalog.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
@@ -13,7 +14,7 @@ import { STEP_BYTES, type UploaderDeps, writePacks } from './uploader.ts'
 
 export interface RepairDeps extends UploaderDeps {
   readonly remote: Pick<Remote, 'read' | 'confirm'>
-  readonly logStart: { readonly offset: number }
+  readonly logStart: Pick<LogStartTable, 'offset'>
 }
 
 /**

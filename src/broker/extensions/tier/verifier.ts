@@ -2,6 +2,7 @@
  * Checks that the store has the objects of the segments that are due for deletion. An upload may lie days back, and the store may have
  * been replaced, emptied or restored to an earlier state since.
  */
+import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import { type Clock, sleep } from '../../../lib/clock.ts'
 import type { ManifestTable } from './manifest.ts'
 import { type ObjectRef, pageCount } from './objects.ts'
@@ -11,7 +12,7 @@ import { childrenOf } from './tree.ts'
 export interface VerifierDeps {
   readonly manifest: Pick<ManifestTable, 'roots'>
   readonly remote: Pick<Remote, 'read' | 'pages' | 'confirm' | 'failed' | 'succeeded'>
-  readonly logStart: { readonly offset: number }
+  readonly logStart: Pick<LogStartTable, 'offset'>
   readonly clock: Clock
   /** Called when objects with messages before `end` are missing. */
   readonly onMissing: (end: number) => void
