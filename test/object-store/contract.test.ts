@@ -169,7 +169,8 @@ describe('the directory store', () => {
     await writer.put('a/b', Buffer.alloc(1))
     await reader.get('a/b')
     rmSync(path, { recursive: true })
-    for (const store of [writer, reader]) await expect(store.put('a/c', Buffer.alloc(1))).rejects.toThrow('no longer exists')
+    for (const store of [writer, reader])
+      await expect(store.put('a/c', Buffer.alloc(1))).rejects.toThrow('no longer exists')
     expect(readdirSync(join(root, 'vanishing'))).toEqual([])
   })
 

@@ -375,6 +375,21 @@ describe('a faulty store', () => {
   })
 })
 
+/** 40 packs of two queues, of which 32 are in a catalog. Only the first ten have left the log. */
+async function partlyExpired() {
+  const group = await tieredGroup()
+  const { define, put, seal, wait, expire } = group
+  await define('Old', YEAR, 2)
+  for (const [at, key] of numbered('m', 40).entries()) {
+    await put('Old', [key])
+    await put('Old', [`other${at}`], 1)
+    await (at === 9 ? expire() : seal())
+    await wait(1_100)
+  }
+  expect(await group.state()).toMatchObject({ objects: 41, pendingBytes: 0 })
+  return group
+}
+
 describe('a store that loses objects', () => {
   test('nothing is written or deleted while it is unmounted, and everything is uploaded afterwards', async () => {
     const { define, put, expire, readAll, store, state, wait, findings } = await tieredGroup(3)
@@ -410,21 +425,6 @@ describe('a store that loses objects', () => {
     await expire()
     expect(await readAll('Old')).toEqual(['m0'])
   })
-
-  /** 40 packs of two queues, of which 32 are in a catalog. Only the first ten have left the log. */
-  async function partlyExpired() {
-    const group = await tieredGroup()
-    const { define, put, seal, wait, expire } = group
-    await define('Old', YEAR, 2)
-    for (const [at, key] of numbered('m', 40).entries()) {
-      await put('Old', [key])
-      await put('Old', [`other${at}`], 1)
-      await (at === 9 ? expire() : seal())
-      await wait(1_100)
-    }
-    expect(await group.state()).toMatchObject({ objects: 41, pendingBytes: 0 })
-    return group
-  }
 
   test.each([
     ['packs in and after a catalog', (keys: readonly string[]) => [keys[15], keys[20], keys[38]]],

@@ -7,7 +7,10 @@ import { type HostPort, nodeSockets } from '../../net/sockets.ts'
 const CONNECT_TIMEOUT_MS = 2_000
 
 /** Describes another member of the node's group that is running, if there is one. */
-export async function runningPeer({ dialPeers }: Pick<BrokerOptions, 'dialPeers'>, clock: Clock): Promise<string | undefined> {
+export async function runningPeer(
+  { dialPeers }: Pick<BrokerOptions, 'dialPeers'>,
+  clock: Clock,
+): Promise<string | undefined> {
   const areRunning = await Promise.all(dialPeers.map((peer) => acceptsConnections(peer, clock)))
   const running = dialPeers.find((_, at) => areRunning[at])
   return running && `${running.id} is running at ${formatAddress(running)}`

@@ -126,7 +126,17 @@ function nodeView(
 function tierOf(runtime: Runtime | undefined): ClusterNode['tier'] {
   const report: unknown = JSON.parse(runtime?.get('raftmq.tier') || 'null')
   if (!TierReport(report)) return null
-  const { state, url = null, problem, failures, topics, objects, missingObjects = 0, storedBytes, pendingBytes } = report
+  const {
+    state,
+    url = null,
+    problem,
+    failures,
+    topics,
+    objects,
+    missingObjects = 0,
+    storedBytes,
+    pendingBytes,
+  } = report
   const missing = missingObjects > 0 ? `missing objects: ${missingObjects}` : []
   const problems = [problem ?? [], missing, failures.map(({ activity, reason }) => `${activity}: ${reason}`)].flat()
   return { state, url, problems, topics, objects, storedBytes, pendingBytes }

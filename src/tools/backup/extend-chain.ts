@@ -60,7 +60,10 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   const tag = await tagOfGroup(deps, deps.group)
   const chains = await listChains(deps.store, { broker, signal: deps.signal })
   if (deps.requiresExisting === true && chains.length === 0)
-    throw backupErrors.create('BACKUP_NOT_FOUND', `${deps.store.url} has no backup of ${broker}; check that it is mounted, and is the right store`)
+    throw backupErrors.create(
+      'BACKUP_NOT_FOUND',
+      `${deps.store.url} has no backup of ${broker}; check that it is mounted, and is the right store`,
+    )
   let cursor = deps.isIncremental ? await resume(deps, chains, tag) : undefined
   const written: ChainObject[] = []
   let [isNewChain, needsSnapshot, hasSnapshot, bytes] = [false, false, false, 0]
@@ -97,7 +100,14 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
     if (isSnapshot(object)) moments = moments.slice(-1)
     const reached = moments.findLast(({ commitIndex }) => commitIndex <= object.index)
     if (reached === undefined || needsSnapshot) continue
-    const backup = { broker, chain: object.chain, isNewChain, createdMs: reached.createdMs, index: reached.commitIndex, bytes }
+    const backup = {
+      broker,
+      chain: object.chain,
+      isNewChain,
+      createdMs: reached.createdMs,
+      index: reached.commitIndex,
+      bytes,
+    }
     await checkStored(deps, backup, written, chains)
     return backup
   }
@@ -122,7 +132,10 @@ async function checkStored(
     .some(({ fromMs, untilMs }) => fromMs <= createdMs && createdMs <= untilMs)
   const isSameStore = before.length === 0 || before.some(({ objects }) => objects.some(isStored))
   if (isRestorable && isSameStore && written.every(isStored)) return
-  throw damaged(`${store.url}, chain ${chain},`, 'objects vanished during the backup; check that the store is mounted, and run it again')
+  throw damaged(
+    `${store.url}, chain ${chain},`,
+    'objects vanished during the backup; check that the store is mounted, and run it again',
+  )
 }
 
 /** Tells a group from its restored copies, which have the same name. */

@@ -60,8 +60,13 @@ export const listMembers = (membership: Membership): Member[] =>
 
 export const formatMembers = (members: readonly Member[]): string =>
   members
-    .map(({ id, role, address }) => `${id}${address === undefined ? '' : ` at ${address}`}${role === 'voter' ? '' : ` (${role})`}`)
+    .map(
+      ({ id, role, address }) =>
+        `${id}${address === undefined ? '' : ` at ${address}`}${role === 'voter' ? '' : ` (${role})`}`,
+    )
     .join(', ')
+
+const refused = (message: string): Error => backupErrors.create('BACKUP_REFUSED', message)
 
 /** `logged` is the backup's membership. @throws `BACKUP_REFUSED` if the node is not a member, or if the choice is not clear. */
 export function chooseMembers(
@@ -71,7 +76,6 @@ export function chooseMembers(
 ): { readonly source: MemberSource; readonly membership: Membership } {
   const configured = configuredMembership(options)
   const { nodeId } = options
-  const refused = (message: string): Error => backupErrors.create('BACKUP_REFUSED', message)
   const fromFile = { source: 'file', membership: configured } as const
   if (requested === 'file') return fromFile
   // Slaves start empty, and join by themselves.
@@ -84,7 +88,9 @@ export function chooseMembers(
   const [ids, described] = [membersOf(logged), formatMembers(listMembers(logged))]
   const choice = 'restore every node with --members file to use dLegerPeers instead'
   if (!ids.includes(nodeId))
-    throw refused(`${nodeId} is not among the members in the backup, which are ${described}; restore those, or ${choice}`)
+    throw refused(
+      `${nodeId} is not among the members in the backup, which are ${described}; restore those, or ${choice}`,
+    )
   const isKnown = (id: string): boolean => ids.includes(id) || isRemoved(logged, id)
   if (requested === undefined && !(isInPlace(nodeId) && configured.voters.every(isKnown))) {
     throw refused(

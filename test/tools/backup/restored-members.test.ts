@@ -15,12 +15,26 @@ import {
 } from '../../../src/tools/backup/restored-members.ts'
 
 const ORIGINAL = 'n0-a:1;n1-b:1;n2-c:1'
-const original = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [], addresses: { n0: 'a:1', n1: 'b:1', n2: 'c:1' } }
+const original = {
+  voters: ['n0', 'n1', 'n2'],
+  outgoing: [],
+  learners: [],
+  addresses: { n0: 'a:1', n1: 'b:1', n2: 'c:1' },
+}
 /** n3 replaces n1, n2 moves, and n4 is a learner. */
-const joint = enterJoint(original, { voters: ['n0', 'n2', 'n3'], learners: ['n4'], addresses: { n2: 'x:1', n3: 'd:1', n4: 'e:1' } })
+const joint = enterJoint(original, {
+  voters: ['n0', 'n2', 'n3'],
+  learners: ['n4'],
+  addresses: { n2: 'x:1', n3: 'd:1', n4: 'e:1' },
+})
 const CURRENT = 'n0 at a:1, n2 at x:1, n3 at d:1, n4 at e:1 (learner)'
 
-function choose(dLegerSelfId: string, dLegerPeers: string, requested?: MemberSource, logged: Membership = leaveJoint(joint)): string {
+function choose(
+  dLegerSelfId: string,
+  dLegerPeers: string,
+  requested?: MemberSource,
+  logged: Membership = leaveJoint(joint),
+): string {
   const properties = { brokerName: 'broker-a', enableDLegerCommitLog: 'true', dLegerSelfId, dLegerPeers }
   const { options } = readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine())
   return formatMembers(listMembers(chooseMembers(logged, options, requested).membership))
@@ -40,7 +54,8 @@ test('a group at new addresses takes its members from the files', () => {
 })
 
 test('a removed member is refused, and a partly new file needs a choice', () => {
-  for (const requested of [undefined, 'log'] as const) expect(() => choose('n1', ORIGINAL, requested)).toThrow('n1 is not among')
+  for (const requested of [undefined, 'log'] as const)
+    expect(() => choose('n1', ORIGINAL, requested)).toThrow('n1 is not among')
   expect(() => choose('n3', 'n0-a:1;n3-new:1')).toThrow('--members log')
   const peers = 'n0-a:1;n7-new:1'
   expect(() => choose('n0', peers)).toThrow('--members log')
@@ -59,5 +74,7 @@ const backupWith =
 test('a change that was in progress is completed, and an invalid membership is damage', async () => {
   const [, membership] = await verifyWithMembership(backupWith(encodeMembership(joint)), 'backup', undefined)
   expect(membership).toEqual(leaveJoint(joint))
-  await expect(verifyWithMembership(backupWith(Buffer.of(1)), 'backup', undefined)).rejects.toMatchObject({ code: 'BACKUP_DAMAGED' })
+  await expect(verifyWithMembership(backupWith(Buffer.of(1)), 'backup', undefined)).rejects.toMatchObject({
+    code: 'BACKUP_DAMAGED',
+  })
 })

@@ -211,7 +211,8 @@ export class TierService implements Lifecycle {
         await this.#selectTopics()
         return this.#upload()
       })
-      if (this.#suspectOffset > 0 && (await this.#attempt('repair', () => this.#repair())) === undefined) hasUploaded = undefined
+      if (this.#suspectOffset > 0 && (await this.#attempt('repair', () => this.#repair())) === undefined)
+        hasUploaded = undefined
       await this.#attempt('cleanup', () => this.#cleanUp())
     } while (hasUploaded === true)
     this.#session?.rest()

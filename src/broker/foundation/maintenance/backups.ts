@@ -111,7 +111,8 @@ export class Backups {
         startTerm: start.term,
         startOffset: start.offset,
         startCrc: start.crc,
-        membership: featureLevel >= 2 && membership !== undefined ? Buffer.from(membership).toString('base64') : undefined,
+        membership:
+          featureLevel >= 2 && membership !== undefined ? Buffer.from(membership).toString('base64') : undefined,
         index: end.index,
         crc: end.crc,
         commitIndex,

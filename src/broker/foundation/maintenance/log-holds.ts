@@ -75,7 +75,9 @@ export class LogHolds implements RewrittenMessages, MessagesInFlight {
   /** See `RetentionPin.offset`. */
   async lowestPin(wanted: number, expendable: number): Promise<{ offset: number; reason: string } | undefined> {
     let lowest: { offset: number; reason: string } | undefined
-    for (const pin of this.#pins.toSorted((a, b) => Number(a.isFinalCheck ?? false) - Number(b.isFinalCheck ?? false))) {
+    for (const pin of this.#pins.toSorted(
+      (a, b) => Number(a.isFinalCheck ?? false) - Number(b.isFinalCheck ?? false),
+    )) {
       const due = pin.isFinalCheck === true ? Math.min(wanted, lowest?.offset ?? Infinity) : wanted
       const offset = await pin.offset(due, expendable)
       if (offset < (lowest?.offset ?? Infinity)) lowest = { offset, reason: pin.reason }

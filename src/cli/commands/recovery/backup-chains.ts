@@ -62,11 +62,17 @@ export function addChainCommands(parent: Command, io: ClientIo): void {
   add('verify', 'read every object of the chains in a store, and check it', verify)
     .addOption(chainOption())
     .addOption(passphraseOption('file with the passphrase of encrypted backups'))
-  add('prune', 'delete the backups that only a restore to an earlier time needs, after verifying their successors', prune).addOption(passphraseOption('file with the passphrase of encrypted backups')).requiredOption(
-    '--keep-days <days>',
-    'keep every time of this period restorable, and always the latest backup',
-    positiveArgument,
+  add(
+    'prune',
+    'delete the backups that only a restore to an earlier time needs, after verifying their successors',
+    prune,
   )
+    .addOption(passphraseOption('file with the passphrase of encrypted backups'))
+    .requiredOption(
+      '--keep-days <days>',
+      'keep every time of this period restorable, and always the latest backup',
+      positiveArgument,
+    )
 }
 
 const summaryOf = (chain: Chain, problems = gapsOf(chain)) => ({

@@ -8,7 +8,14 @@ import { passphraseFrom } from '../../../tools/backup/encryption.ts'
 import { readPlan } from '../../../tools/backup/read-chain.ts'
 import { backupErrors } from '../../../tools/backup/errors.ts'
 import { checkSupported, restoreFrom } from '../../../tools/backup/restore-backup.ts'
-import { formatMembers, listMembers, type Member, MEMBER_SOURCES, type MemberSource, verifyWithMembership } from '../../../tools/backup/restored-members.ts'
+import {
+  formatMembers,
+  listMembers,
+  type Member,
+  MEMBER_SOURCES,
+  type MemberSource,
+  verifyWithMembership,
+} from '../../../tools/backup/restored-members.ts'
 import { loadBrokerConfiguration } from '../../../process/broker-configuration.ts'
 import { systemRandom } from '../../../lib/prng.ts'
 import { runningPeer } from '../../support/accepts-connections.ts'
@@ -38,7 +45,12 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
     .option('-c, --config-file <file>', "the node's broker.properties, as for raftmq broker")
     .option('--time <time>', 'restore from a store as of this ISO 8601 time (default: the latest backup)', timeArgument)
     .addOption(chainOption())
-    .addOption(new Option('--members <source>', "take the members from the backup's log or from dLegerPeers (default: the log, unless all addresses are new)").choices(MEMBER_SOURCES))
+    .addOption(
+      new Option(
+        '--members <source>',
+        "take the members from the backup's log or from dLegerPeers (default: the log, unless all addresses are new)",
+      ).choices(MEMBER_SOURCES),
+    )
     .option('--check', 'only verify the backup')
     .addOption(passphraseOption('file with the passphrase of an encrypted backup'))
     .addOption(jsonOption())
@@ -80,7 +92,12 @@ async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo):
   const members = membership && listMembers(membership)
   const withMembers = members === undefined ? '' : `\nmembers: ${formatMembers(members)}`
   const line = `${path} ${backup.chain === undefined ? 'is' : 'has'} a valid backup of ${describe(backup)}${withMembers}`
-  await reportChange(io, flags, line, { command: 'backup restore --check', ...locationOf(path, backup), ...backup, members })
+  await reportChange(io, flags, line, {
+    command: 'backup restore --check',
+    ...locationOf(path, backup),
+    ...backup,
+    members,
+  })
 }
 
 async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
@@ -96,16 +113,28 @@ async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo
     })
     if (source === 'log') await checkPeersStopped({ nodeId: node, dialPeers }, io)
   }
-  const backup = await restoreFrom(read, { path, options, parts, membersFrom: flags.members, checkMembers, signal: io.interrupted(), progress: byteProgress(io) })
+  const backup = await restoreFrom(read, {
+    path,
+    options,
+    parts,
+    membersFrom: flags.members,
+    checkMembers,
+    signal: io.interrupted(),
+    progress: byteProgress(io),
+  })
   const origin = backup.membersFrom === 'log' ? "the backup's log" : "this node's file"
   const same = backup.chain === undefined ? 'from the same file' : `with --time ${isoTime(backup.createdMs)}`
-  const next = backup.members.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
+  const next =
+    backup.members.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
   const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}\nmembers, from ${origin}: ${formatMembers(backup.members)}`
   await reportChange(io, flags, line, { command: 'backup restore', ...locationOf(path, backup), node, dir, ...backup })
 }
 
 /** A node restored into a running group would vote without entries that it has acknowledged. */
-async function checkPeersStopped(options: Pick<BrokerOptions, 'nodeId' | 'dialPeers'>, { clock }: ClientIo): Promise<void> {
+async function checkPeersStopped(
+  options: Pick<BrokerOptions, 'nodeId' | 'dialPeers'>,
+  { clock }: ClientIo,
+): Promise<void> {
   const running = await runningPeer(options, clock)
   if (running === undefined) return
   throw backupErrors.create(

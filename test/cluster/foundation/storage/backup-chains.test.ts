@@ -277,7 +277,11 @@ test('reports a backup only if the store in which it began has all of it', SLOW,
   const group = await connection.brokerOf('broker-a')
   const run = (store: MemoryStore, isIncremental: boolean) =>
     extendChain({ connection, group, store, passphrase: undefined, isIncremental })
-  for (const [isIncremental, write] of [[true, 1], [false, 1], [false, 2]] as const) {
+  for (const [isIncremental, write] of [
+    [true, 1],
+    [false, 1],
+    [false, 2],
+  ] as const) {
     const store = new MemoryStore(systemClock)
     await run(store, true)
     await send('new')

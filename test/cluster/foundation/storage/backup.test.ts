@@ -23,6 +23,7 @@ import { consume, newGroup, PATIENT, raftmq, restore, startNode } from '../../su
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 const app = { accessKey: 'app', secretKey: 'app-secret' }
+const emptied = (file: Record<string, string>) => ({ ...file, storePathRootDir: temporaryDirectory() })
 
 test('a group restored at other addresses has the messages, offsets, timers, transactions and users', {
   timeout: 240_000,
@@ -156,17 +157,25 @@ test('restores a log that retention has shortened, with its queue offsets', { ti
   expect(await another.send(keyed)).toMatchObject({ messageId, wasDeduplicated: true })
 })
 
-test('a group that is restored in place has the members of its log, also after those entries have expired', { timeout: 240_000 }, async () => {
+test('a group that is restored in place has the members of its log, also after those entries have expired', {
+  timeout: 240_000,
+}, async () => {
   const settings = { mappedFileSizeCommitLog: String(1024 * 1024), fileReservedTime: '0' }
   const { namesrv, nodes } = await newGroup(settings)
   const [kept = {}, replaced = {}, added = {}]: Record<string, string>[] = nodes
   // The files of the first two nodes never learn of the third.
   const dLegerPeers = kept['dLegerPeers']?.split(';').slice(0, 2).join(';') ?? ''
-  const [keptFile, replacedFile] = [{ ...kept, dLegerPeers }, { ...replaced, dLegerPeers }]
+  const [keptFile, replacedFile] = [
+    { ...kept, dLegerPeers },
+    { ...replaced, dLegerPeers },
+  ]
   const brokers = await Promise.all([keptFile, replacedFile].map(startNode))
   const run = runWith([memberCommand, backupCommand])
   const succeeds = (...args: string[]) =>
-    vi.waitFor(async () => expect((await run([...args, '--broker', 'broker-a', '-n', namesrv])).error).toBeUndefined(), PATIENT)
+    vi.waitFor(
+      async () => expect((await run([...args, '--broker', 'broker-a', '-n', namesrv])).error).toBeUndefined(),
+      PATIENT,
+    )
   const address = added['dLegerPeers']?.split('n7-')[1] ?? ''
   await succeeds('member', 'add', '--id', 'n7', '--address', address)
   brokers.push(await startNode(added))
@@ -186,7 +195,6 @@ test('a group that is restored in place has the members of its log, also after t
     expect(Number(runtime.get('raftmq.startIndex'))).toBeGreaterThan(1)
   }, PATIENT)
   await succeeds('backup', 'create', path)
-  const emptied = (file: Record<string, string>) => ({ ...file, storePathRootDir: temporaryDirectory() })
   for (const broker of brokers.slice(0, 2)) await broker.close()
   expect((await restore(path, emptied(keptFile))).error).toMatch('n7 is running')
   await brokers[2]?.close()
