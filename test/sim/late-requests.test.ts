@@ -70,3 +70,41 @@ test('a leader without a quorum does not pass a change on to the metadata group'
   ).toBe('refused')
   expect(await run(host.admin.quotas({ broker: metadataGroup }))).toEqual([])
 })
+
+/** A static queue in `broker-a`, whose offset is committed through `broker-b`. */
+async function staticQueue() {
+  const started = await start()
+  const { host, run, leaderOf, sendTo } = started
+  const header = { topic: 'orders', consumerGroup: 'billing', queueId: 0 }
+  await run(host.admin.createStaticTopic(header.topic, { queueCount: 1, brokerNames: ['broker-a'] }))
+  await run(host.admin.createGroup(header.consumerGroup))
+  const commit = (commitOffset: number) =>
+    sendTo('broker-b')({ code: RequestCode.UPDATE_CONSUMER_OFFSET, header: { ...header, commitOffset } })
+  const query = { code: RequestCode.QUERY_CONSUMER_OFFSET, header }
+  const committed = async () => (await run(host.invoke(addressOf(leaderOf('broker-a')), query))).fields.get('offset')
+  await run(host.retryForever(() => commit(1)))
+  const wait = (ms: number) => started.cluster.run(started.cluster.scheduler.nowMs + ms)
+  return { ...started, commit, committed, wait }
+}
+
+test('a leader without a quorum does not pass an offset commit on to the home of its queue', async () => {
+  const { cluster, leaderOf, commit, committed, wait } = await staticQueue()
+  const peers = cluster.machinesOf('broker-b').map((machine) => machine.host)
+  cluster.network.partitions.isolate(leaderOf('broker-b').host, peers)
+  commit(2).catch(() => undefined)
+  await wait(3_000)
+  expect(await committed()).toBe('1')
+})
+
+test('a deposed leader drops an offset commit that it holds for a home without a leader', async () => {
+  const { cluster, leaderOf, commit, committed, wait } = await staticQueue()
+  const [deposed, home] = [leaderOf('broker-b'), cluster.machinesOf('broker-a')]
+  for (const machine of home) cluster.kill(machine)
+  commit(2).catch(() => undefined)
+  await wait(100)
+  deposed.process?.clock.stall(1_000)
+  await wait(1_050)
+  for (const machine of home) cluster.boot(machine)
+  await wait(3_000)
+  expect(await committed()).toBe('1')
+})

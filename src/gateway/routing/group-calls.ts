@@ -55,7 +55,7 @@ export class GroupCalls implements OtherGroups {
 
   onBehalf(brokerName: string): BrokerApi {
     return {
-      call: (operation, { principal, session: client, deadlineMs, protocolRequest }, request, done) => {
+      call: (operation, { principal, session: client, deadlineMs, protocolRequest, isObsolete }, request, done) => {
         const session = this.#standIns.get(client.remoteAddress) ?? new StandIn(client)
         this.#standIns.set(client.remoteAddress, session)
         session.calls++
@@ -63,7 +63,8 @@ export class GroupCalls implements OtherGroups {
         const { username, isWhitelisted, isUnverified, sender } = principal
         const vouched =
           isUnverified === true || username === '' ? { username } : { username, isWhitelisted, isVouched: true }
-        const context = { principal: { isPassedOn: true, sender, ...vouched }, session, deadlineMs, protocolRequest }
+        const passedOn = { isPassedOn: true, sender, ...vouched }
+        const context = { principal: passedOn, session, deadlineMs, protocolRequest, isObsolete }
         this.#deps
           .cluster()
           .broker(brokerName)

@@ -33,6 +33,7 @@ import { ACKS_MAX } from '../../messaging/pop/ack.ts'
 import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
 import { failedPart } from '../../messaging/produce/send-many.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { decodeRecallHandle } from '../../messaging/schedule/recall-handle.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
@@ -71,7 +72,7 @@ export interface QueueRouterDeps {
   readonly queueHomes: Pick<QueueHomes, 'placeOf' | 'holding' | 'closesQueue'>
   readonly cluster: Pick<Cluster, 'watch'>
   readonly otherGroups: Pick<OtherGroups, 'onBehalf'>
-  readonly leadership: LeadershipState & { readonly term: number }
+  readonly leadership: LeadershipState & Pick<Leadership, 'term' | 'readBarrier'>
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
   readonly random: Random
@@ -161,15 +162,28 @@ export class QueueRouter implements Lifecycle {
       const release = this.#passedOn.take(ownerOf(context), bytes)
       if (release === undefined) return settle(undefined, [busy(`too many requests are being passed on to ${place}`)])
       const sender = needsLeader(runsOn) ? { brokerName: identity.brokerName, term: leadership.term } : undefined
-      const passedOn = { ...attempt, principal: { ...attempt.principal, sender } }
-      otherGroups.onBehalf(place).call(operation, passedOn, forOthers?.(current) ?? current, (...outcome) => {
+      const onOutcome: Callback<Result> = (...outcome) => {
         release()
         const code = errorCode(outcome[0])
         if (code === 'BROKER_QUEUE_MOVED') return settle(WAIT)
         // `BROKER_NOT_LEADER` is replaced, because the caller would conclude that this node, rather than the home, has lost its leadership.
         if (code !== 'BROKER_NOT_LEADER') return settle(undefined, outcome)
         settle(undefined, [busy(`${place}, the home of queue ${queueId} of topic ${topic}, has no reachable leader`)])
-      })
+      }
+      const passOn = (isObsolete?: () => boolean): void => {
+        const passedOn = { ...attempt, principal: { ...attempt.principal, sender }, isObsolete }
+        otherGroups.onBehalf(place).call(operation, passedOn, forOthers?.(current) ?? current, onOutcome)
+      }
+      // The home recognizes a late copy of a send by its id.
+      if (sender === undefined || storesMessages === true) return passOn()
+      // A home forgets the terms of senders at its own failover, so a deposed leader must not rely on `SenderTerms` alone.
+      leadership.readBarrier().then(
+        () => passOn(() => leadership.term !== sender.term),
+        (error: unknown) => {
+          release()
+          settle(undefined, [toError(error)])
+        },
+      )
     })
     return DEFERRED
   }

@@ -57,6 +57,8 @@ export interface RequestContext {
   readonly protocolRequest?: ProtocolRequest | undefined
   /** For a protocol whose clients do not retry: waits out a long election or an overload (`forwarding/retrier.ts`). */
   readonly patience?: { readonly ms: number; isWanted(): boolean } | undefined
+  /** Once this is true, a call that is held is not attempted again (`forwarding/retrier.ts`). */
+  readonly isObsolete?: (() => boolean) | undefined
   /** The client expects no response, so it has no timeout and cannot learn of a rejection. */
   readonly isOneway?: boolean | undefined
 }

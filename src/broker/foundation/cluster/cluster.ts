@@ -276,6 +276,7 @@ export class Cluster implements Lifecycle {
     // Internal requests are not repeated that way.
     const sender =
       operation.isInternal === true ? undefined : { brokerName: identity.brokerName, term: leadership.term }
+    const isObsolete = sender && (() => leadership.term !== sender.term)
     await leadership.readBarrier()
     const deadlineMs = Math.min(callerDeadlineMs, clock.monotonicMs() + NOTIFY_TIMEOUT_MS)
     const { contacts } = this.membership
@@ -292,7 +293,7 @@ export class Cluster implements Lifecycle {
       return await callAsync(
         otherGroups.onBehalf(metadataGroup),
         operation,
-        { principal: { ...principal, sender }, session, protocolRequest, deadlineMs },
+        { principal: { ...principal, sender }, session, protocolRequest, deadlineMs, isObsolete },
         request,
       )
     } catch (error) {

@@ -234,7 +234,8 @@ export class Retrier {
 
   #isOver(pending: PendingCall, nowMs: number): boolean {
     const { order, line, context, startMs, deadlineMs, isRefused } = pending
-    const { session, patience } = context
+    const { session, patience, isObsolete } = context
+    if (isObsolete?.() === true) return true
     const isOvertaken = order < line.storedOrder && !isRefused
     if (this.#isClosed || isOvertaken || (pending.needsClient && session.closed)) return true
     // The patience restarts whenever a send of the line is stored, so a send does not time out behind others that make progress.

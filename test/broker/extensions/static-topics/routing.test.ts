@@ -9,7 +9,7 @@ import { ManualClock } from '../../../support/manual-clock.ts'
 
 /** Routes one offset commit on a leader. */
 function commit(place: Place) {
-  const state = { place, isReady: true, isAlone: false, isReadOnly: false, term: 1 }
+  const state = { place, isReady: true, isAlone: false, isReadOnly: false, term: 1, readBarrier: async () => {} }
   const clock = new ManualClock()
   const router = new QueueRouter({
     queueHomes: { placeOf: () => state.place, closesQueue: () => state.place !== HERE, holding: () => undefined },
