@@ -154,14 +154,15 @@ async function move(harness: Harness, durationMs: number): Promise<void> {
     await host.sleep(random.next() * 0.2 * durationMs)
     await sites.createMirror(name)
     await host.sleep(random.next() * 0.3 * durationMs)
-    await sites.promote(name, false, () => {
+    const during = (): void => {
       if (random.next() < 0.5 || interruptions-- <= 0) return
       if (random.next() < 0.25) sites.cancel(name)
       else
         cluster.scheduler.after(random.next() * 60, () =>
           faults[random.next() < 0.8 ? 'strikeLeader' : 'cutLink'](harness, random),
         )
-    })
+    }
+    await sites.promote(name, { during })
   }
 }
 

@@ -19,6 +19,13 @@ export const STANDBY = 'standby'
 const STANDBY_NAMESRV = '10.0.1.9'
 const POLL_MS = 100
 
+interface PromotionOptions {
+  /** Repairs a divergence, which is otherwise a violation. */
+  readonly resyncs?: boolean
+  /** Called when a phase of the promotion begins. */
+  readonly during?: (phase: MirrorPhase) => void
+}
+
 export class Sites {
   /** The group that the applications use. */
   active = BROKER
@@ -53,14 +60,14 @@ export class Sites {
   }
 
   /** Makes the passive site a mirror of the active one. */
-  async createMirror(name: string): Promise<void> {
+  async createMirror(name: string, topics: readonly string[] = ['*']): Promise<void> {
     const source = { namesrvs: namesrvsOf(this.active) }
     await this.#call('setMirror', {
       name,
       source,
       sourceBroker: BROKER,
       otherBrokers: [],
-      topics: ['*'],
+      topics,
       adopts: false,
     })
   }
@@ -78,18 +85,25 @@ export class Sites {
   }
 
   /** Asks again after a refusal or a cancellation. Once the mirror is promoted, the applications move. */
-  async promote(name: string, force: boolean, during: (phase: MirrorPhase) => void): Promise<void> {
+  async promote(name: string, { resyncs = false, during }: PromotionOptions): Promise<void> {
     for (let last = ''; ; await this.#host.sleep(POLL_MS * this.#host.random.next())) {
       const { phase, promotion, progress } = await this.stateOf(name)
       const diverged = progress.problems.find(({ kind }) => kind !== 'unreachable' && kind !== 'failing')
-      if (diverged !== undefined) throw new Violation('mirror', `a healthy source is reported: ${diverged.message}`)
+      if (diverged !== undefined && !resyncs)
+        throw new Violation('mirror', `a healthy source is reported: ${diverged.message}`)
       if (phase !== last) this.#cluster.log(`${name} is ${phase}: ${JSON.stringify(promotion)}`)
       if (phase === 'promoted') break
-      if (phase === 'copying') await this.#call('promoteMirror', { name, force })
-      else if (phase !== last) during(phase)
+      if (phase === 'copying') {
+        if (diverged !== undefined) await this.#send('resyncMirror', { name }).catch(() => undefined)
+        // A refusal may be due to a divergence, which only the next turn repairs.
+        const request = { name, force: false }
+        await (resyncs
+          ? this.#send('promoteMirror', request).catch(() => undefined)
+          : this.#call('promoteMirror', request))
+      } else if (phase !== last) during?.(phase)
       last = phase
     }
-    this.#cluster.counts.add(force ? 'forced promotion' : 'promotion')
+    this.#cluster.counts.add('promotion')
     this.active = this.passive
     this.promotedMs = WALL_START_MS + this.#cluster.scheduler.nowMs
     for (const host of [...NAMESRV_HOSTS, STANDBY_NAMESRV]) this.#cluster.network.reset(CLIENT_HOST, host)

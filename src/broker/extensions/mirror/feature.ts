@@ -25,7 +25,7 @@ import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } f
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 export type MirrorDeps = Pick<BasicDeps, 'listen'> &
-  Omit<RunningMirrorDeps, 'mirrorTask'> &
+  Omit<RunningMirrorDeps, 'mirrorTask' | 'fencedSource'> &
   FencedSourceDeps & {
     readonly random: Random
     readonly tasks: Pick<Tasks, 'define'>
@@ -48,7 +48,7 @@ export class MirrorRunner implements Lifecycle {
   #term = 0
   #isClosed = false
 
-  constructor(deps: MirrorDeps) {
+  constructor(deps: MirrorDeps & Pick<RunningMirrorDeps, 'fencedSource'>) {
     this.#deps = { ...deps, mirrorTask: deps.tasks.define({ name: 'mirror', isLeaderOnly: true }) }
   }
 
@@ -140,7 +140,8 @@ export const mirrorFeature = defineFeature({
     })
     deps.topicDependents.add({ immovableState: (topic) => closedTopics.get(topic) && 'a mirror' })
     deps.logHolds.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
-    return { mirrorRunner: listen(new MirrorRunner(deps)), fencedSource: listen(new FencedSource(deps)) }
+    const fencedSource = new FencedSource(deps)
+    return { mirrorRunner: listen(new MirrorRunner({ ...deps, fencedSource })), fencedSource: listen(fencedSource) }
   },
   handlers: (deps: MirrorHandlerDeps) => mirrorHandlers(deps),
   interceptors: (deps) => onlyWhile(deps.closedTopics.scope, mirrorInterceptors(deps)),

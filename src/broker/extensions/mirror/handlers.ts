@@ -155,8 +155,8 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       if (mirror.phase !== 'copying') throw refused(`mirror ${name} is ${mirror.phase}, not copying`)
       const { topics } = runningOf(mirror)
       try {
-        // A new leader has no queues until it has read the topics.
-        if (topics.source === undefined) await topics.sync()
+        // A new leader has no queues until it has read the topics, and a recreated topic must not be copied under the old one's limits.
+        await topics.sync()
         const stopped = [...topics.queues()].filter(
           ({ queue, stop }) => stop !== undefined && queue.topic === (topic ?? queue.topic),
         )
@@ -176,6 +176,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       return {
         nonce: mirrorRunner.nonce,
         canPreview: true,
+        unretiredIds: mirrors.all().flatMap(({ id, needsRetirement }) => (needsRetirement ? id : [])),
         staticTopics: staticTopics.keys.slice().filter((key) => staticTopics.live(key) !== undefined),
         fenceIds: [...new Set(Array.from(closedTopics.fences(), ([, { id }]) => id))],
       }

@@ -102,6 +102,8 @@ export const mirrorOperations = defineOperations({
       staticTopics: arrayOf(isString),
       fenceIds: arrayOf(isString),
       canPreview: maybe(isBoolean),
+      /** The mirrors that are promoted here, and whose sources have not dropped the pending messages yet. */
+      unretiredIds: maybe(arrayOf(isString)),
     }),
     ...toRead,
   }),

@@ -39,6 +39,8 @@ const MirroredQueue = shape({
   queueId: isCount,
   last: maybe(shape({ queueOffset: isCount, fingerprint: isString })),
   stop: maybe(Stop),
+  /** Only in queue 0: the attributes of the topic that came from the source, which must go when the source drops them. */
+  inherited: maybe(arrayOf(isString)),
 })
 export type MirroredQueue = Guarded<typeof MirroredQueue>
 
@@ -128,10 +130,10 @@ export class QueueHistory {
   }
 
   /** A field that is undefined in `change` is removed. */
-  update({ topic, queueId }: Queue, change: Pick<MirroredQueue, 'last' | 'stop'>): void {
+  update({ topic, queueId }: Queue, change: Omit<MirroredQueue, keyof Queue>): void {
     const previous = this.get({ topic, queueId })
-    const { last, stop } = { ...previous, ...change }
-    const row = { topic, queueId, ...(last && { last }), ...(stop && { stop }) }
+    const { last, stop, inherited } = { ...previous, ...change }
+    const row = { topic, queueId, ...(last && { last }), ...(stop && { stop }), ...(inherited && { inherited }) }
     this.#rows.set(topic, (this.#rows.get(topic) ?? new Map<number, MirroredQueue>()).set(queueId, row))
     this.#unsaved.set(keyOf(row), row)
     this.#hasUnsavedStops ||= stop !== previous?.stop

@@ -16,11 +16,12 @@ import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
+import type { FencedSource } from './fenced-source.ts'
 import { type FollowerDeps, QueueFollower } from './follower.ts'
 import { MergedCopy } from './merged-copy.ts'
 import { type QueueHistory, stopOf } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
-import type { SourceTopics } from './source.ts'
+import { describeSource, type SourceTopics } from './source.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.ts'
 
 export interface TopicSyncDeps extends FollowerDeps, LocalChangesDeps {
@@ -28,6 +29,7 @@ export interface TopicSyncDeps extends FollowerDeps, LocalChangesDeps {
   readonly store: FollowerDeps['store'] & Pick<MessageStore, 'queueIds'>
   readonly closedTopics: ClosedTopics
   readonly staticTopics: Pick<StaticTopics, 'live'>
+  readonly fencedSource: Pick<FencedSource, 'retire'>
   readonly fatal: (error: Error) => void
 }
 
@@ -144,10 +146,23 @@ export class TopicSync {
 
   async #close(topics: readonly string[]): Promise<void> {
     if (topics.length === 0) return
+    await this.#finishRetirements(topics)
     const { id, name } = this.#session.mirror
     await this.#session.propose(mirrorCommands.close({ kind: 'mirror', id, name }, topics))
     // Sends that were admitted before the topics were closed must not take the queue offsets of copies.
     await this.#session.propose(mirrorCommands.barrier())
+  }
+
+  /**
+   * A mirror that fails back replaces the fence of the promotion that it reverses. The pending messages that were carried over are found
+   * by that fence, so they must be dropped first, or the next promotion would deliver them again.
+   */
+  async #finishRetirements(topics: readonly string[]): Promise<void> {
+    const { closedTopics, fencedSource } = this.#deps
+    const fenceIds = new Set(topics.flatMap((topic) => closedTopics.get(topic)?.id ?? []))
+    if (fenceIds.size === 0) return
+    const { unretiredIds = [] } = (await describeSource(this.#session.source)) ?? {}
+    for (const id of unretiredIds) if (fenceIds.has(id)) await fencedSource.retire(id)
   }
 
   /** Attributes that the source does not have are kept, so that a copy can have its own limits. */
@@ -156,17 +171,25 @@ export class TopicSync {
     const isFenced = theirs.readQueueNums === 0 && theirs.writeQueueNums === 0
     const { readQueueNums, writeQueueNums } = isFenced && own !== undefined ? own : theirs
     const config = { ...theirs, readQueueNums, writeQueueNums }
-    const before = Object.keys(this.source?.configs.get(topic)?.attributes ?? {})
+    const [first, names] = [{ topic, queueId: 0 }, Object.keys(attributes)]
+    const before = (own && this.#history.get(first)?.inherited) ?? []
+    const isInheriting = names.some((name) => !before.includes(name))
+    if (isInheriting) this.#history.update(first, { inherited: [...new Set([...before, ...names])] })
     const changes = Object.fromEntries([
       ...Object.entries(attributes).flatMap(([name, value]) =>
         own?.attributes[name] === value ? [] : [[`+${name}`, value] as const],
       ),
-      ...before.flatMap((name) => (name in attributes ? [] : [[`-${name}`, ''] as const])),
+      ...before.flatMap((name) =>
+        name in attributes || own?.attributes[name] === undefined ? [] : [[`-${name}`, ''] as const],
+      ),
     ])
     if (own !== undefined && Object.keys(changes).length === 0 && includes(own, config)) return undefined
     try {
+      // First, or the next leader could take a limit of the source for the copy's own, and keep deleting by it.
+      if (names.length > 0) await this.#history.save()
       this.#session.checkOpen()
       await this.#local.define(topic, { revision: 0, config: JSON.stringify(config), changes }, BROKER_OWNER)
+      if (before.some((name) => !names.includes(name))) this.#history.update(first, { inherited: names })
       return undefined
     } catch (error) {
       if (isTransientFailure(error)) throw error
