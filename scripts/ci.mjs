@@ -66,6 +66,7 @@ const background = [
   { name: 'sim-node', minutes: 30, command: () => script('sim', '--scope', 'node', '--seeds', '40') },
   { name: 'sim-cluster', minutes: 15, command: () => script('sim', '--scope', 'cluster', '--seeds', '8') },
   { name: 'sim-mirror', minutes: 15, command: () => script('sim', '--scope', 'mirror', '--seeds', '4') },
+  { name: 'sim-deletion', minutes: 15, command: () => script('sim', '--scope', 'deletion', '--seeds', '8') },
   { name: 'mutants', minutes: 20, command: () => script('sim-mutants', '--scope', 'core') },
   { name: 'docs', minutes: 15, command: () => script('docs') },
 ]

@@ -23,8 +23,24 @@ const files = {
 }
 
 /** Seeds per chunk, sized for one or two seconds of work. */
-const chunkSeeds: Readonly<Record<Scope, number>> = { core: 50, node: 2, cluster: 1, mirror: 1, tier: 1, mqtt: 1 }
-const shrinkRuns: Readonly<Record<Scope, number>> = { core: 400, node: 60, cluster: 30, mirror: 30, tier: 20, mqtt: 30 }
+const chunkSeeds: Readonly<Record<Scope, number>> = {
+  core: 50,
+  node: 2,
+  cluster: 1,
+  mirror: 1,
+  tier: 1,
+  mqtt: 1,
+  deletion: 1,
+}
+const shrinkRuns: Readonly<Record<Scope, number>> = {
+  core: 400,
+  node: 60,
+  cluster: 30,
+  mirror: 30,
+  tier: 20,
+  mqtt: 30,
+  deletion: 30,
+}
 const FAILURES_SHOWN = 3
 const TRACE_LINES_SHOWN = 60
 

@@ -39,7 +39,7 @@ const mode = argument(oneOf(['sync', 'async']))
 export const command = (): Command =>
   harnessCommand('sim')
     .option(
-      '--scope <core|node|cluster|mirror|tier|mqtt>',
+      '--scope <core|node|cluster|mirror|tier|mqtt|deletion>',
       'simulate the Raft core, one broker group or several',
       argument(oneOf(scopeNames)),
       'core',
@@ -93,6 +93,7 @@ const conflicts: readonly (readonly [
   [['flush'], ({ scope }) => scope === 'tier', 'cannot be combined with --scope tier'],
   [['flush'], ({ scope }) => scope === 'mirror', 'cannot be combined with --scope mirror'],
   [['flush'], ({ scope }) => scope === 'mqtt', 'cannot be combined with --scope mqtt'],
+  [['flush'], ({ scope }) => scope === 'deletion', 'cannot be combined with --scope deletion'],
 ]
 
 function rejectConflicts(output: OptionValues): void {

@@ -1,6 +1,7 @@
 /** The simulation for each `--scope` value. */
 import { runClusterSeed } from './cluster/run-seed.ts'
 import { runCoreSeed } from './core/run-seed.ts'
+import { runDeletionSeed } from './deletion/run-seed.ts'
 import { runMirrorSeed } from './mirror/run-seed.ts'
 import { runMqttSeed } from './mqtt/run-seed.ts'
 import { runNodeSeed } from './node/run-seed.ts'
@@ -14,6 +15,7 @@ export const scopes = {
   tier: runTierSeed,
   mirror: runMirrorSeed,
   mqtt: runMqttSeed,
+  deletion: runDeletionSeed,
 } satisfies Record<string, RunSeed>
 
 export type Scope = keyof typeof scopes

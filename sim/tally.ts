@@ -86,6 +86,7 @@ function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
     mirror: emptyTally,
     tier: emptyTally,
     mqtt: emptyTally,
+    deletion: emptyTally,
     ...tally,
   }
 }

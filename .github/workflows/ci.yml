@@ -48,7 +48,7 @@ jobs:
           - interop deploy
           - chaos failover
           - fuzz abuse
-          - sim-core sim-node sim-cluster sim-mirror mutants
+          - sim-core sim-node sim-cluster sim-mirror sim-deletion mutants
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/setup

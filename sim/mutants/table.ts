@@ -1,11 +1,18 @@
 import type { Scope } from '../scopes.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { coreMutants } from './core-mutants.ts'
+import { deletionMutants } from './deletion-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { nodeMutants } from './node-mutants.ts'
 import { tierMutants } from './tier-mutants.ts'
 
-export const mutants: readonly Mutant[] = [...coreMutants, ...nodeMutants, ...clusterMutants, ...tierMutants]
+export const mutants: readonly Mutant[] = [
+  ...coreMutants,
+  ...nodeMutants,
+  ...clusterMutants,
+  ...tierMutants,
+  ...deletionMutants,
+]
 
 /** The number of seeds within which a mutant must be detected. */
 export const seedsMax: Readonly<Record<Scope, number>> = {
@@ -15,4 +22,5 @@ export const seedsMax: Readonly<Record<Scope, number>> = {
   mirror: 100,
   tier: 30,
   mqtt: 100,
+  deletion: 100,
 }

@@ -75,7 +75,7 @@ export class Cluster {
   readonly trace: Trace
   readonly modes: ModeTracker
   readonly copies: ReplicaCountChecker
-  readonly expired = new ExpiredMessages(this.counts)
+  readonly expired: ExpiredMessages
   readonly wallClocks: WallClocks
   /** Ids of machines that have lost power at least once. */
   readonly lostPower = new Set<string>()
@@ -98,6 +98,7 @@ export class Cluster {
   constructor(deps: ClusterDeps) {
     this.memory = memoryBoundsOf(deps.hasLowLimits === true)
     this.#settings = { ...deps.modes, reservedHours: deps.reservedHours ?? RESERVED_HOURS, memory: this.memory }
+    this.expired = new ExpiredMessages(this.counts, this.scheduler, this.#settings.reservedHours * 3_600_000)
     this.modes = new ModeTracker(deps.modes)
     this.random = seededRandom(deps.seed)
     this.trace = new Trace(deps.trace)
@@ -225,6 +226,7 @@ export class Cluster {
     const name = nameOf(machine)
     const pid = this.#nextPid++
     const clock = new ProcessClock(this.scheduler, (work) => this.guard(work))
+    clock.jump(machine.clockErrorMs ?? 0)
     const running: NodeProcess = { pid, host, clock, broker: undefined }
     machine.process = running
     const view = new DiskView({

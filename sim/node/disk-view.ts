@@ -35,6 +35,8 @@ const WRITE_MS = 0.03
 const SYNCHRONOUS_WRITE_RATE = 0.5
 /** The free space that a nearly full disk reports. */
 const LOW_SPACE_BYTES = 1024
+/** The size of a volume that other files share. */
+const SHARED_BYTES = 240e9
 
 export class DiskView extends MemoryFileSystem {
   readonly #deps: DiskViewDeps
@@ -62,6 +64,8 @@ export class DiskView extends MemoryFileSystem {
 
   override async space(): Promise<DiskSpace> {
     const space = await super.space()
+    const { foreignRatio } = this.#disk.faults
+    if (foreignRatio > 0) return { totalBytes: SHARED_BYTES, freeBytes: Math.floor(SHARED_BYTES * (1 - foreignRatio)) }
     if (!this.#disk.faults.reportsLowSpace || space.freeBytes <= LOW_SPACE_BYTES) return space
     return { totalBytes: this.#disk.usedBytes + LOW_SPACE_BYTES, freeBytes: LOW_SPACE_BYTES }
   }

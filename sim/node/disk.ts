@@ -12,6 +12,8 @@ export interface DiskFaults {
   capacityBytes: number
   /** Reports that it is nearly full, but accepts every write. */
   reportsLowSpace: boolean
+  /** The share of a large volume that other files use; 0 for a volume of its own. */
+  foreignRatio: number
   isReadOnly: boolean
   /** The number of upcoming syncs that fail with `EIO`. */
   failingSyncs: number
@@ -23,6 +25,7 @@ export const noDiskFaults = (): DiskFaults => ({
   slowSyncMs: 0,
   capacityBytes: Infinity,
   reportsLowSpace: false,
+  foreignRatio: 0,
   isReadOnly: false,
   failingSyncs: 0,
 })

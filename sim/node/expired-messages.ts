@@ -1,8 +1,12 @@
 /**
  * Tracks messages that retention deleted after they reached their topic; these need not be delivered. Delayed and half
- * messages in RocketMQ's system topics are excluded, because they must survive retention.
+ * messages in RocketMQ's system topics are excluded, because they must survive retention. So is every message while neither the
+ * configured retention nor a full disk justifies a deletion.
  */
 import { directoryOf } from '../../testkit/disk/volume.ts'
+import { hasExpired } from '../../testkit/checkers/removals.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
+import type { Scheduler } from '../runtime/scheduler.ts'
 import type { Counts } from '../runtime/counts.ts'
 import type { Disk } from './disk.ts'
 import { referenceEntries, SEGMENT } from './reference-queues.ts'
@@ -13,12 +17,33 @@ const PENDING_TOPICS: ReadonlySet<string> = new Set([
   'RMQ_SYS_TRANS_HALF_TOPIC',
 ])
 
+/** Counted by the faults that leave a disk with little or no space. */
+export const FULL_DISK = 'disk filled'
+
 export class ExpiredMessages {
   readonly #counts: Counts
+  readonly #scheduler: Scheduler
+  readonly #reservedMs: number
   readonly #ids = new Set<string>()
 
-  constructor(counts: Counts) {
+  constructor(counts: Counts, scheduler: Scheduler, reservedMs: number) {
     this.#counts = counts
+    this.#scheduler = scheduler
+    this.#reservedMs = reservedMs
+  }
+
+  /** No message is older than the run. */
+  get #isJustified(): boolean {
+    const { nowMs, skippedMs } = this.#scheduler
+    return this.#counts.of(FULL_DISK) > 0 || hasExpired(this.#reservedMs, nowMs + skippedMs)
+  }
+
+  /** Judges the minimum queueOffsets of queues whose topics have no limits, by queue name. */
+  checkMinimums(minimums: ReadonlyMap<string, number>): void {
+    for (const [queue, minimum] of minimums) {
+      if (minimum === 0 || this.#isJustified) continue
+      throw new Violation('removal', `${queue} starts at ${minimum}, but nothing has expired and no disk was full`)
+    }
   }
 
   has(id: string): boolean {
@@ -31,6 +56,7 @@ export class ExpiredMessages {
     const isLater = (other: string): boolean => other > path && directoryOf(other) === directoryOf(path)
     if (inode === undefined || !SEGMENT.test(path) || ![...names.keys()].some(isLater)) return
     this.#counts.add('expired segment deleted')
+    if (!this.#isJustified) return
     for (const { records } of referenceEntries(inode.bytes, Infinity)) {
       for (const { topic, body } of records) {
         const text = body.toString('latin1')

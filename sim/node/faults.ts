@@ -2,6 +2,7 @@
 import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'
 import { injectCorruption } from './corruption.ts'
+import { FULL_DISK } from './expired-messages.ts'
 import { CLIENT_HOST, type Machine } from './machine.ts'
 import { NAMESRV_HOSTS } from './name-server.ts'
 import type { Modes } from './node-options.ts'
@@ -88,6 +89,7 @@ export const environmentFaults = {
         disk.faults.capacityBytes = Infinity
       })
     }
+    cluster.counts.add(FULL_DISK)
     const first = randomMachine(cluster, random)
     fill(first)
     if (random.next() < 0.4) for (const machine of cluster.machines) if (machine !== first) fill(machine)
@@ -159,6 +161,7 @@ export const faults = {
   deleteExpired({ cluster, operator }, random) {
     const disk = cluster.leader?.disk
     if (disk !== undefined && random.next() < 0.5) {
+      cluster.counts.add(FULL_DISK)
       disk.faults.reportsLowSpace = true
       cluster.scheduler.after(500, () => {
         disk.faults.reportsLowSpace = false

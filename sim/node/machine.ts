@@ -23,6 +23,8 @@ export interface Machine extends NodeAddress {
   metadataBrokerName: string
   /** Options that differ from those of the other groups. */
   properties?: Readonly<Record<string, string>>
+  /** The error of the wall clock, which a restart does not correct. */
+  clockErrorMs?: number
   /** The peers listed in this node's configuration. */
   readonly group: readonly NodeAddress[]
   disk: Disk

@@ -33,8 +33,8 @@ export class Operator {
     this.#maxMachines = cluster.machines.length + MAX_ADDED_MACHINES
   }
 
-  transferLeader(to: string): void {
-    const { leader } = this.#cluster
+  transferLeader(to: string, brokerName = BROKER): void {
+    const leader = this.#cluster.leaderOf(brokerName)
     if (leader === undefined) return
     const request = { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to } }
     this.#host.invoke(addressOf(leader), request).catch(() => undefined)

@@ -160,7 +160,9 @@ async function audit(
       declared = await operator.declaredLoss(machine)
     }
     expectUntrustedElectionJustified(cluster, declared)
-    minimums.check(machine.id, await readAll(host, machine, { members, index }, messages.history))
+    const starts = await readAll(host, machine, { members, index }, messages.history)
+    minimums.check(machine.id, starts)
+    cluster.expired.checkMinimums(starts)
     expectLostMessagesSaved(cluster, messages.history.checkReplicas(declared))
     // An election with untrusted logs may lose committed entries.
     if (!declared.isUntrusted) await tables.check(addressOf(machine))

@@ -37,6 +37,8 @@ export interface StartedWorkload {
   readonly isExpected?: (id: string) => boolean
   /** Whether work other than the delivery of messages remains after sending has stopped. */
   readonly isBusy?: () => boolean
+  /** Describes the deliveries that are still owed, if the workload accounts for them itself. */
+  readonly unfinished?: () => readonly string[]
   /** Checks the final state, on the node at `address` if the harness audits each one. Throws a `Violation`. */
   check?(address: string | undefined): Promise<void> | void
 }
@@ -85,6 +87,7 @@ export class WorkloadRun {
   /** What must still finish before the audit. */
   get unfinished(): readonly string[] {
     const ids = this.sends.expected.map(({ id }) => id).filter((id) => !this.#finished.has(id))
+    ids.push(...(this.#started?.unfinished?.() ?? []))
     return this.#started?.isBusy?.() === true ? [...ids, `the work on ${this.workload.topics.join(' and ')}`] : ids
   }
 
