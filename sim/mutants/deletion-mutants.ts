@@ -6,7 +6,8 @@ export const deletionMutants: readonly Mutant[] = [
     name: 'the leader deletes by the retention of its own file',
     file: 'broker/foundation/settings/group-settings',
     find: 'choices.map(({ key, value }) => [key, value])',
-    replace: 'choices.map(({ key, value, own }) => [key, leadership.isReady && leadership.term > 1 && own.value === "0" ? own.value : value])',
+    replace:
+      'choices.map(({ key, value, own }) => [key, leadership.isReady && leadership.term > 1 && own.value === "0" ? own.value : value])',
     scope: 'deletion',
     reference: 'past RaftMQ bug: a replaced node undid a change of fileReservedTime',
   },

@@ -2,7 +2,7 @@
 import * as z from 'zod/mini'
 import { errorCode } from '../../../lib/errors.ts'
 import { string } from '../../../lib/value-types.ts'
-import { STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
+import { isRetryTopic, STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import type { RemotingCommand } from '../../../remoting/command.ts'
 import { ALLOW_STALE, isDiagnostic, STALE } from '../../../remoting/stale-reads.ts'
@@ -188,7 +188,8 @@ export class AdminConnection {
    * @throws `CLIENT_MESSAGE_ILLEGAL` if the topic name is invalid.
    */
   async route(topic: string): Promise<TopicRoute | undefined> {
-    checkTopicName(topic)
+    // Brokers name some POP retry topics `%RETRY%group+topic`, which no client may create.
+    checkTopicName(typeof topic === 'string' && isRetryTopic(topic) ? topic.replace('+', '_') : topic)
     const { namesrv } = this.options
     let failure: unknown
     let failures = 0
