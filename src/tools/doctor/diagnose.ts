@@ -286,7 +286,8 @@ function* clockSkew(observation: Observation): Iterable<Finding> {
   const silent = responding(observation).filter(({ clockOffset }) => clockOffset === undefined)
   if (silent.length > 0) yield skipped(`no clock reading from ${silent.map(nameOf).join(', ')}`, 'Upgrade the nodes.')
   if (ahead === undefined || behind === undefined) return
-  const fix = 'Synchronize clocks with NTP. Timers, invisible times and retention follow the clock of the leader.'
+  const fix =
+    'Synchronize clocks with NTP. A group ignores a wrong clock only while most of its voters have correct ones.'
   const skewMs = ahead.minMs - behind.maxMs
   // The bounds exclude network delay, so a slow response cannot look like skew.
   if (skewMs >= SKEW_WARNING_MS) {

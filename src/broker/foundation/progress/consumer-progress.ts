@@ -22,7 +22,7 @@ import type { Span, SubscriptionMatches } from './subscription-matches.ts'
 export interface ConsumerProgressDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'all'>
-  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
+  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription' | 'hasMixedSubscriptions'>
   readonly store: Pick<
     MessageStore,
     'topics' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset' | 'gapsIn' | 'units' | 'logical'
@@ -133,9 +133,10 @@ export class ConsumerProgress {
     for (const kind of this.#kinds) yield* kind.durableSubscriptions?.() ?? []
   }
 
-  /** Whether the group's connected consumers receive only some messages of the topic. */
+  /** Whether the group's connected consumers receive only some messages of the topic. If their filters differ, any may be received. */
   isFiltered({ topic, group }: TopicGroup): boolean {
-    const subscription = this.#deps.clients.subscription(group, topic)
+    const { clients } = this.#deps
+    const subscription = clients.hasMixedSubscriptions(group) ? undefined : clients.subscription(group, topic)
     return (subscription?.tagsCodes ?? subscription?.filter) !== undefined && !isLmq(topic)
   }
 
@@ -178,14 +179,25 @@ export class ConsumerProgress {
     }
   }
 
-  /** The largest backlog, and in each queue the span from the first message that any of the groups has not consumed. */
+  /**
+   * The largest backlog, and in each queue the span from the first message that any of the groups has not consumed. A `receivable`
+   * backlog includes the group's retries, which have no span in this topic.
+   */
   async slowest(topic: string, query: BacklogQuery): Promise<Backlog | undefined> {
+    const { basis, groups = this.readersOf(topic), spans = this.spans(topic) } = query
+    const spend = workMeter(this.#deps.clock)
     const firsts = new Map<number, Backlog['spans'][number]>()
     let largest: Backlog | undefined
-    for await (const backlog of this.backlogs(topic, query)) {
-      if (backlog.messages > (largest?.messages ?? 0)) largest = backlog
+    for (const group of groups) {
+      const backlog = await this.#backlogOf({ topic, group }, spans, basis, spend)
+      let { messages } = backlog
+      for (const retries of basis === 'receivable' ? this.retryTopicsOf({ topic, group }) : [])
+        messages += (await this.#backlogOf({ topic: retries, group }, this.spans(retries), basis, spend)).messages
+      if (messages > (largest?.messages ?? 0)) largest = { ...backlog, messages }
       for (const span of backlog.spans)
         if (span.min < (firsts.get(span.queueId)?.min ?? Infinity)) firsts.set(span.queueId, span)
+      const turn = spend()
+      if (turn !== undefined) await turn
     }
     return largest && { ...largest, spans: [...firsts.values()] }
   }

@@ -4,6 +4,7 @@
  * complete. A consumer sends heartbeats to every broker of a route, so one client may be registered over several
  * connections. Lists contain it once.
  */
+import { crc32 } from 'node:zlib'
 import type { Clock } from '../../../lib/clock.ts'
 import { type Guarded, isString, shape } from '../../../lib/guards.ts'
 import { Liveness } from '../../../lib/liveness.ts'
@@ -91,6 +92,8 @@ interface Group {
   /** The consumer data as received, kept for reporting to a new leader. */
   data: ConsumerInfo
   readonly members: GroupMembers
+  /** A hash of each member's last subscriptions, and the number of members that have each hash. */
+  readonly hashes: { readonly byMember: Map<string, number>; readonly counts: Map<number, number> }
   owner: string
   /** What the group is charged, excluding its members. */
   bytes: number
@@ -140,6 +143,11 @@ export class Clients {
 
   subscription(group: string, topic: string): Subscription | undefined {
     return this.#consumers.get(group)?.subscriptions.get(topic)
+  }
+
+  /** Whether the members differ in their subscriptions, as during a rolling deployment. `subscription` returns only the latest. */
+  hasMixedSubscriptions(group: string): boolean {
+    return (this.#consumers.get(group)?.hashes.counts.size ?? 0) > 1
   }
 
   /** The sorted, distinct client ids of the group's live consumers. */
@@ -323,6 +331,7 @@ export class Clients {
         subscriptions,
         data,
         members: new GroupMembers(),
+        hashes: { byMember: new Map(), counts: new Map() },
         owner: member.owner,
         bytes: 0,
       }
@@ -345,6 +354,7 @@ export class Clients {
       isChanged ||= subscriptions.size !== known.size || [...subscriptions.keys()].some((topic) => !known.has(topic))
       group.subscriptions = subscriptions
       group.data = data
+      setHash(group, key, subscriptionsHash(data))
     }
     if (isChanged) this.#emitGroupChanged(data.groupName)
   }
@@ -369,6 +379,7 @@ export class Clients {
     for (const key of keys) {
       this.#groupsByConnection.delete(key, name)
       this.#account(name, group.members.get(key), -1)
+      setHash(group, key, undefined)
       isChanged = group.members.delete(key) || isChanged
     }
     if (group.members.size === 0) {
@@ -386,6 +397,23 @@ export class Clients {
     for (const { members } of this.#consumers.values()) yield* members
     for (const group of this.producerGroups()) yield* this.producers(group) ?? []
   }
+}
+
+/** Independent of the order of the subscriptions. */
+const subscriptionsHash = ({ subscriptionDataSet }: ConsumerInfo): number =>
+  subscriptionDataSet.reduce((sum, { topic, subString }) => (sum + crc32(`${topic} ${subString}`)) | 0, 0)
+
+function setHash({ hashes: { byMember, counts } }: Group, member: string, hash: number | undefined): void {
+  const add = (counted: number | undefined, change: number): void => {
+    if (counted === undefined) return
+    const count = (counts.get(counted) ?? 0) + change
+    if (count === 0) counts.delete(counted)
+    else counts.set(counted, count)
+  }
+  add(byMember.get(member), -1)
+  add(hash, 1)
+  if (hash === undefined) byMember.delete(member)
+  else byMember.set(member, hash)
 }
 
 /** RocketMQ ConsumerGroupInfo.updateSubscription. */

@@ -77,6 +77,16 @@ describe('a backlog', () => {
     expect(await count('receivable')).toBe(2_400)
   })
 
+  test('includes the retries of the group when it is receivable', async () => {
+    const { progress, send, commit, count } = await setUp()
+    progress.register({ retryTopicsOf: ({ topic, group }) => [`%RETRY%${group}_${topic}`] })
+    send(5)
+    commit(5)
+    send(3, () => ({ topic: '%RETRY%g_T' }))
+    send(7, () => ({ topic: '%RETRY%g_eu_T' }))
+    expect([await count('receivable'), await count('reported')]).toEqual([3, 0])
+  })
+
   test('does not reuse the matches of a deleted topic', async () => {
     const { harness, matches, send, commit, subscribe, count } = await setUp()
     commit(0)

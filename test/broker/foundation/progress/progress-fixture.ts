@@ -24,6 +24,7 @@ export function progressOver(store: MessageStore) {
     clients: {
       consumerGroups: () => [],
       consumerGroup: () => undefined,
+      hasMixedSubscriptions: () => false,
       subscription: (group) => subscriptions.get(group),
     },
     isQueueClosed: () => false,
