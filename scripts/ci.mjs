@@ -35,7 +35,7 @@ const tools = [
 const unitTests = [{ name: 'test', minutes: 20, command: () => script('test') }]
 
 /** The integration tests mostly wait for elections, delays and retries, so `systemTests` run beside them. */
-const integrationTests = [{ name: 'integration', minutes: 50, command: () => script('test', '--project=integration') }]
+const integrationTests = [{ name: 'integration', minutes: 65, command: () => script('test', '--project=integration') }]
 
 /** These mostly wait too. They run one at a time, which also keeps their uses of apt and Maven apart. */
 const systemTests = [

@@ -42,9 +42,10 @@ test('every client created by a command uses the connection settings from the en
   const files = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
   const clients = files.flatMap((file) => {
     const code = readFileSync(new URL(file, directory), 'utf8')
-    return [...code.matchAll(/new (?:Admin|AdminConnection|Producer|PushConsumer)\(\{.*?\}\)/gs)].map(
-      ([client]) => client,
-    )
+    // The source of a mirror is another cluster, which must not receive the credentials of this one.
+    return [
+      ...code.matchAll(/(?<!const source = )new (?:Admin|AdminConnection|Producer|PushConsumer)\(\{.*?\}\)/gs),
+    ].map(([client]) => client)
   })
   // Most commands share the connection created in `client-io.ts`.
   expect(clients.length).toBeGreaterThan(5)

@@ -17,7 +17,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 
-/** During a measurement, it holds back the timers that extensions have set before: their background work is not part of a send or a pull. */
+/** During a measurement, it holds back the earlier timers of extensions and tasks: their background work is not part of a send or a pull. */
 class MeasuringClock {
   #held: Set<() => void> | undefined
   readonly clock: Clock = {
@@ -27,7 +27,7 @@ class MeasuringClock {
   }
 
   #set(start: (run: () => void) => Timer, run: () => void): Timer {
-    if (new Error('a timer').stack?.includes('/src/broker/extensions/') !== true) return start(run)
+    if (!/\/src\/broker\/(extensions|foundation\/tasks)\//.test(new Error('a timer').stack ?? '')) return start(run)
     const measurement = this.#held
     const timer = start(() => (this.#held === undefined || this.#held === measurement ? run() : this.#held.add(run)))
     return {

@@ -49,11 +49,10 @@ export class LostMessageSender {
   #hasWarned = false
 
   constructor({ namesrv, group }: LostMessageSenderDeps, io: ClientIo) {
-    const options = { namesrv, clock: io.clock, ...io.connectionOptions }
     this.#group = group
     this.#io = io
-    this.#connection = new AdminConnection(options)
-    this.#producer = new Producer({ group: 'raftmq_lost', ...options })
+    this.#connection = new AdminConnection({ namesrv, clock: io.clock, ...io.connectionOptions })
+    this.#producer = new Producer({ group: 'raftmq_lost', namesrv, clock: io.clock, ...io.connectionOptions })
   }
 
   start(): Promise<void> {
