@@ -5,20 +5,34 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
+import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { type Random, seededRandom } from '../../src/lib/prng.ts'
+import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { waitForCount } from '../../src/tools/load/load-record.ts'
+import { BystanderWorkload } from '../../testkit/workloads/bystanders.ts'
 import { drawCombination, featuresOf, pick, refusalOf } from '../../testkit/workloads/combinations.ts'
 import { COMBINED_QUEUES, CombinedWorkload } from '../../testkit/workloads/combined.ts'
+import type { Workload } from '../../testkit/workloads/workload.ts'
 import { repeat, until } from '../consumers/round.ts'
 import { FeatureLoad } from '../feature-load.ts'
 import { admin as administrator } from '../fuzz/target.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
+import { setWallClock } from '../wall-clocks.ts'
 import { drawFault } from './faults.ts'
 import { gatewaysOf } from './gateways.ts'
-import { application, FIRST, PREFIX, SECOND, type Site, type Sites } from './sites.ts'
+import {
+  application,
+  DELETION_AHEAD_HOURS,
+  FIRST,
+  hasWrongClocks,
+  PREFIX,
+  SECOND,
+  type Site,
+  type Sites,
+} from './sites.ts'
 
 export interface RoundDeps extends Omit<FaultContext, 'cluster'>, Pick<Scenario, 'recoverWithinMs'> {
   readonly sites: Sites
@@ -33,6 +47,7 @@ const RESTORE_SHARE = 0.3
 const UNMOUNT_SHARE = 0.25
 const UNMOUNTED_MAX_MS = 12_000
 const MIRROR = 'endurance'
+const HOUR_SECONDS = 3_600
 
 /** `bodyOf` allows only letters in the prefix of an id. */
 const lettersOf = (number: number): string =>
@@ -68,8 +83,18 @@ export class EnduranceRound {
     const restores = random.next() < RESTORE_SHARE
     const steps = [() => this.#expire(), ...(restores ? [() => this.#restore()] : [])]
     if (random.next() < 0.5) steps.reverse()
+    const bystanders = new BystanderWorkload({
+      name: `${PREFIX}orders${this.#deps.round}`,
+      // The log is not deleted before the workloads have ended.
+      reservedMs: Infinity,
+      maxAgeMs: pick(random, [10_000, 6 * HOUR_SECONDS * 1_000]),
+      wasDiskFull: () => false,
+    })
     const load = new FeatureLoad({
-      workloads: new Map(this.workloads.map((one) => [`${one.name} (${featuresOf(one.combination).join(' ')})`, one])),
+      workloads: new Map<string, Workload>([
+        ...this.workloads.map((one) => [`${one.name} (${featuresOf(one.combination).join(' ')})`, one] as const),
+        ['bystanders', bystanders],
+      ]),
       namesrv: this.#primary.namesrv,
       access: this.#primary.access,
       brokerName: FIRST,
@@ -217,6 +242,9 @@ export class EnduranceRound {
     const note = (text: string): void => this.#deps.note(`${target}: ${text}`)
     await sleep(random.integer(0, 1_000))
     await cluster.waitUntilServing(recoverWithinMs)
+    const last = present(cluster.nodes.at(-1), 'a node')
+    const isMisled = this.#primary.groups.includes(cluster) && random.next() < 0.5
+    if (isMisled) await this.#mislead(last, pick(random, [8, DELETION_AHEAD_HOURS]), note)
     const context = { ...this.#deps, cluster, random, note }
     const { name, fault, holdMs } = drawFault(context, cluster === this.#primary.groups[0])
     note(name)
@@ -225,6 +253,20 @@ export class EnduranceRound {
     await heal()
     count(`faults: ${name}`)
     await cluster.waitUntilServing(recoverWithinMs)
+    if (isMisled) setWallClock(last.plan, 0)
+  }
+
+  /** Makes the node with the differing file the leader, and steps its clock. A fault may then restart it with that clock. */
+  async #mislead({ id, plan }: NodeProcess, aheadHours: number, note: (text: string) => void): Promise<void> {
+    if (hasWrongClocks) {
+      note(`the clock of ${id} is ${aheadHours} h ahead`)
+      setWallClock(plan, aheadHours * HOUR_SECONDS)
+      this.#deps.count('faults: wrong-clock')
+    }
+    await this.#primary.admin.transferLeader({ broker: plan.broker, to: id }).then(
+      () => this.#deps.count('faults: leader-with-other-file'),
+      () => undefined,
+    )
   }
 
   async #settled(): Promise<void> {

@@ -18,6 +18,7 @@ import { deleteExpired, tierStateOf } from '../../testkit/tier.ts'
 import { repeat, until } from '../consumers/round.ts'
 import { featureRequirements } from '../features/index.ts'
 import { admin as administrator, security, tls } from '../fuzz/target.ts'
+import { clockSkewSkipReason, setWallClock, wallClockEnvironment } from '../wall-clocks.ts'
 
 export const [FIRST, SECOND] = ['broker-a', 'broker-b'] as const
 /** The topics and groups that `application` may use begin with this. */
@@ -27,6 +28,13 @@ export const application = { accessKey: 'application', secretKey: 'the password 
 const NODES = 3
 const START_TIMEOUT_MS = 180_000
 const GATEWAYS = { grpc: 'grpcServerPort', amqp: 'amqpPort', mqtt: 'mqttPort' } as const
+
+/** The last node of each primary group would delete the log at any hour, if its own file counted. */
+const DIFFERING_FILE = [['deleteWhen', Array.from({ length: 24 }, (_, hour) => hour).join(';')]] as const
+/** Whether the last node of each primary group can be given a wrong clock. */
+export const hasWrongClocks = clockSkewSkipReason() === undefined
+/** A clock that is this far ahead shows the hour of `deleteWhen`. */
+export const DELETION_AHEAD_HOURS = 23
 
 export const storeOf = ({ dir }: NodePlan): string => join(dir, 'store')
 
@@ -149,7 +157,7 @@ export async function startSites(
       mappedFileSizeCommitLog: '131072',
       // Segments go only in `expireLog`, so that no message expires before its consumer has had it.
       fileReservedTime: '0',
-      deleteWhen: String((new Date().getHours() + 23) % 24),
+      deleteWhen: String((new Date().getHours() + DELETION_AHEAD_HOURS) % 24),
       diskMaxUsedSpaceRatio: '95',
       diskSpaceCleanForciblyRatio: '99',
     }),
@@ -195,7 +203,14 @@ export async function startSites(
         : { disk: 'write-back' }),
       properties(id, plans) {
         const node = plans.findIndex((plan) => plan.id === id) + (plans[0]?.broker === FIRST ? 0 : NODES)
-        return [...common, ...(isPrimary ? gatewaysOf(node) : [])]
+        const differences = isPrimary && plans.at(-1)?.id === id ? DIFFERING_FILE : []
+        return [...common, ...(isPrimary ? gatewaysOf(node) : []), ...differences]
+      },
+      environment(plan) {
+        if (!isPrimary || !plan.id.endsWith(String(NODES - 1)) || !hasWrongClocks) return {}
+        mkdirSync(plan.dir, { recursive: true })
+        setWallClock(plan, 0)
+        return wallClockEnvironment(plan)
       },
     }
     mkdirSync(options.dir)
