@@ -130,7 +130,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     await this.#deps.proposals.commandWithRecords({ owner, ...lockCommands.unlock(group, clientId, held) }, [])
   }
 
-  /** Releases the locks with these row keys, whoever holds them. */
+  /** Releases the locks with these row keys, regardless of which clients own them. */
   async revoke(...keys: readonly string[]): Promise<void> {
     const byHolder = new Map<string, { group: string; clientId: string; queues: LockedQueue[] }>()
     for (const key of keys) {
