@@ -7,11 +7,20 @@ import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { FencedSource } from '../../src/broker/extensions/mirror/fenced-source.ts'
 import { busy } from '../../src/broker/foundation/replication/proposal-outcomes.ts'
 import { present } from '../../src/lib/assert.ts'
-import { RequestCode } from '../../src/remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { PopClient } from '../../testkit/workloads/pop-client.ts'
-import { idleGroup } from './scripted-requests.ts'
+import { idleGroup, sendHeader } from './scripted-requests.ts'
 
 const topic = 'tasks'
+
+const fence = { id: 'fence', name: 'out', topics: [topic] }
+
+async function idleSource() {
+  const group = await idleGroup({ nodes: 1 })
+  const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(group.cluster, 60_000, 'a request completes', work)
+  await run(group.host.admin.createTopic({ topic, queues: 1 }))
+  return { ...group, run }
+}
 
 async function twoSites() {
   const group = await idleGroup({ nodes: 3 })
@@ -64,4 +73,52 @@ test('a copy loses the maximum age that its source has dropped while the standby
   const offsetOf = async (code: number) =>
     (await sendRequest(code, { topic, queueId: 0 }, undefined, leaderOf(STANDBY))).fields.get('offset')
   expect([await offsetOf(RequestCode.GET_MIN_OFFSET), await offsetOf(RequestCode.GET_MAX_OFFSET)]).toEqual(['0', '1'])
+})
+
+test.each([
+  ['a timer message', 'TIMER_DELAY_SEC\x011'],
+  ['a delayed message', 'DELAY\x011'],
+  ['a half message', 'TRAN_MSG\x01true\x02PGROUP\x01p'],
+])('%s that waits for a quota is refused if its topic is fenced meanwhile', async (_name, properties) => {
+  const { host, run, sendRequest, send, wait } = await idleSource()
+  await run(host.admin.setQuota({ type: 'topic', name: topic, messagesPerSecond: 2 }))
+  await wait(2_000)
+  while ((await waitedMs(() => send(topic, 'uses up the quota'))) < 100);
+  const waiting = sendRequest(RequestCode.SEND_MESSAGE, { ...sendHeader(topic), properties }, Buffer.from('late'))
+  const fenced = host.sleep(20).then(() => host.admin.call(BROKER, 'fenceTopics', fence))
+  expect((await waiting).remark).toContain('is fenced')
+  await run(fenced)
+
+  async function waitedMs(request: () => Promise<unknown>): Promise<number> {
+    const startMs = host.clock.monotonicMs()
+    await request()
+    return host.clock.monotonicMs() - startMs
+  }
+})
+
+test('a fenced source takes no retry or dead letter of its topics, but those of other topics', async () => {
+  const { host, run, sendRequest, send } = await idleSource()
+  const bystander = `eu_${topic}`
+  await run(host.admin.createTopic({ topic: bystander, queues: 1 }))
+  await run(host.admin.createGroup('workers'))
+  const offsets = new Map<string, number>()
+  for (const name of [topic, bystander])
+    offsets.set(name, Number.parseInt((await send(name, 'fails')).fields.get('msgId')?.slice(-16) ?? '', 16))
+  await run(host.admin.call(BROKER, 'fenceTopics', fence))
+
+  for (const [origin, offset] of offsets) {
+    const codes = []
+    for (const delayLevel of [0, -1])
+      codes.push((await sendRequest(RequestCode.CONSUMER_SEND_MSG_BACK, { group: 'workers', offset, delayLevel })).code)
+    // After an error, a stock consumer sends its own copy.
+    for (const reconsumeTimes of [1, 100]) {
+      const header = {
+        ...sendHeader('%RETRY%workers'),
+        reconsumeTimes,
+        properties: `RETRY_TOPIC\x01${origin}\x02DELAY\x013`,
+      }
+      codes.push((await sendRequest(RequestCode.SEND_MESSAGE, header, Buffer.from('fails'))).code)
+    }
+    expect(new Set(codes)).toEqual(new Set([origin === topic ? ResponseCode.NO_PERMISSION : ResponseCode.SUCCESS]))
+  }
 })

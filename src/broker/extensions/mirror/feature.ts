@@ -2,12 +2,16 @@
 import { toError } from '../../../lib/errors.ts'
 import type { MirrorProgress } from '../../../lib/mirrors.ts'
 import type { Random } from '../../../lib/prng.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { realDestination } from '../../../message/real-destination.ts'
+import { isDlqTopic, isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { type BasicDeps, defineFeature, type Lifecycle, type MetricFamily } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
+import type { PreparedSend } from '../../messaging/produce/send-validator.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { onlyWhile } from '../../foundation/api/operation.ts'
@@ -138,6 +142,7 @@ export const mirrorFeature = defineFeature({
       creationRefusal: (topic) => mirrors.creationRefusal(topic),
       refusal: (topic) => closedTopics.refusal(topic),
     })
+    deps.writeGuards.add({ scope: closedTopics.scope, refusalOfWrite: (send) => refusalOfWrite(closedTopics, send) })
     deps.topicDependents.add({ immovableState: (topic) => closedTopics.get(topic) && 'a mirror' })
     deps.logHolds.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
     const fencedSource = new FencedSource(deps)
@@ -170,6 +175,21 @@ export const mirrorFeature = defineFeature({
     ),
   ],
 })
+
+/**
+ * A promotion reads what is pending only once, so a fenced source must take no further retry or dead letter either. Its consumer then
+ * keeps the message unconsumed, and gets it from the standby.
+ */
+function refusalOfWrite(closedTopics: ClosedTopics, { topic, draft }: PreparedSend): Error | undefined {
+  if ('batch' in draft) return closedTopics.refusal(draft.topic)
+  const destination =
+    topic?.topicName ??
+    (draft.topic === SystemTopic.schedule ? realDestination(draft)?.topic : undefined) ??
+    draft.topic
+  if (!isRetryTopic(destination) && !isDlqTopic(destination)) return closedTopics.refusal(destination)
+  const origin = findProperty(draft.properties, PropertyName.RETRY_TOPIC) ?? ''
+  return closedTopics.refusal(closedTopics.get(origin)?.kind === 'fence' ? origin : destination)
+}
 
 /** The CommitLog offset of the oldest message that a promotion has staged and still needs (`staging.ts`), or Infinity. */
 async function stagedOffset({ mirrors, store }: MirrorDeps): Promise<number> {

@@ -23,6 +23,11 @@ export interface WriteGuard {
   refusal?(topic: string): Error | undefined
   /** After deduplication, so that the retry of a stored send succeeds. `topic` is undefined for a message that the group already had. */
   refusalOfNew?(topic: string | undefined): Error | undefined
+  /**
+   * Like `refusalOfNew`, for a topic that can close. Validation is not enough for that, because a write may wait after it, and the record
+   * of a delayed, transactional or returned message is stored in another topic.
+   */
+  refusalOfWrite?(send: PreparedSend): Error | undefined
   /** After deduplication: charges a budget, or returns its error. The charge lapses by itself if the write fails. */
   charge?(sends: readonly PreparedSend[]): Error | undefined
 }
@@ -62,11 +67,12 @@ export class WriteGuards {
 
   refusalOfNew(sends: readonly PreparedSend[]): Error | undefined {
     for (const guard of this.#guards) {
-      if (guard.refusalOfNew === undefined) continue
+      if (guard.refusalOfNew === undefined && guard.refusalOfWrite === undefined) continue
       for (const send of sends) {
         if (!guard.scope(topicOf(send))) continue
         const isHandedOver = send.draft.topic.startsWith(OUTBOX_TOPIC_PREFIX)
-        const refusal = guard.refusalOfNew(isHandedOver ? undefined : send.topic?.topicName)
+        const refusal =
+          guard.refusalOfNew?.(isHandedOver ? undefined : send.topic?.topicName) ?? guard.refusalOfWrite?.(send)
         if (refusal !== undefined) return refusal
       }
     }
