@@ -135,7 +135,10 @@ function featureOf({ cluster, sites }: Harness, workload: Workload): Feature {
   const driver: Driver = {
     ...base,
     admin,
-    exemptions: Object.create(base.exemptions, { promotedMs: { get: () => sites.promotedMs } }),
+    exemptions: Object.create(base.exemptions, {
+      promotedMs: { get: () => sites.promotedMs },
+      wasFailingBack: { value: (atMs: number) => sites.wasFailingBack(atMs) },
+    }),
     nodeAddress: () => addressOf(cluster.leaderOf(sites.active) ?? pick(cluster.machinesOf(sites.active), host.random)),
     clientOptions: () => sites.following(base.clientOptions()),
     producerOptions: () => sites.following(base.producerOptions()),

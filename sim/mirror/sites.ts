@@ -31,6 +31,7 @@ export class Sites {
   active = BROKER
   promotedMs = -Infinity
   readonly standbyNamesrv: NameServer
+  #failingBackSinceMs = Infinity
   readonly #cluster: Cluster
   readonly #host: ClientHost
 
@@ -49,6 +50,11 @@ export class Sites {
     return this.active === BROKER ? STANDBY : BROKER
   }
 
+  /** See `Exemptions.wasFailingBack`. */
+  wasFailingBack(atMs: number): boolean {
+    return atMs >= this.#failingBackSinceMs && (this.active === STANDBY || atMs <= this.promotedMs)
+  }
+
   /** Makes the name servers of a client resolve to the active site, as a change in DNS would. */
   following<Options extends ClientOptions>(options: Options): Options {
     const sockets = present(options.sockets, 'simulated sockets')
@@ -62,6 +68,7 @@ export class Sites {
   /** Makes the passive site a mirror of the active one. */
   async createMirror(name: string, topics: readonly string[] = ['*']): Promise<void> {
     const source = { namesrvs: namesrvsOf(this.active) }
+    if (this.active === STANDBY) this.#failingBackSinceMs = WALL_START_MS + this.#cluster.scheduler.nowMs
     await this.#call('setMirror', {
       name,
       source,

@@ -82,6 +82,10 @@ class Workers {
     const { random } = driver
     const id = run.idOf(popped.message.body)
     if (id === undefined) return
+    if (this.#mayComeFromCopy(id, popped, requestedMs)) {
+      run.finish(id)
+      return void (await this.#client.acknowledge(popped))
+    }
     let receipt = popped
     const isReceiptVoid = (): boolean =>
       popped.message.storedTopic !== topic && (driver.exemptions.promotedMs ?? -Infinity) >= requestedMs
@@ -108,6 +112,17 @@ class Workers {
     if (isReceiptVoid()) return
     checker.acknowledged(id, hold, driver.nowMs())
     driver.note(`the pop of ${id} is acknowledged`)
+  }
+
+  /** A copy delivers a message whatever has happened to it in the source, and redelivers it if nobody receives that pop. */
+  #mayComeFromCopy(id: string, { message, popTimeMs }: Popped, requestedMs: number): boolean {
+    const { exemptions } = this.#run.driver
+    const firstMs = Number(message.properties.get(PropertyName.FIRST_POP_TIME) ?? popTimeMs)
+    const isUnexplained =
+      message.storedTopic === topic
+        ? requestedMs < (exemptions.promotedMs ?? 0)
+        : !this.#requestedMs.has(`${id} ${firstMs}`)
+    return isUnexplained && exemptions.wasFailingBack?.(firstMs) === true
   }
 
   /** A redelivered message must be stored after its invisible time ended, by the true time or by the leader's clock. */
