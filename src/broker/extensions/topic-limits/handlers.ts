@@ -13,13 +13,14 @@ import type { RequestContext } from '../../foundation/api/context.ts'
 import { type Handlers, intercept, type Interceptor, invoke, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
-import { retriesOfTopic, type RetryTables } from '../../messaging/consume/retry-topics.ts'
+import { retriesOfTopic, retryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import { hoursOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import { type Contents, messagesIn } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
+import { largestCounts } from './deletions.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { topicLimitOperations, TopicStorage } from './operations.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
@@ -59,11 +60,21 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
         throw invalid(`${topic} holds the pending messages of other topics, and cannot be purged`)
       await leadership.readBarrier()
       const { messages, unconsumed } = await purge(request)
+      const byGroup = new Map(unconsumed.map(([, group, count]) => [group, count]))
       let retries = 0
       // A retry is stored after its original, so those from before the time are all copies of purged messages.
-      for (const retry of queueId === undefined ? await retriesOfTopic(deps, topic, clock) : [])
-        retries += (await purge({ ...request, topic: retry })).messages
-      return { messages, retries, unconsumed: unconsumed.map(([, group, count]) => ({ group, messages: count })) }
+      for (const retry of queueId === undefined ? await retriesOfTopic(deps, topic, clock) : []) {
+        const ofRetries = { ...request, topic: retry }
+        // The group is named, because it has no offsets in the retry topic until it has popped from it.
+        const query = { basis: 'reported', groups: retryReaders(deps, retry), spans: await select(ofRetries) } as const
+        for await (const waiting of progress.backlogs(retry, query)) {
+          retries += waiting.messages
+          byGroup.set(waiting.group, (byGroup.get(waiting.group) ?? 0) + waiting.messages)
+        }
+        if (request.isDryRun !== true) await purge(ofRetries)
+      }
+      const counts = largestCounts(Array.from(byGroup, ([group, count]) => [topic, group, count]))
+      return { messages, retries, unconsumed: counts.map(([, group, count]) => ({ group, messages: count })) }
     },
 
     async getTopicStorage({ topics: names }) {

@@ -94,7 +94,7 @@ export interface PurgeResult {
   readonly messages: number
   /** The number of copies that were waiting for a redelivery to POP consumers. */
   readonly retries: number
-  /** How many of the messages each consumer group had not consumed. */
+  /** How many of the messages and of those copies each consumer group had not consumed. */
   readonly unconsumed: readonly UnconsumedMessages[]
 }
 

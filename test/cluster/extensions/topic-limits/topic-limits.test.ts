@@ -204,7 +204,8 @@ test('a purge takes the POP retries along, and leaves what is not in the topic y
   await groups.call(A, 'pop', { topic, group: 'g', queueId: -1, maxCount: 1, invisibleMs: 100 })
   await until('the retry', async () => (await groups.call(A, 'purgeTopic', { topic, isDryRun: true })).retries === 1)
   const half = await orders.send('half', { properties: 'TRAN_MSG\u0001true\u0002PGROUP\u0001p\u0002' })
-  expect(await groups.call(A, 'purgeTopic', { topic })).toMatchObject({ messages: 1, retries: 1 })
+  const counts = { messages: 1, retries: 1, unconsumed: [{ group: 'g', messages: 1 }] }
+  for (const isDryRun of [true, false]) expect(await groups.call(A, 'purgeTopic', { topic, isDryRun })).toEqual(counts)
   await groups.call(A, 'endTransaction', {
     producerGroup: 'p',
     offset: half.offset,
