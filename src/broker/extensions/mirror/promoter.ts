@@ -50,7 +50,7 @@ export interface Copy {
 
 /** A forced promotion considers the source lost once it has been silent for this long. */
 const LOST_MS = 5_000
-/** After failing for this long, a forced promotion continues without the source, and any other is cancelled. */
+/** After failing for this long, a forced promotion continues without the source, and any other is cancelled. An election does not restart it. */
 const FORCED_PATIENCE_MS = 10_000
 const PATIENCE_MS = 30_000
 /** The source is fenced once catching up takes less than this, or has been tried `CATCH_UPS_MAX` times. */
@@ -154,13 +154,19 @@ export class Promoter {
     if (isForced && session.silentMs >= LOST_MS)
       return this.#abandon(`the source is unreachable: ${session.failure ?? 'it does not respond'}`)
     if (phase === 'cancelling' && !isForced) return this.#cancel()
+    const startMs = this.#deps.clock.monotonicMs()
     try {
       await (phase === 'fencing' ? this.#cutOver() : this.#prepare())
       this.#failingSinceMs = undefined
     } catch (error) {
       const [reason, nowMs] = [reasonOf(error), this.#deps.clock.monotonicMs()]
-      const failedMs = nowMs - (this.#failingSinceMs ??= nowMs)
-      if (!refusedCodes.has(errorCode(error)) && failedMs < (isForced ? FORCED_PATIENCE_MS : PATIENCE_MS)) throw error
+      // A first attempt that has waited for a silent source counts too, or leaders that last for one attempt would add nothing.
+      this.#failingSinceMs ??= Math.max(startMs, nowMs - session.silentMs) - (session.mirror.failedMs ?? 0)
+      const failedMs = Math.floor(nowMs - this.#failingSinceMs)
+      if (!refusedCodes.has(errorCode(error)) && failedMs < (isForced ? FORCED_PATIENCE_MS : PATIENCE_MS)) {
+        if (this.#copy.history.isReplicated) await session.change([phase], { failedMs })
+        throw error
+      }
       this.#failingSinceMs = undefined
       await (session.mirror.isForced ? this.#abandon(reason) : this.#refuse([reason]))
     }
@@ -316,6 +322,7 @@ export class Promoter {
 
   async #cancel(): Promise<void> {
     const session = this.#session
+    this.#failingSinceMs = undefined
     await this.#copy.topics.sync()
     await (await this.#connect()).unfence(this.#configs)
     await session.propose(mirrorCommands.restart(stagingQueue(session.mirror), 0, false))

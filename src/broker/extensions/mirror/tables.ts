@@ -73,6 +73,8 @@ const Mirror = shape({
   promotion: maybe(Promotion),
   /** The last count of what a promotion would carry over, for one that finds the source lost. From feature level 2. */
   pending: maybe(PendingCount),
+  /** For how long leaders have failed to complete the present phase of a promotion. From feature level 2. */
+  failedMs: maybe(isCount),
 })
 export type Mirror = Guarded<typeof Mirror>
 export type MirrorChange = Partial<Omit<Mirror, keyof MirrorDefinition | 'name' | 'id' | 'revision'>>
@@ -290,7 +292,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     return [...this.stored.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
-  readonly featureLevelOf = commandReader(ofMirrors, { change: ([, , change]) => ('pending' in change ? 2 : 1) }, 1)
+  readonly featureLevelOf = commandReader(ofMirrors, { change: ([, , change]) => ('pending' in change || 'failedMs' in change ? 2 : 1) }, 1)
 
   /** The error for a message that would create a topic which the source may create too. */
   creationRefusal(topic: string): Error | undefined {
@@ -303,7 +305,9 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     define: ([name, id, definition]) => this.#define(name, id, definition),
     change: ([id, from, change]) => {
       const mirror = this.byId(id)
-      if (mirror !== undefined && from.includes(mirror.phase)) this.#set(checked(Mirror, { ...mirror, ...change }))
+      if (mirror === undefined || !from.includes(mirror.phase)) return
+      const { failedMs: _failedMs, ...inNewPhase } = mirror
+      this.#set(checked(Mirror, { ...(change.phase === undefined ? mirror : inNewPhase), ...change }))
     },
     advance: ([id, staged, queues], at) => {
       const mirror = this.byId(id)

@@ -173,6 +173,7 @@ export class LeaseWatcher<Lease extends object> {
   }
 }
 
-function rethrowBug(error: unknown): void {
+/** For a record that may be lost, because a later one replaces it. */
+export function rethrowBug(error: unknown): void {
   if (errorCode(error) === 'RMQ_ASSERTION') throw error
 }

@@ -1,5 +1,6 @@
 /**
  * For how long leaders have heard nothing from the holders of leases. Only the leases of silent holders have a row.
+ * A member that replicates nothing counts as one (`maintenance/replica-progress.ts`).
  *
  * The row `kind` is a counter of the time that has passed under a leader, and the row `kind@id` is its value when the silence began, so
  * that one number ages all leases of a kind. No wall clock is involved, and time without a leader does not count.
@@ -13,7 +14,7 @@ import { RowTable } from '../metadata/table-rows.ts'
 export type Silence = readonly [id: string, silentMs: number]
 
 const TABLE = 'leaseSilences'
-const EXEMPTION = { exempt: 'only the leader adds rows, at most one for each lease, and those have budgets' }
+const EXEMPTION = { exempt: 'only the leader adds rows, at most one for each member or lease, and those are limited' }
 
 const isSilence = (value: unknown): value is Silence => Array.isArray(value) && isString(value[0]) && isNumber(value[1])
 

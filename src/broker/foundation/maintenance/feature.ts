@@ -16,6 +16,7 @@ import { LogHolds } from './log-holds.ts'
 
 export type MaintenanceDeps = BasicDeps &
   Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
+  Pick<RetentionServiceDeps, 'leaseSilences' | 'featureLevel'> &
   Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
   Omit<BackupDeps, 'openBackup'> & {
     readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>

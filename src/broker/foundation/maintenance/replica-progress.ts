@@ -3,15 +3,27 @@
  * progress (its disk is full, or the entries it needs are unreadable) gets a grace period for repairs. After that it is
  * no longer waited for and will need a snapshot. Otherwise one such member would fill the other disks until not even
  * the entry that deletes segments could be written.
+ *
+ * From feature level 2, a leader that needs the space records the stall, so that the next one continues the grace period.
  */
 import { isVoter } from '../../../raft/membership/memberships.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import type { FollowerStatus, ReplicaStatus } from '../../../raft/core/status.ts'
+import { type LeaseWatcherDeps, rethrowBug } from '../leases/lease-watcher.ts'
+import { type Silence, silenceCommands } from '../leases/silences.ts'
+import type { Leadership } from '../replication/leadership.ts'
+
+export interface ReplicaProgressDeps extends Omit<LeaseWatcherDeps, 'clock'> {
+  readonly leadership: Pick<Leadership, 'term'>
+}
 
 type Status = Pick<ReplicaStatus, 'members' | 'progress'>
 
 const GRACE_MS = 600_000
 /** The grace period for learners, and for all members when disks are about to fill up. */
 const SHORT_GRACE_MS = 30_000
+/** In the table `leaseSilences`. */
+const KIND = 'member'
+const RECORD_STEP_MS = 1_000
 
 /** The highest index stored by every voter that responded within `graceMs` and by every active learner. */
 export function minMatchIndex({ members, progress }: Status, graceMs = GRACE_MS): number {
@@ -21,32 +33,72 @@ export function minMatchIndex({ members, progress }: Status, graceMs = GRACE_MS)
   return Math.min(...replicatedIndex)
 }
 
+interface Position {
+  readonly match: number
+  /** How long this leader has seen the member lag at `match`. */
+  readonly stalledMs: number
+  /** The same, together with what earlier leaders have recorded. */
+  readonly totalMs: number
+  /** The member has not told this leader its match index, so the first one is no progress. */
+  readonly isUnknown: boolean
+}
+
 export class ReplicaProgress {
-  /** Each member's match index at the last check, and how long it has been stalled there while lagging. */
-  #positions = new Map<string, { readonly match: number; readonly stalledMs: number }>()
+  readonly #deps: ReplicaProgressDeps
+  /** By member, as of the last check. */
+  #positions = new Map<string, Position>()
+  #term = -1
+  #isRecording = false
+
+  constructor(deps: ReplicaProgressDeps) {
+    this.#deps = deps
+  }
 
   /**
    * Updates the stall times and returns the members whose disk usage counts. A stalled member would not receive the
    * entry that deletes segments, so deleting for its sake would only cost the others their data.
    */
   update({ progress }: Status, elapsedMs: number): readonly string[] {
-    const previous = this.#positions
-    this.#positions = new Map(
-      Object.entries(progress).map(([id, { match, lagEntries }]) => {
-        const position = previous.get(id)
-        return [
-          id,
-          { match, stalledMs: position?.match === match && lagEntries > 0 ? position.stalledMs + elapsedMs : 0 },
-        ]
-      }),
-    )
+    const { leadership, leaseSilences } = this.#deps
+    const previous = this.#term === leadership.term ? this.#positions : undefined
+    const next = (id: string, { match, lagEntries }: FollowerStatus): Position => {
+      const last = previous?.get(id)
+      const fresh = { match, stalledMs: 0, totalMs: 0, isUnknown: false }
+      if (lagEntries === 0) return fresh
+      if (last === undefined) return { ...fresh, totalMs: leaseSilences.silentMs(KIND, id) ?? 0, isUnknown: match === 0 }
+      if (last.match !== match) return last.isUnknown ? { ...fresh, totalMs: last.totalMs } : fresh
+      return { ...last, stalledMs: last.stalledMs + elapsedMs, totalMs: last.totalMs + elapsedMs }
+    }
+    this.#term = leadership.term
+    this.#positions = new Map(Object.entries(progress).map(([id, follower]) => [id, next(id, follower)]))
     return [...this.#positions].flatMap(([id, { stalledMs }]) => (stalledMs === 0 ? id : []))
+  }
+
+  /** Removes the records of the stalls that have ended. The others are lengthened only while the group waits for space. */
+  record(needsSpace: boolean): void {
+    const { leaseSilences, featureLevel, proposals } = this.#deps
+    if (this.#isRecording || featureLevel.current < 2) return
+    const recordedMs = (id: string): number => leaseSilences.silentMs(KIND, id) ?? 0
+    const ended = leaseSilences.ids(KIND).filter((id) => (this.#positions.get(id)?.totalMs ?? 0) < recordedMs(id))
+    const longer = Array.from(this.#positions, ([id, { totalMs }]): Silence => [id, Math.min(GRACE_MS, Math.floor(totalMs))]).filter(
+      ([id, totalMs]) => needsSpace && totalMs >= recordedMs(id) + RECORD_STEP_MS,
+    )
+    if (ended.length + longer.length === 0) return
+    this.#isRecording = true
+    void proposals
+      .commandWithRecords(silenceCommands.record(KIND, ended, 0, longer), [])
+      .catch(rethrowBug)
+      .finally(() => (this.#isRecording = false))
   }
 
   /** The highest index stored by all members that are waited for. `isUrgent` selects the short grace period. */
   replicatedIndex({ members, progress }: Status, isUrgent: boolean): number {
     const graceMs = isUrgent ? SHORT_GRACE_MS : GRACE_MS
-    const progressing = Object.entries(progress).filter(([id]) => (this.#positions.get(id)?.stalledMs ?? 0) < graceMs)
+    const progressing = Object.entries(progress).filter(([id]) => {
+      const { stalledMs = 0, totalMs = 0 } = this.#positions.get(id) ?? {}
+      // A record alone is not enough, because the member may have recovered just before the election.
+      return stalledMs === 0 || totalMs < graceMs
+    })
     return minMatchIndex({ members, progress: Object.fromEntries(progressing) }, graceMs)
   }
 }

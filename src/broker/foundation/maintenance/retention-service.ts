@@ -43,13 +43,13 @@ import {
 } from './group-disks.ts'
 import { LogStartMover } from './log-start-mover.ts'
 import { PinnedSegments } from './pinned-segments.ts'
-import { ReplicaProgress } from './replica-progress.ts'
+import { ReplicaProgress, type ReplicaProgressDeps } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
 import type { LogHolds } from './log-holds.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 
-export interface RetentionServiceDeps {
+export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly state: {
     readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
     readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
@@ -59,8 +59,8 @@ export interface RetentionServiceDeps {
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isInstallingSnapshot: () => boolean
   readonly table: Pick<LogStartTable, 'offset'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly groupSettings: Pick<GroupSettings, 'isKnown'>
   readonly peers: PeerServices
   readonly logHolds: LogHolds
@@ -119,7 +119,7 @@ export class RetentionService {
   readonly #seen = new SegmentAgeTracker()
   readonly #mover: LogStartMover
   readonly #reserve: ReserveManager
-  readonly #progress = new ReplicaProgress()
+  readonly #progress: ReplicaProgress
   readonly #forcedDeletion = new ForcedDeletion()
   readonly #pinned: PinnedSegments
   readonly #headroom: DiskHeadroom
@@ -146,6 +146,7 @@ export class RetentionService {
     }
     this.#deps = { ...deps, options }
     const { clock, peers, state } = deps
+    this.#progress = new ReplicaProgress(deps)
     this.#pinned = new PinnedSegments({ clock, log: deps.logger })
     this.#headroom = new DiskHeadroom(() => state.log.end.offset)
     this.#time = RetentionClock.atStart(timesOf(clock), state.log.end.timestampMs, deps.options().reservedMs)
@@ -356,6 +357,7 @@ export class RetentionService {
     const replicatedOffset = Math.min(replicated, forcedLimit)
     const { offset, unconsumed } = await this.#deletable({ ...input, replicatedOffset }, chosen)
     const isFull = isForced || this.#headroom.isExhausted
+    this.#progress.record(isFull)
     this.#dueOffset = offset
     const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
     // A consumer may have been reset while messages were rewritten.

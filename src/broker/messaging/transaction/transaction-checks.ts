@@ -3,8 +3,8 @@
  * leader every `transactionCheckInterval`, oldest first.
  *
  * A check is recorded before it is sent: one entry ends the half message and re-appends it with a higher check count. A
- * leader may fail between recording and sending, so a leader discards a half message only after it has sent at least
- * one check itself.
+ * leader may fail between recording and sending, so a leader that inherits a half message without remaining checks sends one
+ * more, and records it afterwards. A count above the maximum therefore shows every later leader that a check was sent.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
@@ -73,7 +73,7 @@ type Decide = (half: StoredMessage) => CheckAction
 
 interface Rewrite {
   readonly half: StoredMessage
-  readonly action: 'keep' | 'renew' | 'check' | 'discard'
+  readonly action: Exclude<CheckAction, 'wait'>
   readonly draft: RecordDraft
 }
 
@@ -135,16 +135,16 @@ export class TransactionChecks {
   }
 
   /**
-   * Until its first regular pass, a leader checks the half messages that have waited for a whole interval. Otherwise leaders that never
-   * last for one would check nothing.
+   * Until its first regular pass, a leader handles the half messages that have waited for a whole interval. Otherwise leaders that never
+   * last for one would check and discard nothing.
    */
   async #checkOverdue(): Promise<void> {
     const { clock, options } = this.#deps
     const startMs = clock.nowMs()
-    const isOverdue = (half: StoredMessage): boolean =>
-      startMs - half.storeTimestampMs > options.transactionCheckInterval && this.#decide(half, startMs) === 'check'
+    const isOverdue = (half: StoredMessage): boolean => startMs - half.storeTimestampMs > options.transactionCheckInterval
+    this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     this.#beginTerm()
-    await this.#pass((half) => (isOverdue(half) ? 'check' : 'wait'))
+    await this.#pass((half) => (isOverdue(half) ? this.#decide(half, startMs) : 'wait'))
   }
 
   /** Total bytes that `rewriteBefore` has re-appended. */
@@ -230,7 +230,7 @@ export class TransactionChecks {
     for (const half of found) {
       const action = actionOf(half)
       if (action === 'recheck') this.#sendCheck(half)
-      else if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action) })
+      if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action) })
     }
     if (rewrites.length > 0) await this.#rewrite(rewrites)
   }
@@ -244,6 +244,8 @@ export class TransactionChecks {
     const ageMs = startMs - half.bornTimestampMs
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
     if (isLast && this.#checked.has(half.queueOffset)) return 'discard'
+    if (checkTimesOf(half) > options.transactionCheckMax)
+      return startMs - half.storeTimestampMs >= options.transactionCheckInterval ? 'discard' : 'wait'
     const customImmunityMs = immunityMs(half)
     // The wall-clock age is too low if the producer's clock was ahead or this node's is behind.
     const seenMs = this.#ages.ageMs(half.queueOffset, clock.monotonicMs())
@@ -278,7 +280,9 @@ export class TransactionChecks {
     if (!this.#isLeader()) return
     rewrites.forEach(({ action, draft }, at) => {
       const position = stored[at]
-      if (action === 'check' && position !== undefined) this.#sendCheck({ ...draft, ...position, size: 0, bodyCrc: 0 })
+      if (action !== 'check' || position === undefined) return
+      this.#checked.add(position.queueOffset)
+      this.#sendCheck({ ...draft, ...position, size: 0, bodyCrc: 0 })
     })
   }
 
@@ -302,7 +306,6 @@ export class TransactionChecks {
    */
   #sendCheck(half: StoredMessage): void {
     const { relay, brokerName } = this.#deps
-    this.#checked.add(half.queueOffset)
     const destination = realDestination(half)
     const producers = this.#producersOf(half)
     const producer = producers[(originalQueueOffset(half) + checkTimesOf(half)) % Math.max(1, producers.length)]
@@ -322,5 +325,5 @@ export class TransactionChecks {
 
 function draftOf(half: StoredMessage, action: Rewrite['action']): RecordDraft {
   if (action === 'discard') return discardedDraft(half)
-  return renewedHalf(half, checkTimesOf(half) + (action === 'check' ? 1 : 0))
+  return renewedHalf(half, checkTimesOf(half) + (action === 'check' || action === 'recheck' ? 1 : 0))
 }

@@ -1,4 +1,5 @@
 import { RetentionService } from '../../../../src/broker/foundation/maintenance/retention-service.ts'
+import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import type { SegmentInfo } from '../../../../src/store/commitlog/commit-log.ts'
@@ -66,7 +67,8 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
   const clock = new ManualClock()
   const log = new RecordedLog()
   const table = { offset: 0 }
-  const leadership = { isReady: true }
+  const leadership = { isReady: true, term: 1 }
+  const leaseSilences = new LeaseSilences()
   const proposed: Command[] = []
   const fatals: Error[] = []
   const disks = { data: used(10), log: used(10) }
@@ -165,7 +167,13 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     },
     isInstallingSnapshot: () => state.isInstallingSnapshot,
     table,
+    leaseSilences,
+    featureLevel: { current: 2 },
     proposals: {
+      commandWithRecords({ op, args }) {
+        leaseSilences.apply(op, args)
+        return Promise.resolve([])
+      },
       command(command) {
         proposed.push(command)
         return Promise.resolve(trusted(undefined))
@@ -208,7 +216,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     clock.advance(periodMs)
     for (let i = 0; i < 100; i++) await Promise.resolve()
   }
-  return { clock, state, leadership, segments, grow, table, disks, proposed, fatals, log, service, advance }
+  return { clock, state, leadership, segments, grow, table, disks, proposed, fatals, log, service, advance, leaseSilences }
 }
 
 /** Applies the last proposed log start, as a node would. */

@@ -98,6 +98,27 @@ describe('retention', () => {
     expect(await passes(1)).toEqual([200])
   })
 
+  test.each([
+    ['is unreachable', 0],
+    ['responds', 15],
+  ])('continues the wait for a stalled follower that %s across elections', async (_case, match) => {
+    const { state, disks, leadership, proposed, advance, leaseSilences } = setup()
+    const isGivenUpAfter = async (terms: number): Promise<boolean> => {
+      for (let term = 0; term < terms; term++) {
+        leadership.term++
+        for (let second = 0; second < 12; second++) {
+          state.followerMatch = second === 0 ? 0 : match
+          await advance(1_000)
+        }
+      }
+      return proposed.some(({ args }) => args[0] === 300)
+    }
+    disks.log = used(87)
+    expect([await isGivenUpAfter(50), await isGivenUpAfter(12)]).toEqual([false, true])
+    for (state.followerMatch of [20, 25]) await advance(1_000)
+    expect([...leaseSilences.rows()]).toEqual([])
+  })
+
   test('logs that a lagging member prevents deletion on a filling disk', async () => {
     const { disks, proposed, log, advance } = setup({ followerMatch: 5 })
     disks.log = used(90)

@@ -32,6 +32,29 @@ describe('an unresolved half message', () => {
     expect(fixture.producer.received).toHaveLength(3)
   })
 
+  test.each([
+    ['has used up its checks', true, 3],
+    ['is older than the retention period', false, 0],
+  ])('is discarded by leaders that never last for an interval, if it %s', async (_case, hasProducer, checkCount) => {
+    const fixture = createFixture()
+    fixture.options.transactionCheckMax = 2
+    fixture.options.fileReservedTime = 1
+    let { checks } = fixture
+    checks.close()
+    await sendHalf(fixture)
+    if (!hasProducer) fixture.clock.jumpWall(2 * 3_600_000)
+    for (let term = 0; term < 14; term++) {
+      if (hasProducer) await heartbeat(fixture)
+      checks.close()
+      fixture.leadership.term++
+      checks = checksOf(fixture)
+      await wait(fixture, 12_000)
+      // The producer has a whole interval to answer the last check.
+      if (hasProducer && term < 11) expect(texts(fixture, DISCARDED)).toEqual([])
+    }
+    expect([texts(fixture, DISCARDED), fixture.producer.received.length]).toEqual([['paid'], checkCount])
+  })
+
   test('is checked repeatedly after transactionTimeOut, with an increasing check count', async () => {
     const fixture = createFixture()
     await heartbeat(fixture)

@@ -170,3 +170,21 @@ test('a forced promotion counts every message of the recreated queue as left beh
   await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
   expect((await standby.succeed('mirror promote dr --force')).out).toContain('queues of the source: 8 messages')
 })
+
+test('a new leader continues the wait of a promotion for its source', async () => {
+  const { standby, link } = await expiredCopy(2)
+  const { change } = mirrorCommands
+  // Each failure is recorded as if it had lasted for the whole wait.
+  const changes = vi
+    .spyOn(mirrorCommands, 'change')
+    .mockImplementation((id, from, fields) => change(id, from, 'failedMs' in fields ? { failedMs: 30_000 } : fields))
+  onTestFinished(() => changes.mockRestore())
+  const failures = (): number => changes.mock.calls.filter(([, , fields]) => 'failedMs' in fields).length
+  link.cut()
+  await standby.mirrors.promote('dr', false)
+  await until('a failure is committed', () => failures() > 1)
+  const before = failures()
+  await restart(standby)
+  await poll(async () => (await standby.mirrors.list()).mirrors[0]?.phase).toBe('copying')
+  expect(failures()).toBe(before)
+})
