@@ -8,6 +8,8 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Peers } from '../../src/broker/foundation/peers/peers.ts'
 import { systemClock } from '../../src/lib/clock.ts'
+import { type ReadBackup, readBackupFile } from '../../src/tools/backup/backup-file.ts'
+import { verifyWithMembership } from '../../src/tools/backup/restored-members.ts'
 import { checkout } from '../../testkit/paths.ts'
 import { restore } from '../cluster/support/restored-groups.ts'
 import { detachedTables } from '../support/tables.ts'
@@ -57,6 +59,14 @@ describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
     const { directory } = open(level)
     const { properties } = await planNode(temporaryDirectory())
     expect(await restore(join(directory, 'backup'), properties)).toMatchObject({ error: undefined })
+  })
+
+  test('a backup has the members in its header from level 2', async () => {
+    const path = join(open(level).directory, 'backup')
+    const read = readBackupFile({ path, passphrase: undefined })
+    const withoutLog: ReadBackup = (sink, onProgress) => read({ ...sink, frames: () => Promise.resolve() }, onProgress)
+    const [, membership] = await verifyWithMembership(withoutLog, path, undefined)
+    expect(membership?.voters).toEqual(level >= 2 ? ['n0'] : undefined)
   })
 
   test.each(['recorded', 'scripted'] as const)(

@@ -62,6 +62,7 @@ import { lostFrame } from '../../src/message/lost-entry.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
 import { SysFlag } from '../../src/message/sys-flag.ts'
 import { detachedTables } from '../support/tables.ts'
+import { deletedQueueCommands } from '../../src/broker/messaging/consume/deleted-queues.ts'
 import { silenceCommands } from '../../src/broker/foundation/leases/silences.ts'
 
 const NOW_MS = 1_700_000_000_000
@@ -214,6 +215,7 @@ function metadata(log: Log): void {
   log.add(requestModeCommands.set('T', 'g', { mode: 'POP', popShareQueueNum: 2 }), requestModeCommands.delete('T@g'))
   log.add(...['lock', 'unlock'].map((op) => ({ table: tables.locks.name, op, args: ['g', 'client', ['T@0']] })))
   log.add(silenceCommands.record('queueLock', ['g@T@1'], 1_000, [['g@T@0', 31_000]]))
+  log.add(deletedQueueCommands.record(['Gone@g@1'], [['Gone@g@0', 3, 5]]))
   log.add(scriptFilterCommands.set('g', '() => true'), scriptFilterCommands.delete('g'))
   log.add(topics.delete('Gone', ['gone']), groups.delete('gone', true))
 }
@@ -518,6 +520,7 @@ function mirrors(log: Log): void {
     mirrorCommands.close({ kind: 'mirror', id: 'second', name: 'diverged' }, ['M']),
     mirrorCommands.change('second', ['copying'], {
       pending: { scheduled: 1, transactions: 2, retries: 3, popped: 4, atMs: 5 },
+      failedMs: 6,
     }),
     mirroredQueueCommands.set('second', [
       { ...queue, last: { queueOffset: 0, fingerprint: '1 2 3' }, stop: { kind: 'recreated', message: 'it differs' } },

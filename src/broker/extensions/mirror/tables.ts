@@ -292,7 +292,11 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     return [...this.stored.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
-  readonly featureLevelOf = commandReader(ofMirrors, { change: ([, , change]) => ('pending' in change || 'failedMs' in change ? 2 : 1) }, 1)
+  readonly featureLevelOf = commandReader(
+    ofMirrors,
+    { change: ([, , change]) => ('pending' in change || 'failedMs' in change ? 2 : 1) },
+    1,
+  )
 
   /** The error for a message that would create a topic which the source may create too. */
   creationRefusal(topic: string): Error | undefined {

@@ -65,7 +65,8 @@ export class ReplicaProgress {
       const last = previous?.get(id)
       const fresh = { match, stalledMs: 0, totalMs: 0, isUnknown: false }
       if (lagEntries === 0) return fresh
-      if (last === undefined) return { ...fresh, totalMs: leaseSilences.silentMs(KIND, id) ?? 0, isUnknown: match === 0 }
+      if (last === undefined)
+        return { ...fresh, totalMs: leaseSilences.silentMs(KIND, id) ?? 0, isUnknown: match === 0 }
       if (last.match !== match) return last.isUnknown ? { ...fresh, totalMs: last.totalMs } : fresh
       return { ...last, stalledMs: last.stalledMs + elapsedMs, totalMs: last.totalMs + elapsedMs }
     }
@@ -80,9 +81,10 @@ export class ReplicaProgress {
     if (this.#isRecording || featureLevel.current < 2) return
     const recordedMs = (id: string): number => leaseSilences.silentMs(KIND, id) ?? 0
     const ended = leaseSilences.ids(KIND).filter((id) => (this.#positions.get(id)?.totalMs ?? 0) < recordedMs(id))
-    const longer = Array.from(this.#positions, ([id, { totalMs }]): Silence => [id, Math.min(GRACE_MS, Math.floor(totalMs))]).filter(
-      ([id, totalMs]) => needsSpace && totalMs >= recordedMs(id) + RECORD_STEP_MS,
-    )
+    const longer = Array.from(
+      this.#positions,
+      ([id, { totalMs }]): Silence => [id, Math.min(GRACE_MS, Math.floor(totalMs))],
+    ).filter(([id, totalMs]) => needsSpace && totalMs >= recordedMs(id) + RECORD_STEP_MS)
     if (ended.length + longer.length === 0) return
     this.#isRecording = true
     void proposals

@@ -1,5 +1,5 @@
 /** Pull consumers: pulls, offsets and their resets, queue locks and assignments. */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import type { RegistryBudgets } from '../../foundation/limits/registries.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
@@ -9,6 +9,7 @@ import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
+import { DeletedQueues } from './deleted-queues.ts'
 import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
 import { FollowerResets, type FollowerResetsDeps } from './follower-resets.ts'
 import { LockLeases, type LockLeasesDeps, type QueueLockDeps, queueLockHandlers } from './locks.ts'
@@ -22,7 +23,7 @@ import { PullResets } from './pull-resets.ts'
 import { type PullDeps, pullHandlers, SUBSCRIPTIONS } from './pull.ts'
 import { needsResetNotification } from './pulling-groups.ts'
 import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
-import { StalePositions } from './stale-positions.ts'
+import { StalePositions, type StalePositionsDeps } from './stale-positions.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
@@ -33,6 +34,7 @@ type ConsumeDeps = Pick<BasicDeps, 'listen'> &
   RecreatedTopicNotifierDeps &
   OffsetInheritanceDeps &
   LockLeasesDeps &
+  Omit<StalePositionsDeps, 'commits' | 'pullOffsets'> &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'options'> &
   Omit<FollowerResetsDeps, 'resets'> &
@@ -80,7 +82,7 @@ function consumeServices(deps: ConsumeDeps) {
     commits,
     inheritance,
     pullOffsets,
-    stalePositions: listen(new StalePositions({ ...deps, commits }, budgets.stalePositions)),
+    stalePositions: listen(new StalePositions({ ...deps, commits, pullOffsets }, budgets.stalePositions)),
     lockLeases: listen(new LockLeases(deps)),
     missingTopics: new MissingTopics(resets, budgets.offsetResets),
     followerResets: options.stableAddress === undefined ? undefined : listen(new FollowerResets({ ...deps, resets })),
@@ -94,7 +96,10 @@ export const consumeFeature = defineFeature({
   featureLevel: 1,
   operations: consumeOperations,
   extensionPoints: () => ({ groupSubscriptions: new GroupSubscriptions() }),
-  tables: (deps: AddedQueuesDeps) => ({ addedQueues: new AddedQueues(deps) }),
+  tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'>) => ({
+    addedQueues: new AddedQueues(deps),
+    deletedQueues: new DeletedQueues(deps),
+  }),
   services: consumeServices,
   handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps) => ({
     ...pullHandlers(deps),

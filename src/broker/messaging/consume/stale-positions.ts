@@ -4,43 +4,75 @@
  *
  * Such a position lies between the group's last offset in the deleted queue and the end of that queue. Until the group has passed
  * that range, a connection may use it only if it has been seen elsewhere in the new queue. Any other is sent to the group's offset,
- * which at worst repeats messages. Every node keeps this state from the deletions that it applies, so it survives a failover.
+ * which at worst repeats messages.
+ *
+ * Every node derives the ranges from the deletions that it applies, and keeps them in memory until a leader has recorded them in
+ * `DeletedQueues`. That needs feature level 2.
  */
+import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { ClientSession } from '../../foundation/api/context.ts'
-import type { TopicQueueCount } from '../../foundation/common/ports.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { Proposals, TopicQueueCount } from '../../foundation/common/ports.ts'
+import { BudgetedMap } from '../../foundation/limits/budgeted-map.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import { deletedQueueCommands, type DeletedQueues, type KeyedRange, type PositionRange } from './deleted-queues.ts'
 import { resettable } from './deleted-topics.ts'
-import { GroupQueueMap } from './group-queue-map.ts'
 import type { GroupOffset, OffsetCommits } from './offset-commits.ts'
+import type { PullOffsets } from './pull-offsets.ts'
 import { needsResetNotification, type PullingGroupsDeps } from './pulling-groups.ts'
 
 export interface StalePositionsDeps extends Omit<PullingGroupsDeps, 'requestModes'> {
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup'>
   readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
   readonly commits: Pick<OffsetCommits, 'pending'>
+  readonly pullOffsets: Pick<PullOffsets, 'get'>
   readonly store: Pick<MessageStore, 'queueBounds'>
-}
-
-interface Range extends GroupQueue {
-  readonly first: number
-  readonly last: number
-  /** The addresses of the latest connections that are known to read the new queue. */
-  readers: readonly string[]
+  readonly deletedQueues: DeletedQueues
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly tasks: Pick<Tasks, 'every'>
+  readonly clock: Clock
 }
 
 const READERS_MAX = 4
+const RANGE_BYTES = 200
+const RECORD_PERIOD_MS = 1_000
+const KEYS_PER_COMMAND = 500
 
-export class StalePositions {
+const keyOf = ({ topic, group, queueId }: GroupQueue): string => `${topic}@${group}@${queueId}`
+
+export class StalePositions implements Lifecycle {
   readonly #deps: StalePositionsDeps
-  readonly #ranges: GroupQueueMap<Range>
+  readonly #unrecorded: BudgetedMap<PositionRange>
+  /** The addresses of the latest connections that are known to read the new queue. */
+  readonly #readers = new WeakMap<PositionRange, readonly string[]>()
+  /** On the leader, the keys of the recorded ranges that are no longer needed. */
+  readonly #passed = new Set<string>()
+  readonly #recording: PeriodicTask
 
   constructor(deps: StalePositionsDeps, budget: Budget) {
     this.#deps = deps
-    this.#ranges = new GroupQueueMap(budget)
+    this.#unrecorded = new BudgetedMap(budget)
+    const isDue = (): boolean => deps.featureLevel.current >= 2 && this.#unrecorded.size + this.#passed.size > 0
+    const spec = { name: 'deleted-queues', periodMs: RECORD_PERIOD_MS, isLeaderOnly: true, isDue, startsStopped: true }
+    this.#recording = deps.tasks.every(spec, async () => {
+      // A deletion calls this while its entry is being applied.
+      await nextTurn(deps.clock)
+      while (isDue()) await this.#record()
+    })
+    deps.deletedQueues.onRecorded = (key, recorded) => {
+      const range = this.#unrecorded.get(key)
+      if (range === undefined || range.first < recorded.first || range.last > recorded.last) return
+      this.#readers.set(recorded, this.#readersOf(range))
+      this.#unrecorded.delete(key)
+    }
   }
 
   deletingTopic({ topicName: topic, readQueueNums }: TopicQueueCount): void {
@@ -48,49 +80,84 @@ export class StalePositions {
     const groups = new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])
     for (const group of resettable([...groups], readQueueNums)) {
       for (let queueId = 0; queueId < readQueueNums; queueId++) {
+        const key = keyOf({ topic, group, queueId })
         // A consumer may have slept through an earlier deletion too.
         const earlier = this.#rangeOf({ topic, group, queueId })
         const first = Math.min(offsets.get(topic, group, queueId) ?? 0, earlier?.first ?? Infinity)
         const last = Math.max(store.queueBounds(topic, queueId)?.max ?? 0, earlier?.last ?? 0)
-        if (last > 0) this.#ranges.set({ topic, group, queueId, first, last, readers: [] }, BROKER_OWNER)
+        if (last > 0) this.#unrecorded.set(key, { first, last }, BROKER_OWNER, RANGE_BYTES + 2 * key.length)
       }
     }
+    if (this.#unrecorded.size === 0) return
+    this.#recording.start()
+    void this.#recording.run()
   }
 
   /** Records that the connection takes its position from the new queue. */
   addReader(queue: GroupQueue, { remoteAddress }: ClientSession): void {
     const range = this.#rangeOf(queue)
-    if (range === undefined || range.readers.includes(remoteAddress)) return
-    range.readers = [...range.readers, remoteAddress].slice(-READERS_MAX)
+    if (range === undefined || this.#readersOf(range).includes(remoteAddress)) return
+    this.#readers.set(range, [...this.#readersOf(range), remoteAddress].slice(-READERS_MAX))
   }
 
   /** The offset to redirect a pull to; undefined if it needs no reset. */
   resetTarget(pull: GroupOffset, session: ClientSession): number | undefined {
-    if (this.#isStale(pull, session)) return this.#committed(pull)
+    if (this.#staleIn(pull, session) !== undefined) return this.#committed(pull)
     this.addReader(pull, session)
     return undefined
   }
 
   isStaleCommit(commit: GroupOffset, session: ClientSession): boolean {
-    // A follower that forwards commits may serve the pulls itself, in which case this node sees no reader.
-    return this.#isStale(commit, session) && (!session.isForwarded || this.#rangeOf(commit)?.readers.length !== 0)
+    const range = this.#staleIn(commit, session)
+    if (range === undefined) return false
+    if (!session.isForwarded || this.#readersOf(range).length > 0) return true
+    // A follower that forwards commits may serve the pulls itself. Then this node sees no reader, but hears how far they have come.
+    return commit.queueOffset > (this.#deps.pullOffsets.get(commit.topic, commit.group, commit.queueId) ?? 0)
   }
 
-  #isStale(position: GroupOffset, { remoteAddress }: ClientSession): boolean {
+  /** The range that the position may stem from, if any. */
+  #staleIn(position: GroupOffset, { remoteAddress }: ClientSession): PositionRange | undefined {
     const range = this.#rangeOf(position)
-    if (range === undefined || range.readers.includes(remoteAddress)) return false
+    if (range === undefined || this.#readersOf(range).includes(remoteAddress)) return undefined
     const { group, queueOffset } = position
     const isInRange = queueOffset > this.#committed(position) && queueOffset >= range.first && queueOffset <= range.last
-    return isInRange && !needsResetNotification(this.#deps, group)
+    return isInRange && !needsResetNotification(this.#deps, group) ? range : undefined
+  }
+
+  #readersOf(range: PositionRange): readonly string[] {
+    return this.#readers.get(range) ?? []
   }
 
   /** Drops the range once the group has passed it. */
-  #rangeOf(queue: GroupQueue): Range | undefined {
-    const { topic, group, queueId } = queue
-    const range = this.#ranges.size === 0 ? undefined : this.#ranges.get(topic, group, queueId)
+  #rangeOf(queue: GroupQueue): PositionRange | undefined {
+    const { deletedQueues } = this.#deps
+    if (this.#unrecorded.size + deletedQueues.size === 0) return undefined
+    const key = keyOf(queue)
+    const range = this.#unrecorded.get(key) ?? deletedQueues.get(key)
     if (range === undefined || this.#committed(queue) < range.last) return range
-    this.#ranges.delete(topic, group, queueId)
+    this.#unrecorded.delete(key)
+    if (this.#recording.isActive && deletedQueues.get(key) !== undefined) {
+      this.#passed.add(key)
+      this.#recording.start()
+    }
     return undefined
+  }
+
+  async #record(): Promise<void> {
+    const { deletedQueues, proposals } = this.#deps
+    const ranges: KeyedRange[] = []
+    for (const [key, { first, last }] of this.#unrecorded)
+      if (ranges.push([key, first, last]) >= KEYS_PER_COMMAND) break
+    const passed: string[] = []
+    for (const key of this.#passed) {
+      this.#passed.delete(key)
+      const [topic, group, queueId] = keyParts(key)
+      // The topic may have been deleted again since.
+      const isPassed = this.#committed({ topic, group, queueId }) >= (deletedQueues.get(key)?.last ?? Infinity)
+      if (isPassed && passed.push(key) >= KEYS_PER_COMMAND) break
+    }
+    if (passed.length + ranges.length > 0)
+      await proposals.commandWithRecords(deletedQueueCommands.record(passed, ranges), [])
   }
 
   #committed({ topic, group, queueId }: GroupQueue): number {

@@ -141,7 +141,8 @@ export class TransactionChecks {
   async #checkOverdue(): Promise<void> {
     const { clock, options } = this.#deps
     const startMs = clock.nowMs()
-    const isOverdue = (half: StoredMessage): boolean => startMs - half.storeTimestampMs > options.transactionCheckInterval
+    const isOverdue = (half: StoredMessage): boolean =>
+      startMs - half.storeTimestampMs > options.transactionCheckInterval
     this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     this.#beginTerm()
     await this.#pass((half) => (isOverdue(half) ? this.#decide(half, startMs) : 'wait'))

@@ -216,7 +216,21 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     clock.advance(periodMs)
     for (let i = 0; i < 100; i++) await Promise.resolve()
   }
-  return { clock, state, leadership, segments, grow, table, disks, proposed, fatals, log, service, advance, leaseSilences }
+  return {
+    clock,
+    state,
+    leadership,
+    segments,
+    grow,
+    table,
+    disks,
+    proposed,
+    fatals,
+    log,
+    service,
+    advance,
+    leaseSilences,
+  }
 }
 
 /** Applies the last proposed log start, as a node would. */

@@ -3,6 +3,7 @@ import { QueryConsumeQueueResponseBody } from '../../../../src/remoting/bodies/b
 import { QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody } from '../../../../src/remoting/bodies/queue.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { parseJson } from '../../../../src/net/json-dialect.ts'
+import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
 import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader } from './harness.ts'
@@ -420,8 +421,9 @@ describe('a consumer that is paused while another member starts on the re-create
   const position = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
 
   /** The paused member is at 3. The other one has pulled all five new messages, and committed one. */
-  async function takenOver() {
+  async function takenOver(level = 1) {
     const harness = await withMessages(3)
+    harness.featureLevel.apply('finalize', [level])
     const [paused, other] = [await consumer(harness, 'CONSUME_PASSIVELY'), new FakeOrigin('10.0.0.8')]
     await commitAs(harness, paused, 3)
     await harness.sendRequest(215, { topic: 'T' })
@@ -441,6 +443,33 @@ describe('a consumer that is paused while another member starts on the re-create
     expect([(await pull(harness, paused, 1)).code, (await pull(harness, paused, 3)).code]).toEqual([0, 0])
     await commitAs(harness, paused, 3)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
+  })
+
+  test("continues at the group's offset on a node that has only a snapshot, until the group has passed it", async () => {
+    const { harness: before, paused } = await takenOver(2)
+    await before.turn(5)
+    const harness = await withMessages(5)
+    for (const [name, table] of before.log.tables)
+      harness.log.tables.get(name)?.load(structuredClone([...table.rows()]))
+    const commit = { topic: 'T', group: 'CG', queueId: 0, queueOffset: 3 }
+    expect(harness.stalePositions.isStaleCommit(commit, new ForwardedSession('10.0.0.7', 1))).toBe(true)
+    await commitAs(harness, paused, 3)
+    expect(await pull(harness, paused, 3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 1 } })
+    await pull(harness, paused, 1)
+    await commitAs(harness, paused, 3)
+    await pull(harness, paused, 3)
+    harness.clock.advance(1_000)
+    await harness.turn(5)
+    expect([harness.offsets.get('T', 'CG', 0), harness.deletedQueues.size]).toEqual([3, 0])
+  })
+
+  test('is recorded when the upgrade is finalized', async () => {
+    const { harness } = await takenOver()
+    expect(harness.deletedQueues.size).toBe(0)
+    harness.featureLevel.apply('finalize', [2])
+    harness.clock.advance(1_000)
+    await harness.turn(5)
+    expect(harness.deletedQueues.get('T@CG@0')).toMatchObject({ first: 3, last: 3 })
   })
 
   test('does not disturb the other member at the same offset', async () => {
