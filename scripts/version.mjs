@@ -5,10 +5,10 @@ import { parseArgs } from 'node:util'
 import { main, readJson, root } from './steps.mjs'
 
 const USAGE =
-  'node scripts/version.mjs [--check]: copies the version of package.json to the chart and to file names in the documentation'
+  'node scripts/version.mjs [--check]: copies the version of package.json to the chart, the image name and the documentation'
 const VERSION = String.raw`\d+\.\d+\.\d+(?:-[\w.]+?)?`
 const MENTIONS = new RegExp(
-  String.raw`(?<=^(?:version|appVersion): )${VERSION}$|(?<=\braftmq(?:-[a-z]+)?-)${VERSION}(?=\.tgz|\.cdx)|(?<=image\.tag=)${VERSION}(?=\s)`,
+  String.raw`(?<=^(?:version|appVersion): )${VERSION}$|(?<=\braftmq(?:-[a-z]+)?-)${VERSION}(?=\.tgz|\.cdx)|(?<=image\.tag=|\braftmq:)${VERSION}(?=[\s}\x60])`,
   'gm',
 )
 
@@ -27,6 +27,8 @@ await main((args) => {
   const stale = []
   for (const path of [
     'deploy/helm/raftmq/Chart.yaml',
+    'deploy/Dockerfile',
+    'deploy/compose/compose.yaml',
     'README.md',
     'README.zh-CN.md',
     ...pagesIn('docs'),

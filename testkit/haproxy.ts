@@ -20,15 +20,21 @@ export interface HaproxyOptions {
   /** The hosts or client addresses of n0, n1 and n2. */
   readonly nodes: readonly string[]
   readonly healthPort: number
+  /** A free loopback port, on which HAProxy checks itself. */
+  readonly statusPort: number
 }
 
 /** The command line, and the environment variables that replace the addresses in the file. */
-export function haproxyCommand({ bind, nodes, healthPort }: HaproxyOptions) {
+export function haproxyCommand({ bind, nodes, healthPort, statusPort }: HaproxyOptions) {
   const addresses = Object.fromEntries(nodes.map((address, at) => [`RAFTMQ_N${at}`, address]))
   return {
-    // The connection limit of the file may exceed the descriptors that a test process gets.
-    command: ['haproxy', '-db', '-n', '200', '-f', FILE],
-    env: { ...addresses, RAFTMQ_BIND: bind, RAFTMQ_HEALTH_PORT: String(healthPort) },
+    command: ['haproxy', '-db', '-f', FILE],
+    env: {
+      ...addresses,
+      RAFTMQ_BIND: bind,
+      RAFTMQ_HEALTH_PORT: String(healthPort),
+      RAFTMQ_STATUS_PORT: String(statusPort),
+    },
   }
 }
 

@@ -56,7 +56,7 @@ export const hop: Scenario = {
     const {
       command: [program = '', ...args],
       env,
-    } = haproxyCommand({ bind, nodes, healthPort: portOf(leader?.address) + 3 })
+    } = haproxyCommand({ bind, nodes, healthPort: portOf(leader?.address) + 3, statusPort: await freePorts(1) })
     const haproxy = hasHaproxy()
       ? bench.children.start(program, args, { env: { ...process.env, ...env }, stdio: 'ignore' })
       : undefined

@@ -77,7 +77,12 @@ export async function deploy(dir: string, clients: readonly ClientName[]): Promi
   const balance = (ports: readonly number[], servers: readonly Host[]): void => {
     const nodes = [...servers, ...servers].slice(0, 3).map(({ address }) => address)
     const bind = ports.map((port) => at(port)(balancer)).join()
-    const { command, env } = haproxyCommand({ bind, nodes, healthPort: PORT.health })
+    const { command, env } = haproxyCommand({
+      bind,
+      nodes,
+      healthPort: PORT.health,
+      statusPort: Math.max(...ports) + 2,
+    })
     run(`haproxy-${ports[0]}`, [...balancer.prefix, ...command], env)
   }
   const hasGrpc = clients.some((client) => client.startsWith('grpc'))

@@ -9,8 +9,24 @@
 # published under its own number, so those addresses are valid both in the containers and on the host.
 name: raftmq
 
+# Requests PORT/PATH from the variable HEALTHCHECK. The images have no curl, and starting Node.js costs more than an idle server.
+x-healthcheck: &healthcheck
+  test:
+    - CMD
+    - bash
+    - -c
+    - |
+      exec 3<>"/dev/tcp/127.0.0.1/$${HEALTHCHECK%%/*}" || exit 1
+      printf 'GET /%s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$${HEALTHCHECK#*/}" >&3
+      read -r -d '' response <&3
+      echo "$$response"
+      [[ $$response == HTTP/1.?\ 200\ * ]]
+  interval: 10s
+  retries: 6
+  start_period: 5m
+
 x-raftmq: &raftmq
-  image: ${RAFTMQ_IMAGE:-raftmq:local}
+  image: ${RAFTMQ_IMAGE:-raftmq:0.1.0}
   pull_policy: never
   network_mode: service:network
   restart: on-failure
@@ -18,8 +34,7 @@ x-raftmq: &raftmq
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges:true]
-  ulimits:
-    nofile: 65536
+  healthcheck: *healthcheck
 
 x-client: &client
   NAMESRV_ADDR: 127.0.0.1:9876;127.0.0.1:9877;127.0.0.1:9878
@@ -33,25 +48,15 @@ x-broker: &broker
   RAFTMQ_BROKER_BROKER_NAME: broker-a
   RAFTMQ_BROKER_BROKER_IP1: 127.0.0.1
   RAFTMQ_BROKER_STABLE_ADDRESS: 127.0.0.1:10911
+  RAFTMQ_BROKER_PROXY_PROTOCOL_TRUSTED_SOURCES: 127.0.0.1
   RAFTMQ_BROKER_ENABLE_DLEGER_COMMIT_LOG: "true"
   RAFTMQ_BROKER_DLEGER_PEERS: n0-127.0.0.1:40911;n1-127.0.0.1:40912;n2-127.0.0.1:40913
   RAFTMQ_BROKER_METRICS_EXPORTER_TYPE: PROM
 
-x-healthcheck: &healthcheck
-  test:
-    - CMD
-    - node
-    - -e
-    - >-
-      const { RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: broker, RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: namesrv } = process.env;
-      fetch('http://127.0.0.1:' + (broker ?? namesrv) + '/ready').then(({ ok }) => process.exit(ok ? 0 : 1))
-  interval: 5s
-  start_period: 1m
-
 services:
   # Holds the network namespace, so that any other service can be killed or restarted.
   network:
-    image: ${RAFTMQ_IMAGE:-raftmq:local}
+    image: ${RAFTMQ_IMAGE:-raftmq:0.1.0}
     build:
       context: ../..
       dockerfile: deploy/Dockerfile
@@ -79,7 +84,7 @@ services:
       <<: *namesrv
       RAFTMQ_NAMESRV_LISTEN_PORT: 9876
       RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: 5570
-    healthcheck: *healthcheck
+      HEALTHCHECK: 5570/ready
     volumes: [namesrv0:/var/lib/raftmq]
 
   namesrv1:
@@ -89,7 +94,7 @@ services:
       <<: *namesrv
       RAFTMQ_NAMESRV_LISTEN_PORT: 9877
       RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: 5571
-    healthcheck: *healthcheck
+      HEALTHCHECK: 5571/ready
     volumes: [namesrv1:/var/lib/raftmq]
 
   namesrv2:
@@ -99,7 +104,7 @@ services:
       <<: *namesrv
       RAFTMQ_NAMESRV_LISTEN_PORT: 9878
       RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: 5572
-    healthcheck: *healthcheck
+      HEALTHCHECK: 5572/ready
     volumes: [namesrv2:/var/lib/raftmq]
 
   n0:
@@ -112,7 +117,7 @@ services:
       RAFTMQ_BROKER_RAFT_LISTEN: 127.0.0.1:40911
       RAFTMQ_BROKER_HEALTH_CHECK_PORT: 5550
       RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: 5560
-    healthcheck: *healthcheck
+      HEALTHCHECK: 5560/ready
     volumes: [n0:/var/lib/raftmq]
 
   n1:
@@ -125,7 +130,7 @@ services:
       RAFTMQ_BROKER_RAFT_LISTEN: 127.0.0.1:40912
       RAFTMQ_BROKER_HEALTH_CHECK_PORT: 5551
       RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: 5561
-    healthcheck: *healthcheck
+      HEALTHCHECK: 5561/ready
     volumes: [n1:/var/lib/raftmq]
 
   n2:
@@ -138,7 +143,7 @@ services:
       RAFTMQ_BROKER_RAFT_LISTEN: 127.0.0.1:40913
       RAFTMQ_BROKER_HEALTH_CHECK_PORT: 5552
       RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: 5562
-    healthcheck: *healthcheck
+      HEALTHCHECK: 5562/ready
     volumes: [n2:/var/lib/raftmq]
 
   # The stable address, which lets stock clients fail over without waiting for a route refresh.
@@ -147,7 +152,17 @@ services:
     network_mode: service:network
     restart: on-failure
     command: [-f, /etc/haproxy/haproxy.cfg]
-    volumes: [./haproxy.cfg:/etc/haproxy/haproxy.cfg:ro]
+    environment:
+      RAFTMQ_BIND: :10911,:10909
+      RAFTMQ_N0: 127.0.0.1:10921
+      RAFTMQ_N1: 127.0.0.1:10931
+      RAFTMQ_N2: 127.0.0.1:10941
+      RAFTMQ_N0_HEALTH_PORT: 5550
+      RAFTMQ_N1_HEALTH_PORT: 5551
+      RAFTMQ_N2_HEALTH_PORT: 5552
+      HEALTHCHECK: 10913/ready
+    healthcheck: *healthcheck
+    volumes: [../haproxy/haproxy.cfg:/etc/haproxy/haproxy.cfg:ro]
 
   # Serves the gRPC SDKs of RocketMQ 5.
   proxy:
@@ -157,11 +172,14 @@ services:
       <<: *client
       RAFTMQ_PROXY_METRICS_EXPORTER_TYPE: PROM
       RAFTMQ_PROXY_METRICS_PROM_EXPORTER_HOST: 127.0.0.1
+      HEALTHCHECK: 5557/ready
 
   console:
     <<: *raftmq
     command: [console, --host, 0.0.0.0, --insecure-no-login]
-    environment: *client
+    environment:
+      <<: *client
+      HEALTHCHECK: 8090/healthz
 
   prometheus:
     profiles: [monitoring]
@@ -169,6 +187,10 @@ services:
     network_mode: service:network
     restart: on-failure
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
+    healthcheck:
+      <<: *healthcheck
+      # This image has BusyBox instead of Bash.
+      test: [CMD, wget, -q, -O, "-", http://127.0.0.1:9090/-/ready]
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
@@ -182,6 +204,8 @@ services:
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/raftmq.json
+      HEALTHCHECK: 3000/api/health
+    healthcheck: *healthcheck
     volumes:
       - ./grafana-datasources.yml:/etc/grafana/provisioning/datasources/raftmq.yml:ro
       - ./grafana-dashboards.yml:/etc/grafana/provisioning/dashboards/raftmq.yml:ro

@@ -1,7 +1,7 @@
 /**
  * The stable address of a local group: a TCP load balancer that behaves like `deploy/haproxy/haproxy.cfg`. It prefers the
- * leader, passes on the client's address, and closes the connections to a node that fails its health checks, because a
- * client would otherwise wait for a paused node indefinitely.
+ * leader, passes on the client's address, and closes the connections to a node that fails its health checks while
+ * another one leads, because a client would otherwise wait for a paused node indefinitely.
  */
 import { connect, type Socket } from 'node:net'
 import type { Clock, Timer } from '../lib/clock.ts'
@@ -39,7 +39,7 @@ interface Target {
 }
 
 const CHECK_PERIOD_MS = 200
-/** About the longest election timeout: a node that is silent for so long has lost its leadership anyway. */
+/** About the longest election timeout: a node that is silent for so long has usually lost its leadership. */
 export const FAILED_CHECKS_MAX = 4
 
 export class Balancer {
@@ -83,8 +83,10 @@ export class Balancer {
   }
 
   #check(): void {
-    // Without a better node, a client gains nothing from reconnecting.
-    const hasAlternative = this.#targets.some(({ unanswered }) => unanswered === 0)
+    // Every node forwards to the leader, so a client gains nothing from leaving a leader that is only busy.
+    const hasAlternative = this.#targets.some(
+      ({ backend, unanswered }) => unanswered === 0 && backend.status?.role === 'leader',
+    )
     const leaderTerm = Math.max(
       ...this.#deps.backends.map(({ status }) => (status?.role === 'leader' ? status.term : 0)),
     )

@@ -29,16 +29,13 @@ test('the security guide enables authentication, authorization and TLS', () => {
   })
 })
 
-test.each([
-  'Dockerfile',
-  'haproxy/haproxy.cfg',
-  'compose/haproxy.cfg',
-  'compose/compose.yaml',
-  'helm/raftmq/templates/brokers.yaml',
-])('deploy/%s opens the VIP channel of each client port', (file) => {
-  // A balancer's backends are not opened to clients.
-  const text = readPage(`deploy/${file}`).replaceAll(/^ *server .*/gm, '')
-  const ports: readonly string[] = text.match(/\b109\d\d\b/g) ?? []
-  const vipPorts = ports.filter((port) => port.endsWith('1')).map((port) => String(Number(port) - 2))
-  expect(ports).toEqual(expect.arrayContaining(['10909', ...vipPorts]))
-})
+test.each(['Dockerfile', 'haproxy/haproxy.cfg', 'compose/compose.yaml', 'helm/raftmq/templates/brokers.yaml'])(
+  'deploy/%s opens the VIP channel of each client port',
+  (file) => {
+    // A balancer's backends are not opened to clients.
+    const text = readPage(`deploy/${file}`).replaceAll(/^ *server .*/gm, '')
+    const ports: readonly string[] = text.match(/\b109\d\d\b/g) ?? []
+    const vipPorts = ports.filter((port) => port.endsWith('1')).map((port) => String(Number(port) - 2))
+    expect(ports).toEqual(expect.arrayContaining(['10909', ...vipPorts]))
+  },
+)

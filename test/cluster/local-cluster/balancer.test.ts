@@ -52,17 +52,21 @@ test.each(['silent', 'deposed'])('disconnects the clients of a %s leader', async
   const { follower, leader, dial, check } = await open()
   const { socket } = await dial()
   if (fault === 'silent') leader.isHealthy = false
-  else follower.status = { role: 'leader', term: 2 }
+  follower.status = { role: 'leader', term: 2 }
   check()
   await once(socket, 'close')
   expect((await dial()).greeting).toMatch(/^n0/)
 })
 
-test('keeps connections while no node is healthy', async () => {
-  const { follower, leader, dial, check } = await open()
-  const { socket } = await dial()
-  follower.isHealthy = leader.isHealthy = false
-  check()
-  socket.write('still there')
-  expect(String(await once(socket, 'data'))).toBe('n1 still there')
-})
+test.each([true, false])(
+  'keeps the clients of a slow leader until it is replaced (healthy follower: %s)',
+  async (isHealthy) => {
+    const { follower, leader, dial, check } = await open()
+    const { socket } = await dial()
+    leader.isHealthy = false
+    follower.isHealthy = isHealthy
+    check()
+    socket.write('still there')
+    expect(String(await once(socket, 'data'))).toBe('n1 still there')
+  },
+)

@@ -12,6 +12,7 @@ import { TopicRouteData } from '../../../src/remoting/bodies/route.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { hasHaproxy, startHaproxy } from '../../../testkit/haproxy.ts'
 import { stop } from '../../../testkit/java/jvm.ts'
+import { freePorts } from '../../../testkit/ports.ts'
 import { raftmqUp } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { opened } from '../../support/open.ts'
@@ -97,7 +98,8 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
     'serves a client that can reach only HAProxy, with its real address, across a failover',
     async () => {
       const { namesrv, stableAddress, healthPort, nodes } = await openStableGroup()
-      const haproxy = startHaproxy({ bind: stableAddress, nodes: nodes.map(({ address }) => address), healthPort })
+      const ports = { healthPort, statusPort: await freePorts(1) }
+      const haproxy = startHaproxy({ bind: stableAddress, nodes: nodes.map(({ address }) => address), ...ports })
       onTestFinished(() => stop(haproxy))
       const isServed = () =>
         sendRaw(stableAddress, RequestCode.GET_BROKER_CONFIG).then(

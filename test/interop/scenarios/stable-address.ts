@@ -84,7 +84,7 @@ async function behindHaproxy(use: (namesrv: string) => Promise<void>): Promise<v
   ]
   try {
     await until('a leader', () => succeeds(leaderAddress(namesrv)), String)
-    children.push(startHaproxy({ bind, nodes: HOSTS, healthPort }))
+    children.push(startHaproxy({ bind, nodes: HOSTS, healthPort, statusPort: await freePorts(1) }))
     await until('HAProxy', () => succeeds(sendRaw(`127.0.0.1:${port}`, GET_BROKER_CONFIG)), String)
     await use(namesrv)
   } finally {
