@@ -215,7 +215,7 @@ function metadata(log: Log): void {
   log.add(requestModeCommands.set('T', 'g', { mode: 'POP', popShareQueueNum: 2 }), requestModeCommands.delete('T@g'))
   log.add(...['lock', 'unlock'].map((op) => ({ table: tables.locks.name, op, args: ['g', 'client', ['T@0']] })))
   log.add(silenceCommands.record('queueLock', ['g@T@1'], 1_000, [['g@T@0', 31_000]]))
-  log.add(deletedQueueCommands.record(['Gone@g@1'], [['Gone@g@0', 3, 5]]))
+  log.add(deletedQueueCommands.record(['Gone@g@1'], [['Gone@g@0', 3, 5, 1_700_000_000_000]]))
   log.add(scriptFilterCommands.set('g', '() => true'), scriptFilterCommands.delete('g'))
   log.add(topics.delete('Gone', ['gone']), groups.delete('gone', true))
 }

@@ -2,14 +2,14 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Sites, STANDBY } from '../../sim/mirror/sites.ts'
 import { simulatedDriver } from '../../sim/node/driver.ts'
-import { addressOf, BROKER } from '../../sim/node/machine.ts'
+import { addressOf, BROKER, CLIENT_HOST } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { FencedSource } from '../../src/broker/extensions/mirror/fenced-source.ts'
 import { busy } from '../../src/broker/foundation/replication/proposal-outcomes.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { PopClient } from '../../testkit/workloads/pop-client.ts'
-import { idleGroup, sendHeader } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const topic = 'tasks'
 
@@ -121,4 +121,51 @@ test('a fenced source takes no retry or dead letter of its topics, but those of 
     }
     expect(new Set(codes)).toEqual(new Set([origin === topic ? ResponseCode.NO_PERMISSION : ResponseCode.SUCCESS]))
   }
+})
+
+test('a member that arrives late with its position in the retry topic of the source skips nothing, even after an election', async () => {
+  const { cluster, host, run, sites, leaderOf, send, sendRequest, wait } = await twoSites()
+  const [group, retries] = ['workers', '%RETRY%workers']
+  await run(host.admin.createTopic({ topic, queues: 1 }))
+  await run(host.admin.createGroup(group))
+  await send(topic, 'fails')
+  await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { consumerGroup: group, topic, queueId: 0, commitOffset: 1 })
+  for (let count = 0; count < 5; count++)
+    await sendRequest(
+      RequestCode.SEND_MESSAGE,
+      { ...sendHeader(retries), properties: `RETRY_TOPIC\x01${topic}` },
+      Buffer.from('retry'),
+    )
+  const commit = { consumerGroup: group, topic: retries, queueId: 0, commitOffset: 2 }
+  await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, commit)
+  await run(sites.createMirror('out', [topic]))
+  await run(sites.promote('out', {}))
+  await wait(2_000)
+  const pull = (queueOffset: number) => {
+    const header = {
+      ...commit,
+      queueOffset,
+      maxMsgNums: 32,
+      sysFlag: 4,
+      subscription: '*',
+      subVersion: 0,
+      suspendTimeoutMillis: 0,
+    }
+    return sendRequest(RequestCode.PULL_MESSAGE, header, undefined, leaderOf(STANDBY))
+  }
+  const reconnect = async (): Promise<void> => {
+    cluster.network.reset(CLIENT_HOST, leaderOf(STANDBY).host)
+    await wait(100)
+  }
+
+  // The first member ends the pending reset. Its commit keeps the next leader from rebuilding it.
+  expect(bodiesOf(await pull(0))).toHaveLength(3)
+  await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { ...commit, commitOffset: 1 }, undefined, leaderOf(STANDBY))
+  await reconnect()
+  expect((await pull(5)).fields.get('nextBeginOffset')).toBe('1')
+  cluster.kill(leaderOf(STANDBY))
+  await wait(3_000)
+  const moved = await pull(2)
+  expect([moved.code, moved.fields.get('nextBeginOffset')]).toEqual([ResponseCode.PULL_OFFSET_MOVED, '1'])
+  expect(bodiesOf(await pull(1))).toHaveLength(2)
 })

@@ -8,6 +8,8 @@ import { draftFrom, realDestination } from '../../../message/real-destination.ts
 import { isRetryTopic, retryTopic } from '../../../message/topic-name.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import type { PullResets } from '../../messaging/consume/pull-resets.ts'
+import type { StalePositions } from '../../messaging/consume/stale-positions.ts'
+import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
@@ -33,6 +35,8 @@ export interface PromoterDeps extends StagingDeps {
   readonly offsets: ConsumerOffsets
   readonly commits: Pick<OffsetCommits, 'forget'>
   readonly resets: Pick<PullResets, 'set'>
+  readonly stalePositions: Pick<StalePositions, 'replacing'>
+  readonly groups: Pick<SubscriptionGroups, 'get'>
   readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly log: Log
 }
@@ -366,10 +370,11 @@ export class Promoter {
   /**
    * Resets the consumer groups to their offsets here, as an administrator would. A consumer that switches clusters without a restart keeps
    * its own offsets, and would skip messages: it may have read more than was copied, or returned a message too late for it to be carried
-   * over, and its retry topic has different queue offsets here.
+   * over, and its retry topic has different queue offsets here. A reset reaches only the first member that arrives, so the queues whose
+   * positions differ are also guarded against the others.
    */
   async #resetConsumers(isLossless: boolean): Promise<void> {
-    const { closedTopics, offsets, store, commits, resets, polls } = this.#deps
+    const { closedTopics, offsets, store, commits, resets, polls, stalePositions, topics, groups } = this.#deps
     const consumed = closedTopics
       .topicsOf(this.#session.mirror.id)
       .flatMap((topic) =>
@@ -382,6 +387,12 @@ export class Promoter {
       group,
     }))
     const rows = [...consumed, ...retried]
+    await stalePositions.replacing(
+      (isLossless ? retried : rows).flatMap(({ topic, group }) => {
+        const count = isRetryTopic(topic) ? groups.get(group)?.retryQueueNums : topics.get(topic)?.readQueueNums
+        return Array.from({ length: clampQueueCount(count ?? 1) }, (_, queueId) => ({ topic, group, queueId }))
+      }),
+    )
     for (const chunk of chunksOf(rows, RESETS_PER_COMMAND)) {
       const clamped = chunk.map(({ topic, group }) => {
         const own = Array.from(offsets.ofTopic(topic, group), ([queueId, offset]) => {

@@ -13,6 +13,8 @@ import { RowTable } from '../../foundation/metadata/table-rows.ts'
 export interface PositionRange {
   readonly first: number
   readonly last: number
+  /** Until this time the range has no end, because that of the former queue is unknown. */
+  readonly openUntilMs: number
 }
 
 interface Row extends PositionRange {
@@ -21,7 +23,7 @@ interface Row extends PositionRange {
 }
 
 /** The key is `topic@group@queueId`. */
-export type KeyedRange = readonly [key: string, first: number, last: number]
+export type KeyedRange = readonly [key: string, first: number, last: number, openUntilMs: number]
 
 const TABLE = 'deletedQueues'
 const EXEMPTION = { exempt: 'it evicts its oldest rows' }
@@ -29,14 +31,20 @@ const ROWS_MAX = 20_000
 /** Eviction sorts the rows, so it makes room for many at once. */
 const ROWS_KEPT = ROWS_MAX - 2_000
 
-const isStored = tupleOf<[number, number, number]>(isCount, isCount, isCount)
+const isStored = tupleOf<[number, number, number, number]>(isCount, isCount, isCount, isCount)
 
 export const deletedQueueCommands = defineCommands(TABLE, {
   /** Removes the ranges that their groups have `passed`, and then adds or widens others. */
   record: command<[passed: readonly string[], ranges: readonly KeyedRange[]]>(
     arrayOf(isString),
-    arrayOf(tupleOf<[string, number, number]>(isString, isCount, isCount)),
+    arrayOf(tupleOf<[string, number, number, number]>(isString, isCount, isCount, isCount)),
   ).since(2),
+})
+
+export const widened = (range: PositionRange, other: PositionRange = range): PositionRange => ({
+  first: Math.min(range.first, other.first),
+  last: Math.max(range.last, other.last),
+  openUntilMs: Math.max(range.openUntilMs, other.openUntilMs),
 })
 
 export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
@@ -47,11 +55,11 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
 
   constructor(deps: Pick<TableDeps, 'applying'>) {
     super(EXEMPTION, {
-      encode: ({ index, first, last }) => [index, first, last],
+      encode: ({ index, first, last, openUntilMs }) => [index, first, last, openUntilMs],
       decode(value) {
-        assert(isStored(value), 'a deleted queue must have an index and two queue offsets')
-        const [index, first, last] = value
-        return { index, first, last }
+        assert(isStored(value), 'a deleted queue must have an index, two queue offsets and a time')
+        const [index, first, last, openUntilMs] = value
+        return { index, first, last, openUntilMs }
       },
     })
     this.#deps = deps
@@ -70,9 +78,8 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
     record: ([passed, ranges]) => {
       const { index } = this.#deps.applying()
       for (const key of passed) this.stored.delete(key)
-      for (const [key, first, last] of ranges) {
-        const earlier = this.stored.get(key) ?? { first, last }
-        const row = { index, first: Math.min(first, earlier.first), last: Math.max(last, earlier.last) }
+      for (const [key, first, last, openUntilMs] of ranges) {
+        const row = { index, ...widened({ first, last, openUntilMs }, this.stored.get(key)) }
         this.stored.set(key, row)
         this.onRecorded(key, row)
       }

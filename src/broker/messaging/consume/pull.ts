@@ -231,7 +231,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       pendingReset ??
       deps.missingTopics.resetTarget(request, pull.context.session) ??
       resumeTarget(request) ??
-      deps.stalePositions.resetTarget(request, pull.context.session)
+      deps.stalePositions.resetTarget(request, pull.context.session, pull.isResumed)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)

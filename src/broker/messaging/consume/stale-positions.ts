@@ -7,7 +7,7 @@
  * which at worst repeats messages.
  *
  * Every node derives the ranges from the deletions that it applies, and keeps them in memory until a leader has recorded them in
- * `DeletedQueues`. That needs feature level 2.
+ * `DeletedQueues`. That needs feature level 2. A position that a consumer brings from another cluster is treated in the same way.
  */
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -22,7 +22,13 @@ import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
-import { deletedQueueCommands, type DeletedQueues, type KeyedRange, type PositionRange } from './deleted-queues.ts'
+import {
+  deletedQueueCommands,
+  type DeletedQueues,
+  type KeyedRange,
+  type PositionRange,
+  widened,
+} from './deleted-queues.ts'
 import { resettable } from './deleted-topics.ts'
 import type { GroupOffset, OffsetCommits } from './offset-commits.ts'
 import type { PullOffsets } from './pull-offsets.ts'
@@ -45,6 +51,8 @@ const READERS_MAX = 4
 const RANGE_BYTES = 200
 const RECORD_PERIOD_MS = 1_000
 const KEYS_PER_COMMAND = 500
+/** Meanwhile, a consumer that reconnects repeats what it has not committed. */
+const REPLACED_MS = 3_600_000
 
 const keyOf = ({ topic, group, queueId }: GroupQueue): string => `${topic}@${group}@${queueId}`
 
@@ -70,6 +78,7 @@ export class StalePositions implements Lifecycle {
     deps.deletedQueues.onRecorded = (key, recorded) => {
       const range = this.#unrecorded.get(key)
       if (range === undefined || range.first < recorded.first || range.last > recorded.last) return
+      if (range.openUntilMs > recorded.openUntilMs) return
       this.#readers.set(recorded, this.#readersOf(range))
       this.#unrecorded.delete(key)
     }
@@ -80,17 +89,30 @@ export class StalePositions implements Lifecycle {
     const groups = new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])
     for (const group of resettable([...groups], readQueueNums)) {
       for (let queueId = 0; queueId < readQueueNums; queueId++) {
-        const key = keyOf({ topic, group, queueId })
-        // A consumer may have slept through an earlier deletion too.
-        const earlier = this.#rangeOf({ topic, group, queueId })
-        const first = Math.min(offsets.get(topic, group, queueId) ?? 0, earlier?.first ?? Infinity)
-        const last = Math.max(store.queueBounds(topic, queueId)?.max ?? 0, earlier?.last ?? 0)
-        if (last > 0) this.#unrecorded.set(key, { first, last }, BROKER_OWNER, RANGE_BYTES + 2 * key.length)
+        const [first, last] = [offsets.get(topic, group, queueId) ?? 0, store.queueBounds(topic, queueId)?.max ?? 0]
+        this.#add({ topic, group, queueId }, { first, last, openUntilMs: 0 })
       }
     }
     if (this.#unrecorded.size === 0) return
     this.#recording.start()
     void this.#recording.run()
+  }
+
+  /** On the leader: consumers may arrive with any position in these queues, because they have used others of the same names. */
+  async replacing(queues: readonly GroupQueue[]): Promise<void> {
+    const { clock, featureLevel } = this.#deps
+    const range = { first: 0, last: 0, openUntilMs: Math.ceil(clock.nowMs()) + REPLACED_MS }
+    for (let at = 0; at < queues.length; at += KEYS_PER_COMMAND) {
+      for (const queue of queues.slice(at, at + KEYS_PER_COMMAND)) this.#add(queue, range)
+      while (featureLevel.current >= 2 && this.#unrecorded.size > 0) await this.#record()
+    }
+  }
+
+  #add(queue: GroupQueue, added: PositionRange): void {
+    // A consumer may have slept through an earlier deletion too.
+    const [key, range] = [keyOf(queue), widened(added, this.#rangeOf(queue))]
+    if (range.last > 0 || range.openUntilMs > 0)
+      this.#unrecorded.set(key, range, BROKER_OWNER, RANGE_BYTES + 2 * key.length)
   }
 
   /** Records that the connection takes its position from the new queue. */
@@ -100,10 +122,10 @@ export class StalePositions implements Lifecycle {
     this.#readers.set(range, [...this.#readersOf(range), remoteAddress].slice(-READERS_MAX))
   }
 
-  /** The offset to redirect a pull to; undefined if it needs no reset. */
-  resetTarget(pull: GroupOffset, session: ClientSession): number | undefined {
+  /** The offset to redirect a pull to; undefined if it needs no reset. A pull that has waited may be older than the range. */
+  resetTarget(pull: GroupOffset, session: ClientSession, hasWaited: boolean): number | undefined {
     if (this.#staleIn(pull, session) !== undefined) return this.#committed(pull)
-    this.addReader(pull, session)
+    if (!hasWaited) this.addReader(pull, session)
     return undefined
   }
 
@@ -120,7 +142,8 @@ export class StalePositions implements Lifecycle {
     const range = this.#rangeOf(position)
     if (range === undefined || this.#readersOf(range).includes(remoteAddress)) return undefined
     const { group, queueOffset } = position
-    const isInRange = queueOffset > this.#committed(position) && queueOffset >= range.first && queueOffset <= range.last
+    const last = this.#deps.clock.nowMs() < range.openUntilMs ? Infinity : range.last
+    const isInRange = queueOffset > this.#committed(position) && queueOffset >= range.first && queueOffset <= last
     return isInRange && !needsResetNotification(this.#deps, group) ? range : undefined
   }
 
@@ -134,7 +157,7 @@ export class StalePositions implements Lifecycle {
     if (this.#unrecorded.size + deletedQueues.size === 0) return undefined
     const key = keyOf(queue)
     const range = this.#unrecorded.get(key) ?? deletedQueues.get(key)
-    if (range === undefined || this.#committed(queue) < range.last) return range
+    if (range === undefined || !this.#isPassed(queue, range)) return range
     this.#unrecorded.delete(key)
     if (this.#recording.isActive && deletedQueues.get(key) !== undefined) {
       this.#passed.add(key)
@@ -146,18 +169,23 @@ export class StalePositions implements Lifecycle {
   async #record(): Promise<void> {
     const { deletedQueues, proposals } = this.#deps
     const ranges: KeyedRange[] = []
-    for (const [key, { first, last }] of this.#unrecorded)
-      if (ranges.push([key, first, last]) >= KEYS_PER_COMMAND) break
+    for (const [key, { first, last, openUntilMs }] of this.#unrecorded)
+      if (ranges.push([key, first, last, openUntilMs]) >= KEYS_PER_COMMAND) break
     const passed: string[] = []
     for (const key of this.#passed) {
       this.#passed.delete(key)
       const [topic, group, queueId] = keyParts(key)
       // The topic may have been deleted again since.
-      const isPassed = this.#committed({ topic, group, queueId }) >= (deletedQueues.get(key)?.last ?? Infinity)
+      const range = deletedQueues.get(key)
+      const isPassed = range !== undefined && this.#isPassed({ topic, group, queueId }, range)
       if (isPassed && passed.push(key) >= KEYS_PER_COMMAND) break
     }
     if (passed.length + ranges.length > 0)
       await proposals.commandWithRecords(deletedQueueCommands.record(passed, ranges), [])
+  }
+
+  #isPassed(queue: GroupQueue, { last, openUntilMs }: PositionRange): boolean {
+    return this.#committed(queue) >= last && this.#deps.clock.nowMs() >= openUntilMs
   }
 
   #committed({ topic, group, queueId }: GroupQueue): number {
