@@ -6,7 +6,13 @@ import type { HistoryEvent } from '../src/tools/history/events.ts'
 import { readHistory } from '../src/tools/load/history.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import { differences, receivedBy, type ReplicaLog } from './replica-logs.ts'
-import { beyondBound, lossBound, roundLosses, type RoundLoss, type RoundBoundary } from './round-losses.ts'
+import {
+  beyondBound,
+  lossBound,
+  roundLosses,
+  type RoundLoss,
+  type RoundBoundary,
+} from '../src/tools/verify/round-losses.ts'
 import type { Mode, Scenario } from './scenario.ts'
 import type { WorkloadName } from './traffic.ts'
 

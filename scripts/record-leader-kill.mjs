@@ -1,48 +1,30 @@
 // Kills the leader of a new local cluster under a verified load, and saves the terminal session as the README's animation.
 // The text and its timing are recorded as they occur. Arguments are passed on to `raftmq up`, such as --port and --namesrv-port.
-import { execFileSync, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { build, install, main, root } from './steps.mjs'
 
 const USAGE = 'node scripts/record-leader-kill.mjs [OPTIONS OF raftmq up]: records docs/images/leader-kill.svg'
 const CLI = join(root, 'dist/cli/main.js')
-/** The time that a viewer gets to read a command's output. */
-const PAUSE_MS = 2_500
+const COMMAND = 'verify --fault kill-leader'
 /** How long the last frame stays before the animation repeats. */
 const HOLD_MS = 12_000
 const [CHARACTER_PX, LINE_PX, MARGIN_PX] = [7.9, 17, 16]
 
-/** Returns the lines of the session, each with the time at which it appeared. Rejects if a command fails. */
+/** Returns the lines of the session, each with the time at which it appeared. Rejects if the command fails. */
 async function recordSession(options) {
   const lines = []
   const startMs = performance.now()
   const show = (text) => lines.push({ text, atMs: performance.now() - startMs })
-  const start = (command, suffix = '') => {
-    show(`$ raftmq ${command}${suffix}`)
-    const child = spawn(process.execPath, [CLI, ...command.split(' ')], { ...options, stdio: 'pipe' })
-    for (const input of [child.stdout, child.stderr]) createInterface({ input }).on('line', show)
-    return once(child, 'close').then(([code]) => code)
-  }
-  const succeed = async (exit) => {
-    if ((await exit) !== 0) throw new Error(`a command failed:\n${lines.map(({ text }) => text).join('\n')}`)
-  }
-  const { nodes } = JSON.parse(execFileSync(process.execPath, [CLI, 'status', '--json'], options))
-  const { pid } = nodes.find(({ role }) => role === 'leader')
-
-  await succeed(start('status'))
-  await sleep(PAUSE_MS)
-  const verification = start('verify --seconds 10', ' &')
-  await sleep(2 * PAUSE_MS)
-  show(`$ kill -9 ${pid}`)
-  process.kill(pid, 'SIGKILL')
-  await sleep(PAUSE_MS)
-  await succeed(start('status'))
-  await succeed(verification)
+  show(`$ raftmq ${COMMAND}`)
+  const child = spawn(process.execPath, [CLI, ...COMMAND.split(' ')], { ...options, stdio: 'pipe' })
+  for (const input of [child.stdout, child.stderr]) createInterface({ input }).on('line', show)
+  const [code] = await once(child, 'close')
+  if (code !== 0) throw new Error(`the command failed:\n${lines.map(({ text }) => text).join('\n')}`)
   return lines
 }
 

@@ -48,6 +48,7 @@ const processModules = [
   'src/process/',
   'src/tools/backup/',
   'src/tools/certificates/',
+  'src/tools/faults/',
   'src/tools/init/',
   'src/tools/migrate/',
 ]
@@ -99,9 +100,10 @@ const mayListen = [
   'src/net/tls/server-sockets.ts',
   'src/server/proxy-ports.ts',
   'src/local-cluster/faults/faulty-network.ts',
-  // Local clusters: a probe for free ports, and the loopback balancer, which only copies bytes.
+  // Local clusters: a probe for free ports, the loopback balancer, which only copies bytes, and the port for injecting faults.
   'src/local-cluster/free-ports.ts',
   'src/local-cluster/balancer.ts',
+  'src/tools/faults/local.ts',
 ]
 
 const root = new URL('../', import.meta.url)

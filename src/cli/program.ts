@@ -119,7 +119,7 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       load: () => import('./commands/measure/compare.ts'),
     },
     verify: {
-      summary: 'check a cluster for message loss while you inject faults',
+      summary: 'inject faults into a cluster, and check its messages and recovery',
       load: () => import('./commands/measure/verify.ts'),
     },
   },

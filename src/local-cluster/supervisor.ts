@@ -1,6 +1,6 @@
 /** Keeps the node processes of `raftmq up` running: restarts those that exit, and reports their progress. */
 import type { BrokerStatus } from '../server/running-broker.ts'
-import { assert, present } from '../lib/assert.ts'
+import { present } from '../lib/assert.ts'
 import type { Clock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
@@ -36,10 +36,9 @@ export type ProcessFault = 'kill' | 'pause' | 'isolate'
 
 /** Injects faults into the nodes of a supervisor. `node` is a `SupervisedNode.plan`. */
 export interface SupervisorFaults {
-  /**
-   * The node must be running and have no fault.
-   * @throws `CLUSTER_INVALID` if the platform does not support the fault.
-   */
+  /** @throws `CLUSTER_INVALID` if the node is not running or already has a fault, or if the platform does not support this one. */
+  check(node: NodePlan, fault: ProcessFault): void
+  /** @throws the errors of `check`. */
   inject(node: NodePlan, fault: ProcessFault): void
   /** Ends the node's fault, if it has one. */
   restore(node: NodePlan): void
@@ -182,11 +181,19 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     )
 
   const faults: SupervisorFaults = {
-    inject(node, fault) {
-      if (fault === 'pause' && process.platform === 'win32')
-        throw planErrors.create('CLUSTER_INVALID', 'Windows cannot pause a process; isolate the node instead')
+    check(node, fault) {
+      const refuse = (message: string): never => {
+        throw planErrors.create('CLUSTER_INVALID', message)
+      }
       const child = childOf(node)
-      assert(child.node.pid !== undefined, 'a running node')
+      if (fault === 'pause' && process.platform === 'win32')
+        refuse('Windows cannot pause a process; isolate the node instead')
+      if (child.fault !== undefined) refuse(`${nodeName(node)} already has a fault; heal it first`)
+      if (child.node.pid === undefined || isStopping) refuse(`${nodeName(node)} is not running`)
+    },
+    inject(node, fault) {
+      faults.check(node, fault)
+      const child = childOf(node)
       if (fault === 'isolate') {
         partitions.separate([node])
         sendFaults()

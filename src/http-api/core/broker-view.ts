@@ -22,7 +22,7 @@ export interface NodeReading {
 }
 
 /** Followers respond to heartbeats many times per second. */
-const SILENT_AFTER_MS = 2_000
+export const SILENT_AFTER_MS = 2_000
 
 function numberOf(runtime: Runtime | undefined, key: string): number | null {
   const value = Number.parseFloat(runtime?.get(key) ?? '')

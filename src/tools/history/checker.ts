@@ -135,6 +135,11 @@ export class HistoryChecker {
     return { verified: this.#totals.acknowledged - this.#unseen.size, replaced, storedTwice: this.#repeated.size }
   }
 
+  /** The messages that were seen at more than one position. */
+  get storedTwice(): readonly MessageId[] {
+    return Array.from(this.#repeated, (message) => this.#messages.idOf(message))
+  }
+
   /** The acknowledged messages that `group` has yet to receive, except those that are known to be gone. */
   *backlog(group: string): Generator<MessageId> {
     for (const message of this.#group(group).backlog()) yield this.#messages.idOf(message)

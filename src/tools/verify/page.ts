@@ -2,10 +2,19 @@
 import type { Chart, Series } from '../report/chart.ts'
 import { page, renderFigure, renderTable } from '../report/page.ts'
 import { escapeHtml, formatNumber } from '../report/text.ts'
-import { checkName, checkRows, sendsText, verdictText, type Verification } from './verification.ts'
+import { checkName } from './verdict.ts'
+import {
+  checkRows,
+  RESULTS,
+  resultsText,
+  roundRows,
+  sendsText,
+  verdictText,
+  type Verification,
+} from './verification.ts'
 
 export function verificationPage(result: Verification): string {
-  const { namesrv, topic, begunAt, violations, gaps, findings } = result
+  const { namesrv, topic, begunAt, passed, rounds, gaps, findings } = result
   const gapRows = gaps.map(({ broker, atMs, lengthMs }) => [
     broker,
     `${formatNumber(atMs / 1_000)} s`,
@@ -16,16 +25,17 @@ export function verificationPage(result: Verification): string {
     title: 'RaftMQ: cluster verification',
     style: 'p.verdict { font-size: 1.15rem; font-weight: 600 }',
     body: `<p class="where">${escapeHtml(`Name servers ${namesrv}, topic ${topic}, started ${begunAt}`)}</p>
-<p class="verdict ${violations.length === 0 ? 'yes' : 'no'}">${escapeHtml(verdictText(result))}</p>
-<p>${escapeHtml(sendsText(result))}</p>
-${renderTable(checkRows(result))}
+<p class="verdict ${passed ? 'yes' : 'no'}">${escapeHtml(verdictText(result))}</p>
+<p>${escapeHtml(`${resultsText(result)} ${sendsText(result)}`)}</p>
+${rounds.length === 0 ? '' : renderTable(roundRows(result))}
 <div class="plots">${charts(result).map(renderFigure).join('')}</div>
+${RESULTS.map((part) => renderTable(checkRows(result, part))).join('')}
 ${gaps.length === 0 ? '' : `<h2>Longest send gaps</h2>${renderTable([['broker group', 'start', 'length'], ...gapRows])}`}
 ${examples.length === 0 ? '' : `<h2>First findings of each kind</h2>${renderTable([['check', 'finding'], ...examples])}`}`,
   })
 }
 
-function charts({ timeline, counts }: Verification): readonly Chart[] {
+function charts({ timeline }: Verification): readonly Chart[] {
   const stepSeconds = timeline.stepMs / 1_000
   // The last step is partial and includes the responses that arrived after the load ended.
   const rate = (name: string, values: readonly number[]): Series => ({
@@ -45,5 +55,5 @@ function charts({ timeline, counts }: Verification): readonly Chart[] {
     y: { label: `lost per ${formatNumber(timeline.stepMs)} ms`, unit: '', isInteger: true },
     series: [{ name: '', points: timeline.lost.map((count, step) => [step * stepSeconds, count]) }],
   }
-  return counts.lost === 0 ? [sends] : [sends, lost]
+  return timeline.lost.every((count) => count === 0) ? [sends] : [sends, lost]
 }

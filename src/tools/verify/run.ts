@@ -3,16 +3,22 @@ import { Admin, type MessageQueue } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
+import { type FaultRounds, type RoundsResult, runRounds } from '../faults/rounds.ts'
 import { HistoryChecker } from '../history/checker.ts'
 import { Audit } from '../load/audit.ts'
 import { type HistoryWriter, historyWriter, readHistory } from '../load/history.ts'
+import { LoadMonitor } from '../load/load-monitor.ts'
 import { LoadRecord } from '../load/load-record.ts'
 import type { ReplicaRead } from '../load/read-replicas.ts'
 import { BODY_BYTES, RecordedLoad } from '../load/recorded-load.ts'
 import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
 import { Workload } from '../load/workload.ts'
+import { formatNumber } from '../report/text.ts'
+import { type RecoveryEvidence, watchRecovery } from './recovery.ts'
+import { allowedLoss, boundCheck, roundResults, roundsCheck } from './round-results.ts'
 import { sendStatistics } from './send-statistics.ts'
-import { type Verification, violationsOf } from './verification.ts'
+import { type Check, judge, resultOf } from './verdict.ts'
+import type { Verification } from './verification.ts'
 
 export interface VerifyDeps {
   readonly clock: Clock
@@ -23,14 +29,20 @@ export interface VerifyDeps {
   readonly topic: string | undefined
   /** Reads the topic back. Its name is also the prefix of the live consumers' group. */
   readonly group: string
+  /** The duration of a load without `faults`. */
   readonly seconds: number
+  readonly faults: FaultRounds | undefined
   readonly ratePerSecond: number
   readonly maxGapMs: number | undefined
+  /** Whether the run passes without recovery. */
+  readonly isSafetyOnly: boolean
+  /** How long a failover, and the return of a node, may take. */
+  readonly recoveryTimeoutMs: number
   /** How long reading back may make no progress. */
   readonly readTimeoutMs: number
   /** A file that does not exist yet. */
   readonly historyPath: string
-  /** Ends the load early. The messages are still verified. */
+  /** Heals the current fault and ends the load early. The messages are still verified. */
   readonly signal: AbortSignal
   readonly print: (line: string) => void
 }
@@ -43,7 +55,7 @@ const MAX_FINDINGS = 20
 
 /** @throws if the cluster is unreachable or the topic cannot be used. */
 export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
-  const { clock, access, run, ratePerSecond, maxGapMs, historyPath, print } = deps
+  const { clock, access, run, ratePerSecond, maxGapMs, historyPath, faults, isSafetyOnly, print } = deps
   const begunAt = new Date(clock.nowMs()).toISOString()
   const topic = deps.topic ?? `raftmq-verify-${run}`
   const admin = new Admin({ ...access, clock })
@@ -54,24 +66,34 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       throw new Error(`topic ${topic} does not exist or is not writable; create it, or omit --topic`)
     }
     const checker = new HistoryChecker({ maxFindings: MAX_FINDINGS })
+    const monitor = new LoadMonitor(clock)
+    const brokers = [...new Set(queues.map(({ brokerName }) => brokerName))]
+    if (faults !== undefined && !brokers.includes(faults.plan.broker))
+      throw new Error(`topic ${topic} has no writable queue on ${faults.plan.broker}, so it would not see the faults`)
+    const awaitRecovery = await watchRecovery({ clock, access, brokers, monitor })
     const file = historyWriter(historyPath)
     const history: HistoryWriter = {
       ...file,
       append(event) {
         file.append(event)
         checker.append(event)
+        monitor.append(event)
       },
     }
     // Concurrent runs on their own topics must not share a group. An existing topic may need a group that has access.
     const liveGroup = `${deps.group}-${deps.topic === undefined ? run : 'live'}`
     const workload = new Workload({ clock, run, topic, bodyBytes: BODY_BYTES, history })
-    const session = { ...deps, topic, queues, history }
+    const session = { ...deps, topic, queues, history, monitor }
     const audit = new Audit({ ...session, liveGroup, workload, checker })
-    let window: { readonly startMs: number; readonly endMs: number }
+    let window: Window
+    let recovery: RecoveryEvidence
     let replicas: readonly ReplicaRead[] = []
     let readError: string | undefined
     try {
       window = await send(session)
+      // A round that failed has already waited.
+      const hasWaited = window.observed?.rounds.some(({ problem }) => problem !== null) === true
+      recovery = await awaitRecovery(window.endMs, hasWaited ? 0 : deps.recoveryTimeoutMs)
       try {
         replicas = await audit.finish(deps.readTimeoutMs)
       } catch (error) {
@@ -81,25 +103,41 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       await audit.close()
       history.close()
     }
-    const { lost, ...report } = checker.report({ isComplete: readError === undefined })
+    const { startMs, endMs, observed } = window
+    const isComplete = readError === undefined
+    const allowed = faults && observed && isComplete ? allowedLoss(faults.plan, observed) : undefined
+    const { lost, ...report } = checker.report({ isComplete, allowedLoss: allowed })
     for (const { replica, error } of replicas) if (error !== null) print(`${replica} was not compared: ${error}`)
     if (report.counts.undelivered > 0 && audit.consumerError !== undefined) {
       print(`the last error of consumer group ${liveGroup}: ${audit.consumerError}`)
     }
-    const measured = {
-      namesrv: access.namesrv,
-      topic,
-      begunAt,
-      ratePerSecond,
-      seconds: Math.round(window.endMs - window.startMs) / 1_000,
-      maxGapMs: maxGapMs ?? null,
+    const events = () => readHistory(historyPath)
+    const statistics = await sendStatistics(events(), { startMs, endMs, lost })
+    const read = isComplete ? { lost, storedTwice: checker.storedTwice } : undefined
+    const { rounds, lostElsewhere } =
+      faults && observed
+        ? await roundResults({ plan: faults.plan, observed, events, startMs, read })
+        : { rounds: [], lostElsewhere: 0 }
+    const outsideRounds = (key: keyof LoadMonitor['totals']): number =>
+      rounds.reduce((count, round) => count - round[key], monitor.totals[key])
+    const verdict = judge({
+      ...recovery,
+      report,
+      allowedLost: allowed === undefined ? 0 : lost.length,
       readError: readError ?? null,
-      replicas,
-      ...report,
-      ...(await sendStatistics(readHistory(historyPath), { ...window, lost })),
-    }
-    const violations = violationsOf(measured)
-    if (deps.topic === undefined && violations.length === 0) {
+      sends: { acknowledged: outsideRounds('acknowledged'), unacknowledged: outsideRounds('unacknowledged') },
+      doubt: observed?.stopReason ?? null,
+      more: {
+        safety: [...(allowed === undefined ? [] : [boundCheck(rounds, lostElsewhere)]), replicasCheck(replicas)],
+        recovery: [
+          gapCheck(statistics.gaps[0]?.lengthMs, maxGapMs),
+          ...(faults === undefined ? [] : [roundsCheck(rounds, faults.rounds)]),
+        ],
+      },
+    })
+    const violations = [...new Set([...verdict.safety.problems, ...(isSafetyOnly ? [] : verdict.recovery.problems)])]
+    const passed = violations.length === 0
+    if (deps.topic === undefined && passed) {
       const remove = async (): Promise<void> => {
         await admin.deleteTopic(topic)
         await admin.deleteGroup(liveGroup)
@@ -107,38 +145,93 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       }
       await remove().catch((error) => print(`failed to delete ${topic} or ${liveGroup}: ${errorMessage(error)}`))
     }
-    return { ...measured, violations }
+    return {
+      passed,
+      violations,
+      ...verdict,
+      isSafetyOnly,
+      namesrv: access.namesrv,
+      topic,
+      begunAt,
+      ratePerSecond,
+      seconds: Math.round(endMs - startMs) / 1_000,
+      maxGapMs: maxGapMs ?? null,
+      readError: readError ?? null,
+      replicas,
+      broker: faults?.plan.broker ?? null,
+      mode: faults?.plan.mode ?? null,
+      rounds,
+      ...report,
+      ...statistics,
+    }
   } finally {
     admin.close()
   }
 }
 
+const replicasCheck = (replicas: readonly ReplicaRead[]): Check => ({
+  name: 'replicas compared',
+  found: `${replicas.filter(({ error }) => error === null).length} of ${replicas.length}`,
+  result: 'reported',
+  meaning: 'registered nodes that returned every message',
+})
+
+const gapCheck = (gapMs: number | undefined, maxGapMs: number | undefined): Check => ({
+  name: 'longest send gap',
+  found: gapMs === undefined ? '–' : `${formatNumber(gapMs)} ms`,
+  result: maxGapMs === undefined || gapMs === undefined ? 'reported' : resultOf(gapMs <= maxGapMs),
+  meaning: `a broker group acknowledged nothing${maxGapMs === undefined ? '' : ` (limit ${formatNumber(maxGapMs)} ms)`}`,
+})
+
 interface Session extends VerifyDeps {
   readonly topic: string
   readonly queues: readonly MessageQueue[]
   readonly history: HistoryWriter
+  readonly monitor: LoadMonitor
 }
 
-async function send(session: Session): Promise<{ readonly startMs: number; readonly endMs: number }> {
-  const { clock, access, topic, run, queues, history, seconds, ratePerSecond, signal, print } = session
+/** When the load ran, and what its faults did. */
+interface Window {
+  readonly startMs: number
+  readonly endMs: number
+  readonly observed: RoundsResult | undefined
+}
+
+async function send(session: Session): Promise<Window> {
+  const { clock, access, topic, run, queues, history, seconds, faults, ratePerSecond, signal, print } = session
   const record = new LoadRecord(clock, history)
   const orderedQueues = queues.filter(({ queueId }) => queueId < 4)
   const load = new RecordedLoad({ clock, ...access, topic, run, ratePerSecond, orderedQueues, history, record })
   await load.start()
-  print(`sending to ${topic} for ${seconds} s; inject your faults now (Ctrl-C ends the load and verifies it)`)
   const startMs = clock.monotonicMs()
   record.resetGap()
-  const elapsedMs = (): number => clock.monotonicMs() - startMs
-  const progress = clock.every(PROGRESS_INTERVAL_MS, () => {
-    const gap = `longest gap ${Math.round(record.gap.lengthMs)} ms`
-    print(`${Math.round(elapsedMs() / 1_000)} s: ${record.acknowledged} acknowledged, ${gap}`)
+  const end = new AbortController()
+  const limits = clock.every(POLL_INTERVAL_MS, () => {
+    if (signal.aborted) end.abort(new Error('interrupted'))
+    if (record.acknowledged >= MAX_MESSAGES) end.abort(new Error(`the load reached ${MAX_MESSAGES} messages`))
   })
-  while (!signal.aborted && elapsedMs() < seconds * 1_000 && record.acknowledged < MAX_MESSAGES) {
-    await sleep(clock, POLL_INTERVAL_MS)
+  let observed: RoundsResult | undefined
+  if (faults === undefined) {
+    print(`sending to ${topic} for ${seconds} s; inject your faults now (Ctrl-C ends the load and verifies it)`)
+    const progress = clock.every(PROGRESS_INTERVAL_MS, () => {
+      const gap = `longest gap ${Math.round(record.gap.lengthMs)} ms`
+      print(`${Math.round((clock.monotonicMs() - startMs) / 1_000)} s: ${record.acknowledged} acknowledged, ${gap}`)
+    })
+    await sleep(clock, seconds * 1_000, end.signal).catch(() => undefined)
+    progress.cancel()
+  } else {
+    print(`sending to ${topic} (Ctrl-C heals the fault, ends the load and verifies it)`)
+    const note = (line: string): void => {
+      record.note(line.trim())
+      print(line)
+    }
+    const timeoutMs = session.recoveryTimeoutMs
+    observed = await runRounds({ ...session, ...faults, timeoutMs, signal: end.signal, print: note })
+    if (observed.stopReason !== null) print(`the rounds ended early: ${observed.stopReason}`)
   }
-  progress.cancel()
+  limits.cancel()
   const endMs = clock.monotonicMs()
-  print('reading the messages back; end your faults now (Ctrl-C aborts)')
+  print(`reading the messages back${faults === undefined ? '; end your faults now' : ''} (Ctrl-C aborts)`)
   await load.stop()
-  return { startMs, endMs }
+  return { startMs, endMs, observed }
 }

@@ -1,5 +1,6 @@
 /** Derives availability over time from a recorded history. */
 import type { HistoryEvent, MessageId } from '../history/events.ts'
+import { brokerOf } from '../load/load-monitor.ts'
 
 /** A period in which a broker group acknowledged no send. Times are relative to the start of the load. */
 export interface Outage {
@@ -57,7 +58,7 @@ export async function sendStatistics(
       count(timeline.acknowledged, event.atMs)
       if (lostKeys.has(keyOf(event))) count(timeline.lost, event.atMs)
       // Nothing is sent after `endMs`, so a silence that begins later is not an outage.
-      const broker = event.queue.split('@')[1] ?? ''
+      const broker = brokerOf(event.queue)
       if ((lastAckMs.get(broker) ?? startMs) < endMs) endGap(broker, event.atMs)
     } else if (event.type === 'failed' || event.type === 'indeterminate') {
       count(timeline.failed, event.atMs)

@@ -1,11 +1,13 @@
-/** The result of `raftmq verify` (`verify.json`) and its table. */
+/** The result of `raftmq verify` (`verify.json`) and its tables. */
+import type { Mode } from '../../http-api/api/schemas.ts'
 import type { Report } from '../history/checker.ts'
-import type { FindingKind } from '../history/findings.ts'
 import type { ReplicaRead } from '../load/read-replicas.ts'
 import { formatNumber, type Rows } from '../report/text.ts'
+import type { Round } from './round-results.ts'
 import type { SendStatistics } from './send-statistics.ts'
+import type { Verdict } from './verdict.ts'
 
-export interface Verification extends Omit<Report, 'lost'>, SendStatistics {
+export interface Verification extends Omit<Report, 'lost'>, SendStatistics, Verdict {
   readonly namesrv: string
   readonly topic: string
   /** The start time in ISO 8601. */
@@ -17,78 +19,57 @@ export interface Verification extends Omit<Report, 'lost'>, SendStatistics {
   readonly readError: string | null
   /** The nodes whose messages were compared. */
   readonly replicas: readonly ReplicaRead[]
+  /** The broker group that had the faults, and its mode. Null without `--fault`, and the mode also for stock RocketMQ. */
+  readonly broker: string | null
+  readonly mode: Mode | null
+  readonly rounds: readonly Round[]
+  readonly isSafetyOnly: boolean
+  readonly passed: boolean
   /** Empty if the run passed. */
   readonly violations: readonly string[]
 }
 
-type Measured = Omit<Verification, 'violations'>
+export const RESULTS = ['safety', 'recovery'] as const
 
-/** No loss is allowed here, so there is no bound to exceed. */
-const CHECKS: Readonly<Record<Exclude<FindingKind, 'overBound'>, readonly [name: string, meaning: string]>> = {
-  lost: ['lost', 'acknowledged, but missing from the topic'],
-  duplicated: ['duplicated', 'stored twice although the client reported one copy'],
-  disordered: ['reordered', 'stored before a message that was acknowledged before it was sent'],
-  hole: ['offset gaps', 'queue offsets that the reader did not receive'],
-  resurrected: ['stored after failure', 'stored although the send was reported as not stored'],
-  moved: ['moved', 'stored at another position than the acknowledged one'],
-  unsent: ['never sent', 'stored under the name of this run, which did not send it'],
-  changed: ['overwritten', 'one position returned different messages, over time or on different replicas'],
-  undelivered: ['not delivered', 'stored, but the live consumers never reached it'],
-  skipped: ['skipped', 'the live consumers moved past a message without receiving it'],
-  reordered: ['delivered out of order', 'first delivered after a later message with the same key'],
-  regressed: ['offset regressions', 'an acknowledged consumer offset went back'],
-  stalled: ['stalled queues', 'the live consumers resumed a queue only after --read-timeout'],
-}
-
-/** These checks need the end of the topic. */
-const NEEDS_END: ReadonlySet<string> = new Set<FindingKind>(['lost', 'hole', 'undelivered', 'skipped', 'stalled'])
-
-export const checkName = (kind: FindingKind): string => (kind === 'overBound' ? kind : CHECKS[kind][0])
-
-const VIOLATION = 'VIOLATION'
-
-export function checkRows(result: Measured): Rows {
-  const { counts, allowedDuplicates, gaps, maxGapMs, readError, acknowledged, replicas } = result
-  const tally: Readonly<Record<string, number>> = counts
-  const gapMs = gaps[0]?.lengthMs
-  const gapResult = maxGapMs === null || gapMs === undefined ? 'reported' : gapMs > maxGapMs ? VIOLATION : 'ok'
+export function checkRows(result: Verification, part: keyof Verdict): Rows {
   return [
-    ['check', 'found', 'result', 'meaning'],
-    ...Object.entries(CHECKS).map(([kind, [name, meaning]]) => {
-      const count = tally[kind] ?? 0
-      const isUnchecked = acknowledged === 0 || (readError !== null && NEEDS_END.has(kind))
-      if (count === 0 && isUnchecked) return [name, '–', 'not checked', meaning]
-      return [name, formatNumber(count), count === 0 ? 'ok' : VIOLATION, meaning]
-    }),
-    [
-      'duplicated by a retry',
-      formatNumber(allowedDuplicates),
-      'reported',
-      'stored twice after a lost response, as at-least-once delivery allows',
-    ],
-    [
-      'replicas compared',
-      `${replicas.filter(({ error }) => error === null).length} of ${replicas.length}`,
-      'reported',
-      'registered nodes that returned every message',
-    ],
-    [
-      'longest send gap',
-      gapMs === undefined ? '–' : `${formatNumber(gapMs)} ms`,
-      gapResult,
-      `a broker group acknowledged nothing${maxGapMs === null ? '' : ` (limit ${formatNumber(maxGapMs)} ms)`}`,
-    ],
+    [`${part} check`, 'found', 'result', 'meaning'],
+    ...result[part].checks.map((check) => [check.name, check.found, check.result, check.meaning]),
   ]
 }
 
-/** A run that could not check anything does not pass. */
-export function violationsOf(result: Measured): readonly string[] {
-  const [, ...rows] = checkRows(result)
+const duration = (ms: number | null): string => (ms === null ? '–' : `${formatNumber(ms)} ms`)
+
+export function roundRows({ rounds }: Verification): Rows {
   return [
-    ...rows.filter((row) => row[2] === VIOLATION).map(([name, found]) => `${name}: ${found}`),
-    ...(result.acknowledged === 0 ? ['inconclusive: no message was acknowledged'] : []),
-    ...(result.readError === null ? [] : [`inconclusive: ${result.readError}`]),
+    [
+      'round',
+      'fault',
+      'new leader',
+      'election',
+      'send gap',
+      'delivery gap',
+      'recovery',
+      'lost',
+      'duplicates',
+      'result',
+    ],
+    ...rounds.map((round, at) => [
+      String(at + 1),
+      `${round.fault}${round.nodes.length === 1 ? ` ${round.nodes[0]}` : ''}`,
+      round.newLeader ?? '–',
+      ...[round.electionMs, round.sendGapMs, round.deliveryGapMs, round.recoveryMs].map(duration),
+      lossText(round),
+      round.duplicates === null ? '–' : formatNumber(round.duplicates),
+      round.problem === null && round.excess === null ? 'ok' : 'VIOLATION',
+    ]),
   ]
+}
+
+function lossText({ lost, lostMs, boundMs }: Round): string {
+  if (lost === null) return '–'
+  if (boundMs === 0) return `${formatNumber(lost)} (bound 0)`
+  return `${formatNumber(lost)} in ${duration(lostMs)} (bound ${duration(boundMs)})`
 }
 
 export function sendsText({ sent, acknowledged, failed, indeterminate, seconds, errors }: Verification): string {
@@ -103,7 +84,20 @@ export function sendsText({ sent, acknowledged, failed, indeterminate, seconds, 
   )
 }
 
-export const verdictText = ({ violations }: Verification): string =>
-  violations.length === 0
-    ? 'PASSED: every acknowledged message was delivered and read back.'
-    : `FAILED: ${violations.join('; ')}.`
+/** For example `Safety: passed. Recovery: failed.` */
+export const resultsText = ({ safety, recovery, isSafetyOnly }: Verification): string =>
+  `Safety: ${safety.status}. Recovery: ${recovery.status}${isSafetyOnly ? ', and not required' : ''}.`
+
+export function verdictText({ passed, violations, recovery, rounds }: Verification): string {
+  if (!passed) return `FAILED: ${violations.join('; ')}.`
+  const lost = rounds.reduce((sum, round) => sum + (round.lost ?? 0), 0)
+  const safety =
+    lost === 0
+      ? 'every acknowledged message was read back'
+      : `${formatNumber(lost)} acknowledged messages were lost, within the bound of the mode`
+  const faults =
+    rounds.length === 0
+      ? 'is serving'
+      : `recovered from ${rounds.length === 1 ? 'the fault' : `all ${rounds.length} faults`}`
+  return `PASSED: ${safety}${recovery.status === 'passed' ? `, and the cluster ${faults}` : ''}.`
+}

@@ -19,6 +19,7 @@ import { runWith, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
 
 const run = runWith([register])
+const SENDS: readonly number[] = [RequestCode.SEND_MESSAGE, RequestCode.SEND_MESSAGE_V2, RequestCode.SEND_BATCH_MESSAGE]
 
 /** Runs the load until `meanwhile` resolves, then presses Ctrl-C. */
 async function verify(
@@ -39,7 +40,12 @@ async function verify(
   at.interrupt.abort()
   const outcome = await running
   const read = (name: string): string => readFileSync(join(out, name), 'utf8')
-  return { ...outcome, result: parseJson<Verification>(read('verify.json')), html: read('verify.html') }
+  return {
+    ...outcome,
+    result: parseJson<Verification>(read('verify.json')),
+    html: read('verify.html'),
+    xml: read('verify.xml'),
+  }
 }
 
 async function moreStored(fake: FakeCluster): Promise<void> {
@@ -79,12 +85,14 @@ test('passes across a leader kill, with TLS and credentials, and deletes its top
   }
   const killLeader = async (): Promise<void> => {
     await until('messages are stored', async () => (await stored()) > 100, 120_000)
-    cluster.kill(present(cluster.leader(), 'a leader'))
+    const leader = present(cluster.leader(), 'a leader')
+    cluster.kill(leader)
     await cluster.ready()
+    await cluster.restart(leader)
     const before = await stored()
     await until('more messages are stored', async () => (await stored()) > before + 100, 120_000)
   }
-  const { error, out, notes, result } = await verify(['-n', cluster.namesrv], killLeader, access)
+  const { error, out, notes, result } = await verify(['-n', cluster.namesrv, '--rate', '50'], killLeader, access)
   expect(error).toBeUndefined()
   expect(out).toMatch(/^lost +0 +ok /m)
   expect(notes).toContain('PASSED')
@@ -182,6 +190,42 @@ test('fails when a gap exceeds --max-gap-ms', async () => {
   // At this rate, the load itself pauses for longer than the limit.
   const { error } = await verifyFake(() => {}, '--rate', '1', '--max-gap-ms', '1')
   expect(error).toMatch(/^FAILED: longest send gap: /)
+})
+
+test('fails recovery if most sends are rejected, and passes with --safety-only', async () => {
+  const rejectMost = async (...args: string[]) => {
+    const fake = await clusterWithTopic()
+    return verify(['-n', fake.namesrv, '-t', 'T', ...args], async () => {
+      await moreStored(fake)
+      let rejected = 0
+      fake.fault = ({ code }) => {
+        if (!SENDS.includes(code)) return undefined
+        rejected += 1
+        return { code: ResponseCode.MESSAGE_ILLEGAL }
+      }
+      await until('many sends are rejected', () => rejected > fake.bodies('T').length)
+      fake.fault = undefined
+      await moreStored(fake)
+    })
+  }
+  const { error, result, xml } = await rejectMost()
+  expect(error).toMatch(/^FAILED: sends acknowledged: /)
+  expect(result).toMatchObject({ safety: { status: 'passed' }, recovery: { status: 'failed' } })
+  expect(xml).toContain('<failure message="sends acknowledged: ')
+  const lenient = await rejectMost('--safety-only')
+  expect(lenient).toMatchObject({ error: undefined, result: { recovery: { status: 'failed' } } })
+  expect(lenient.xml).not.toContain('<failure')
+})
+
+test('fails recovery if a node does not return', async () => {
+  const fake = opened(await FakeCluster.start({ nodes: 2 }))
+  fake.createTopic('T', 1)
+  const { error } = await verify(['-n', fake.namesrv, '-t', 'T', '--recovery-timeout', '1'], async () => {
+    await moreStored(fake)
+    fake.fault = ({ code }, node) =>
+      code === RequestCode.GET_BROKER_RUNTIME_INFO && node !== fake.leader ? 'disconnect' : undefined
+  })
+  expect(error).toBe('FAILED: nodes missing: 1 of 2.')
 })
 
 test('does not pass, and claims no loss, when the messages cannot be read back', async () => {

@@ -95,6 +95,10 @@ spec:
   serviceAccountName: {{ . | quote }}
   {{- end }}
   enableServiceLinks: false
+  {{- if eq $command "broker" }}
+  # Process 1 ignores SIGKILL and SIGSTOP from its own container, which "raftmq verify --fault" sends.
+  shareProcessNamespace: true
+  {{- end }}
   terminationGracePeriodSeconds: 45
   securityContext:
     {{- toYaml $all.podSecurityContext | nindent 4 }}

@@ -1,89 +1,142 @@
-import { rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Command } from 'commander'
-import { nodeFileSystem } from '../../../store/index.ts'
+import { type Command, Option } from 'commander'
+import { type Fault, FAULTS, planFaults } from '../../../tools/faults/plan.ts'
+import { junitReport } from '../../../tools/verify/junit.ts'
 import { verificationPage } from '../../../tools/verify/page.ts'
 import { MAX_MESSAGES, verifyCluster } from '../../../tools/verify/run.ts'
-import { checkRows, sendsText, verdictText } from '../../../tools/verify/verification.ts'
-import { directoryArgument, integerArgument } from '../../support/arguments.ts'
-import { formatTable, jsonOption, namesrvOption, print, printStatus, processIo } from '../../support/client-io.ts'
+import {
+  checkRows,
+  RESULTS,
+  resultsText,
+  roundRows,
+  sendsText,
+  verdictText,
+} from '../../../tools/verify/verification.ts'
+import { argument, directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
+import { formatTable, jsonOption, namesrvOption, pluralize, print, printStatus } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
+import { addTargetOptions, faultIo, type FaultSession, withFaultSession } from '../../support/fault-session.ts'
 
 interface VerifyFlags {
-  readonly namesrv: string
   readonly topic?: string
   readonly group: string
+  readonly fault?: readonly Fault[]
+  readonly rounds?: number
+  readonly broker?: string
   readonly seconds: number
   readonly rate: number
   readonly maxGapMs?: number
+  readonly recoveryTimeout: number
   readonly readTimeout: number
-  readonly out: string
+  readonly safetyOnly?: boolean
   readonly json?: boolean
 }
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+const FILES = { history: 'history.ndjson', json: 'verify.json', html: 'verify.html', junit: 'verify.xml' }
+const DEFAULT_ROUNDS = 5
+
+const faultsArgument = argument({
+  allowed: `one or more of ${FAULTS.join(', ')}, separated by commas`,
+  fromText(text) {
+    const faults = text.split(',').map((name) => FAULTS.find((fault) => fault === name))
+    return faults.every((fault) => fault !== undefined) ? faults : undefined
+  },
+})
+
+export function register(program: Command, io: ClientIo = faultIo()): void {
+  const command = program
     .command('verify')
     .description(
-      'Send and consume a recorded load on your own RaftMQ or RocketMQ cluster while you inject faults, then read it back from every replica and check it for ' +
-        'lost, skipped, duplicated and reordered messages and for gaps. Ctrl-C ends the load early and still verifies it; so does reaching ' +
-        `${MAX_MESSAGES.toLocaleString('en-US')} messages. Prints a table and writes verify.html, verify.json and history.ndjson to --out. ` +
-        'Exits with code 1 on a violation, or if the messages cannot be read back.',
+      'Send and consume a recorded load on a RaftMQ or RocketMQ cluster, read it back from every replica, and check it for lost, skipped, ' +
+        'duplicated and reordered messages. With --fault, inject faults meanwhile, heal them and report each round; without it, inject your own. ' +
+        `Ctrl-C heals the current fault, ends the load and still verifies it; so does reaching ${MAX_MESSAGES.toLocaleString('en-US')} messages. ` +
+        'Prints tables and writes verify.html, verify.json, verify.xml (JUnit) and history.ndjson to --out. ' +
+        'Exits with code 1 unless the messages were safe and the cluster recovered.',
     )
     .addOption(namesrvOption())
+    .option('--fault <faults>', `faults to inject in turn, separated by commas: ${FAULTS.join(', ')}`, faultsArgument)
+    .option('--rounds <n>', `number of faults to inject (default: ${DEFAULT_ROUNDS})`, integerArgument(1, 1_000))
+    .option('--broker <name>', 'broker group to inject them into, if there are several')
+  addTargetOptions(command)
     .option('-t, --topic <topic>', 'existing topic to use (default: a new topic, which is deleted if the run passes)')
     .option(
       '-g, --group <group>',
       'consumer group without committed offsets, for reading back; with --topic, the live consumers use <group>-live',
       'raftmq-verify',
     )
-    .option('--seconds <s>', 'duration of the load', integerArgument(1, 86_400), 60)
+    .addOption(
+      new Option('--seconds <s>', 'duration of the load, without --fault')
+        .argParser(integerArgument(1, 86_400))
+        .default(60)
+        .conflicts('fault'),
+    )
     .option('--rate <n>', 'messages per second, plus 100 that test ordering', integerArgument(1, 100_000), 500)
     .option(
       '--max-gap-ms <ms>',
       'fail if a broker group acknowledges nothing for longer',
       integerArgument(1, 86_400_000),
     )
+    .option(
+      '--recovery-timeout <s>',
+      'how long to wait for a failover, and for a node to return',
+      integerArgument(1, 86_400),
+      120,
+    )
     .option('--read-timeout <s>', 'how long to wait for an unavailable queue', integerArgument(1, 86_400), 120)
+    .option('--safety-only', 'pass even if the cluster did not recover')
     .option('--out <dir>', 'output directory; earlier results are replaced', directoryArgument, 'raftmq-verify')
     .addOption(jsonOption())
-    .action((flags: VerifyFlags) => verify(flags, io))
+    .action((flags: VerifyFlags) => {
+      const { fault = [], rounds = Math.max(DEFAULT_ROUNDS, fault.length) } = flags
+      const needsFault =
+        flags.rounds !== undefined ||
+        flags.broker !== undefined ||
+        (command.getOptionValueSource('target') === 'cli' && !/^(?:kubernetes|relay)/.test(command.opts()['target']))
+      if (fault.length === 0 && needsFault) usageError(command, '--rounds, --broker and this --target need --fault')
+      if (rounds < fault.length) usageError(command, `--rounds ${rounds} is too few for ${fault.length} faults`)
+      return withFaultSession(command, io, Object.values(FILES), (session) => verify(flags, rounds, session))
+    })
 }
 
-async function verify(flags: VerifyFlags, io: ClientIo): Promise<void> {
-  const { namesrv, topic, group, seconds, maxGapMs, out } = flags
-  const access = { namesrv, ...io.connectionOptions }
-  const [historyPath, jsonPath, htmlPath] = [
-    join(out, 'history.ndjson'),
-    join(out, 'verify.json'),
-    join(out, 'verify.html'),
-  ]
-  const lock = await nodeFileSystem.lock(out)
-  try {
-    for (const path of [historyPath, jsonPath, htmlPath]) rmSync(path, { force: true })
-    const result = await verifyCluster({
-      clock: io.clock,
-      access,
-      run: `${io.clock.nowMs()}-${process.pid}`,
-      topic,
-      group,
-      seconds,
-      ratePerSecond: flags.rate,
-      maxGapMs,
-      readTimeoutMs: flags.readTimeout * 1_000,
-      historyPath,
-      signal: io.interrupted(),
-      print: (line) => printStatus(io, line),
-    })
-    const json = `${JSON.stringify(result)}\n`
-    writeFileSync(jsonPath, json)
-    writeFileSync(htmlPath, verificationPage(result))
-    const [head, ...rows] = checkRows(result)
-    await print(io, flags.json === true ? json : `${sendsText(result)}\n\n${formatTable(head, rows)}\n`)
-    printStatus(io, `report: ${htmlPath}`)
-    if (result.violations.length > 0) throw new Error(verdictText(result))
-    printStatus(io, verdictText(result))
-  } finally {
-    await lock.release()
-  }
+async function verify(flags: VerifyFlags, rounds: number, session: FaultSession): Promise<void> {
+  const { topic, group, seconds, maxGapMs, fault, broker } = flags
+  const { io, access, target, out } = session
+  const { clock } = io
+  const plan = fault && (await planFaults({ clock, access, target, broker, faults: fault }))
+  const load = `${flags.rate} messages/s to ${topic === undefined ? 'a new topic' : `topic ${topic}`}`
+  const lines =
+    plan === undefined
+      ? [`Plan: ${load} for ${seconds} s, without faults.`]
+      : [`Plan: ${pluralize(rounds, 'round')} of ${plan.faults.join(', ')}, under ${load}.`, ...plan.lines]
+  if (!(await session.consent(lines))) return
+  const result = await verifyCluster({
+    clock,
+    access,
+    run: `${clock.nowMs()}-${process.pid}`,
+    topic,
+    group,
+    seconds,
+    faults: plan && { plan, target, rounds },
+    ratePerSecond: flags.rate,
+    maxGapMs,
+    isSafetyOnly: flags.safetyOnly === true,
+    recoveryTimeoutMs: flags.recoveryTimeout * 1_000,
+    readTimeoutMs: flags.readTimeout * 1_000,
+    historyPath: join(out, FILES.history),
+    signal: io.interrupted(),
+    print: (line) => printStatus(io, line),
+  })
+  const json = `${JSON.stringify(result)}\n`
+  writeFileSync(join(out, FILES.json), json)
+  writeFileSync(join(out, FILES.html), verificationPage(result))
+  writeFileSync(join(out, FILES.junit), junitReport(result))
+  const tables = [...RESULTS.map((part) => checkRows(result, part)), roundRows(result)]
+    .filter(({ length }) => length > 1)
+    .map(([head, ...rows]) => formatTable(head, rows))
+  await print(io, flags.json === true ? json : `${[`${sendsText(result)}\n`, ...tables].join('\n')}\n`)
+  printStatus(io, `report: ${join(session.outName, FILES.html)}`)
+  printStatus(io, resultsText(result))
+  if (!result.passed) throw new Error(verdictText(result))
+  printStatus(io, verdictText(result))
 }

@@ -10,6 +10,7 @@ import { defaultGrpcPort } from '../../../local-cluster/free-ports.ts'
 import { stopSignal } from '../../../process/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../../process/safe-output.ts'
 import { DEFAULT_NAMESRV_PORT } from '../../../lib/rocketmq-constants.ts'
+import { serveLocalTarget } from '../../../tools/faults/local.ts'
 
 interface UpFlags {
   readonly nodes?: number
@@ -121,16 +122,19 @@ async function run(flags: UpFlags, verbose: boolean, version: string): Promise<v
     { clock: systemClock, print: printLine },
   )
   let web: RunningConsole | undefined
+  let control: { close(): void } | undefined
   try {
     if (flags.console) web = await startLocalConsole(cluster, { port: flags.consolePort, version })
     const stopped = await Promise.race([cluster.ready, signal.requested])
     if (stopped === undefined) {
+      control = await serveLocalTarget(cluster)
       for (const warning of modeMismatchWarnings(cluster, flags)) process.stderr.write(`warning: ${warning}\n`)
       process.stdout.write(json ? `${describeClusterJson(cluster, web?.url)}\n` : describeCluster(cluster, web?.url))
       await signal.requested
     }
     if (!json) printLine('Stopping (Ctrl-C again to force)')
   } finally {
+    control?.close()
     await web?.close()
     await cluster.stop()
   }

@@ -3,11 +3,12 @@
  * *tail*: the unreplicated end of a leader's log. A round that kills several leaders may lose several tails, each up to
  * the bound.
  */
-import { durability } from '../src/broker/foundation/config/options-durability.ts'
-import type { LossStatus } from '../src/client/admin/brokers/loss-status.ts'
-import type { HistoryEvent, MessageId } from '../src/tools/history/events.ts'
-import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
-import type { Mode } from './scenario.ts'
+import { durability } from '../../broker/foundation/config/options-durability.ts'
+import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
+import type { Mode } from '../../http-api/api/schemas.ts'
+import type { LossLimits } from '../faults/plan.ts'
+import type { HistoryEvent, MessageId } from '../history/events.ts'
+import { BODY_BYTES } from '../load/recorded-load.ts'
 
 /** The maximum size of one tail. Zero if the mode allows no loss. */
 export interface LossBound {
@@ -41,15 +42,22 @@ interface Tail {
   readonly lastSentMs: number
 }
 
-/** The loss bound of one failure in this mode, with default settings (docs/concepts/durability.md). */
-export function lossBound({ flush, replication }: Mode, isPowerLoss: boolean): LossBound {
-  const { maxUnflushedMs, maxUnflushedBytes, maxUnreplicatedMs, maxUnreplicatedBytes } = durability
+const DEFAULT_LIMITS: LossLimits = {
+  maxUnflushedMs: durability.maxUnflushedMs.default,
+  maxUnflushedBytes: durability.maxUnflushedBytes.default,
+  maxUnreplicatedMs: durability.maxUnreplicatedMs.default,
+  maxUnreplicatedBytes: durability.maxUnreplicatedBytes.default,
+}
+
+/** The loss bound of one failure in this mode (docs/concepts/durability.md). */
+export function lossBound({ flush, replication }: Mode, isPowerLoss: boolean, limits = DEFAULT_LIMITS): LossBound {
+  const { maxUnflushedMs, maxUnflushedBytes, maxUnreplicatedMs, maxUnreplicatedBytes } = limits
   const isUnreplicated = replication === 'async'
   // A process crash leaves written data in the page cache.
   const isUnflushed = flush === 'async' && isPowerLoss
   return {
-    ms: (isUnreplicated ? maxUnreplicatedMs.default : 0) + (isUnflushed ? maxUnflushedMs.default : 0),
-    bytes: (isUnreplicated ? maxUnreplicatedBytes.default : 0) + (isUnflushed ? maxUnflushedBytes.default : 0),
+    ms: (isUnreplicated ? maxUnreplicatedMs : 0) + (isUnflushed ? maxUnflushedMs : 0),
+    bytes: (isUnreplicated ? maxUnreplicatedBytes : 0) + (isUnflushed ? maxUnflushedBytes : 0),
   }
 }
 
@@ -82,14 +90,16 @@ export async function roundLosses(deps: {
 
 /** Returns the violations of the loss bound, checking each round separately. */
 export function beyondBound(bound: LossBound, losses: readonly RoundLoss[]): readonly string[] {
-  return losses.flatMap(({ lost, lostMs, lostBytes, declared }, at) => {
-    const round = `round ${at + 1} lost`
-    return [
-      ...(lostMs > bound.ms ? [`${round} ${lostMs} ms of acknowledgements, more than ${bound.ms}`] : []),
-      ...(lostBytes > bound.bytes ? [`${round} ${lostBytes} bytes at once, more than ${bound.bytes}`] : []),
-      ...(lost > declared ? [`${round} ${lost}, and the group declared ${declared}`] : []),
-    ]
-  })
+  return losses.flatMap((loss, at) => excessOf(bound, loss).map((excess) => `round ${at + 1} lost ${excess}`))
+}
+
+/** Each way in which one round's loss was too large. */
+export function excessOf(bound: LossBound, { lost, lostMs, lostBytes, declared }: RoundLoss): readonly string[] {
+  return [
+    ...(lostMs > bound.ms ? [`${lostMs} ms of acknowledgements, more than ${bound.ms}`] : []),
+    ...(lostBytes > bound.bytes ? [`${lostBytes} bytes at once, more than ${bound.bytes}`] : []),
+    ...(lost > declared ? [`${lost}, and the group declared ${declared}`] : []),
+  ]
 }
 
 /**

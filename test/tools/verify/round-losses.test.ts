@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { beyondBound, lossBound, roundLosses, type RoundBoundary } from '../../chaos/round-losses.ts'
-import type { LossStatus } from '../../src/client/admin/brokers/loss-status.ts'
-import { BODY_BYTES } from '../../src/tools/load/recorded-load.ts'
+import { beyondBound, lossBound, roundLosses, type RoundBoundary } from '../../../src/tools/verify/round-losses.ts'
+import type { LossStatus } from '../../../src/client/admin/brokers/loss-status.ts'
+import { BODY_BYTES } from '../../../src/tools/load/recorded-load.ts'
 
 const acknowledged = (sequence: number, atMs: number, queueOffset = sequence) =>
   ({

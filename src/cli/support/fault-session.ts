@@ -1,0 +1,253 @@
+/**
+ * What the commands that inject faults share: the choice of a target, the operator's consent, and the output directory.
+ *
+ * The brokers of a Kubernetes cluster can be reached only from inside it, and `kubectl` works only outside. So the command runs
+ * itself again in a pod, with `--target relay`, and serves the faults and receives the results over that process's standard streams.
+ */
+import { once } from 'node:events'
+import { appendFileSync, createReadStream, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { Writable } from 'node:stream'
+import { type Command, Option } from 'commander'
+import { errorMessage } from '../../lib/errors.ts'
+import { arrayOf, isString, literal, maybe, shape } from '../../lib/guards.ts'
+import { stopSignal } from '../../process/stop-signal.ts'
+import { type DirectoryLock, nodeFileSystem } from '../../store/index.ts'
+import { Channel, method, remoteTarget, targetMethods } from '../../tools/faults/channel.ts'
+import { commandTarget } from '../../tools/faults/command-target.ts'
+import { dockerCommands } from '../../tools/faults/docker.ts'
+import { HelmRelease } from '../../tools/faults/kubernetes.ts'
+import { localTarget } from '../../tools/faults/local.ts'
+import { type Argv, startProgram } from '../../tools/faults/programs.ts'
+import type { FaultTarget } from '../../tools/faults/target.ts'
+import { templateCommands } from '../../tools/faults/template.ts'
+import type { ClusterAccess } from '../../tools/load/topic-follower.ts'
+import { argument } from './arguments.ts'
+import { type ClientIo, escapeControls, print, printStatus, processIo } from './client-io.ts'
+import { isTerminal } from './secret-input.ts'
+
+export interface FaultSession {
+  /** Replaces the command's own. Call `interrupted` only after `consent`, so that Ctrl-C still ends the prompt. */
+  readonly io: ClientIo
+  readonly access: ClusterAccess
+  readonly target: FaultTarget
+  /** Where to write the result files after `consent`, and what the operator calls that directory. */
+  readonly out: string
+  readonly outName: string
+  /**
+   * Shows the plan, and resolves with false for `--dry-run`. Otherwise locks `out` and removes the earlier results. Nothing may be
+   * changed before it resolves with true. The operator is asked if the plan has faults for another target than `local`, or with
+   * `alwaysAsk`.
+   * @throws if the operator declines, or cannot be asked and has not passed `--yes`.
+   */
+  consent(plan: readonly string[], options?: { readonly alwaysAsk?: boolean }): Promise<boolean>
+}
+
+interface SessionFlags {
+  readonly target: string
+  readonly namesrv: string
+  readonly out: string
+  readonly dryRun?: boolean
+  readonly yes?: boolean
+}
+
+const TARGETS = 'local[:DIR], compose[:PROJECT], docker, kubernetes[:[NAMESPACE/]RELEASE] or commands:FILE'
+const TARGET =
+  /^(?:local(?::.+)?|compose(?::\w[\w.-]*)?|docker|kubernetes(?::(?:\w[\w-]*\/)?\w[\w.-]*)?|commands:.+|relay)$/
+/** The name of the Compose project and of the Helm release in the README. */
+const DEFAULT_NAME = 'raftmq'
+const FILE_CHUNK_BYTES = 2 ** 19
+
+/** The command must also have the options `--namesrv` and `--out`. */
+export function addTargetOptions(command: Command): Command {
+  const target = argument({ allowed: TARGETS, fromText: (text) => (TARGET.test(text) ? text : undefined) })
+  return command
+    .addOption(new Option('--target <target>', `where the nodes run: ${TARGETS}`).argParser(target).default('local'))
+    .option('--dry-run', 'show what would be done, and change nothing')
+    .option('--yes', 'do not ask for confirmation')
+}
+
+/** A fault must be healed even though npx repeats a Ctrl-C, or the terminal is closed. */
+export function faultIo(): ClientIo {
+  let signal: AbortSignal | undefined
+  const interrupted = (): AbortSignal => {
+    const controller = new AbortController()
+    if (signal === undefined) void stopSignal().requested.then(() => controller.abort())
+    return (signal ??= controller.signal)
+  }
+  return Object.assign(processIo(), { interrupted })
+}
+
+/** Runs `body` where the brokers can be reached, and heals its faults. `files` are the names of its results. */
+export async function withFaultSession(
+  command: Command,
+  io: ClientIo,
+  files: readonly string[],
+  body: (session: FaultSession) => Promise<void>,
+): Promise<void> {
+  const flags = command.opts<SessionFlags>()
+  const [, kind, name] = /^(\w+)(?::(.+))?$/.exec(flags.target) ?? []
+  if (kind === 'relay') return runInPod(flags, io, files, body)
+  let lock: DirectoryLock | undefined
+  const consent = async (plan: readonly string[], mustAsk: boolean): Promise<boolean> => {
+    for (const line of plan) printStatus(io, escapeControls(line))
+    if (flags.dryRun === true) return false
+    if (mustAsk && flags.yes !== true) await ask(io)
+    lock = await nodeFileSystem.lock(flags.out)
+    for (const file of files) rmSync(join(flags.out, file), { force: true })
+    return true
+  }
+  const { clock } = io
+  const local = kind === 'local' ? localTarget(name ?? '.raftmq') : undefined
+  try {
+    if (kind === 'kubernetes') return await relay({ command, io, files, consent }, name ?? DEFAULT_NAME)
+    const target =
+      local ??
+      commandTarget(
+        clock,
+        kind === 'commands' && name !== undefined
+          ? templateCommands(readFileSync(name, 'utf8'), name)
+          : dockerCommands(clock, kind === 'compose' ? (name ?? DEFAULT_NAME) : undefined),
+      )
+    let hasFaults = false
+    await body({
+      io,
+      access: { namesrv: flags.namesrv, ...io.connectionOptions },
+      target: {
+        ...target,
+        describe(action, node) {
+          hasFaults = true
+          return target.describe(action, node)
+        },
+      },
+      out: flags.out,
+      outName: flags.out,
+      consent: (plan, { alwaysAsk = false } = {}) => consent(plan, alwaysAsk || (hasFaults && local === undefined)),
+    }).finally(() => (local === undefined ? target.heal() : undefined))
+  } finally {
+    // The supervisor heals what this connection injected.
+    local?.close()
+    await lock?.release()
+  }
+}
+
+async function ask(io: ClientIo): Promise<void> {
+  if (!isTerminal(io)) throw new Error('nothing was changed: pass --yes to go ahead without a terminal')
+  const lines = createInterface({ input: io.input, terminal: false })
+  io.stderr.write('Go ahead? [y/N] ')
+  const { value } = await lines[Symbol.asyncIterator]().next()
+  lines.close()
+  if (!/^\s*y(?:es)?\s*$/i.test(String(value))) throw new Error('nothing was changed')
+}
+
+interface Outside {
+  readonly command: Command
+  readonly io: ClientIo
+  readonly files: readonly string[]
+  readonly consent: (plan: readonly string[], mustAsk: boolean) => Promise<boolean>
+}
+
+/** The side with `kubectl`. The plan is made beside a broker, so that nothing is created before the operator agrees. */
+async function relay(outside: Outside, name: string): Promise<void> {
+  const { command, io, consent } = outside
+  const [release = '', namespace] = name.split('/').reverse()
+  const helm = await HelmRelease.find(io.clock, release, namespace)
+  const target = commandTarget(io.clock, helm.commands)
+  const args = [...(command.parent?.args ?? []), '--target', 'relay']
+  const plan = await serve(outside, helm.inBroker([...args, '--dry-run']), target, undefined)
+  if (!(await consent([...plan, helm.loadPodText], true))) return
+  const signal = io.interrupted()
+  await helm.withLoadPod(
+    args,
+    (line) => printStatus(io, line),
+    async (argv) => {
+      if (signal.aborted) throw new Error('interrupted')
+      await serve(outside, argv, target, signal).finally(() => target.heal())
+    },
+  )
+}
+
+/** Serves the process that `argv` starts, and resolves with its plan. Without `signal`, it may change nothing. */
+async function serve(
+  { command, io, files }: Outside,
+  argv: Argv,
+  target: FaultTarget,
+  signal: AbortSignal | undefined,
+): Promise<readonly string[]> {
+  const { accessKey, secretKey, securityToken } = io.connectionOptions ?? {}
+  const { out } = command.opts<SessionFlags>()
+  const child = startProgram(argv)
+  const exited = once(child, 'close')
+  child.stderr.pipe(io.stderr, { end: false })
+  let plan: readonly string[] = []
+  let end: { readonly error?: string | undefined } | undefined
+  const { describe, ...changes } = targetMethods(target)
+  const file = method(shape({ name: literal(...files), base64: isString }), ({ name, base64 }) =>
+    appendFileSync(join(out, name), Buffer.from(base64, 'base64')),
+  )
+  const channel = new Channel('the pod', child.stdout, child.stdin, {
+    credentials: async () => JSON.stringify({ accessKey, secretKey, securityToken }),
+    plan: method(shape({ lines: arrayOf(isString) }), ({ lines }) => void (plan = lines)),
+    output: method(shape({ text: isString }), ({ text }) => print(io, text)),
+    end: method(shape({ error: maybe(isString) }), (request) => void (end = request)),
+    // The plan that the operator saw stays the limit of what can be touched.
+    ...(signal === undefined ? { describe } : { describe: async () => '', file, ...changes }),
+  })
+  signal?.addEventListener('abort', () => void channel.call('interrupt').catch(() => undefined), { once: true })
+  void channel.closed.then(() => child.stdin.end())
+  const [code] = await exited
+  if (end === undefined) {
+    const hint = signal === undefined ? '; its image must have the same version of RaftMQ as this command' : ''
+    throw new Error(`raftmq ended in the pod without a result (exit code ${code})${hint}`)
+  }
+  if (end.error !== undefined) throw new Error(end.error)
+  return plan
+}
+
+const Credentials = shape({ accessKey: isString, secretKey: isString, securityToken: maybe(isString) })
+
+/** The side in the cluster. */
+async function runInPod(
+  flags: SessionFlags,
+  own: ClientIo,
+  files: readonly string[],
+  body: (session: FaultSession) => Promise<void>,
+): Promise<void> {
+  const interrupt = new AbortController()
+  const channel = new Channel('kubectl', own.input, own.output, { interrupt: async () => interrupt.abort() })
+  void channel.closed.then(() => interrupt.abort())
+  const credentials: unknown = JSON.parse(await channel.call('credentials'))
+  const connectionOptions = { ...own.connectionOptions, ...(Credentials(credentials) && credentials) }
+  const output = new Writable({
+    write: (chunk: Buffer, _encoding, done) =>
+      void channel.call('output', { text: chunk.toString() }).then(
+        () => done(),
+        () => done(),
+      ),
+  })
+  const { input, stderr, clock } = own
+  // The root file system of a broker's container is read-only, and a preview writes nothing.
+  const out = flags.dryRun === true ? '' : mkdtempSync(join(tmpdir(), 'raftmq-'))
+  const error = await body({
+    io: { input, output, stderr, clock, connectionOptions, interrupted: () => interrupt.signal },
+    access: { namesrv: flags.namesrv, ...connectionOptions },
+    target: remoteTarget((name, request) => channel.call(name, request)),
+    out,
+    outName: flags.out,
+    async consent(lines) {
+      await channel.call('plan', { lines })
+      return flags.dryRun !== true
+    },
+  }).then(() => undefined, errorMessage)
+  await once(output.end(), 'finish')
+  for (const name of out === '' ? [] : files.filter((file) => existsSync(join(out, file)))) {
+    const chunks: AsyncIterable<Buffer> = createReadStream(join(out, name), { highWaterMark: FILE_CHUNK_BYTES })
+    for await (const chunk of chunks) await channel.call('file', { name, base64: chunk.toString('base64') })
+  }
+  if (out !== '') rmSync(out, { recursive: true })
+  await channel.call('end', { error })
+  // An open standard input would keep the process alive.
+  if ('destroy' in input && typeof input.destroy === 'function') input.destroy()
+}

@@ -1,0 +1,95 @@
+/** A fault target that works through command-line tools. Docker, Kubernetes and templates supply the commands. */
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import { type Argv, commandText, runOnExit, runProgram } from './programs.ts'
+import { type FaultAction, type FaultTarget, nodeName, type TargetNode } from './target.ts'
+
+export interface FaultCommands {
+  /** What the commands touch, such as a container. It must be the same after a restart. */
+  readonly subject: string
+  readonly inject: Argv
+  /** Exit codes of `inject` besides 0 that mean success. */
+  readonly allowedCodes?: readonly number[]
+  /** Empty if the deployment heals the fault itself. */
+  readonly heal: readonly Argv[]
+  /** A last step of healing that depends on the state of the deployment. */
+  readonly followUp?: { readonly text: string; run(): Promise<void> }
+}
+
+/** @throws if the deployment does not have the node or cannot do the action. */
+export type CommandSource = (action: FaultAction, node: TargetNode) => Promise<FaultCommands>
+
+const HEAL_ATTEMPTS = 3
+const HEAL_RETRY_MS = 1_000
+
+export function commandTarget(clock: Clock, commandsOf: CommandSource): FaultTarget {
+  /** The operator has agreed to these, and to nothing that a node reports later. */
+  const described = new Set<string>()
+  const subjects = new Map<string, string>()
+  const active: { readonly commands: FaultCommands; readonly disarm: readonly (() => void)[] }[] = []
+  let work: Promise<unknown> = Promise.resolve()
+  /** Healing must not overtake the injection that it undoes. */
+  const inTurn = (step: () => Promise<void>): Promise<void> => {
+    const done = work.then(step)
+    work = done.catch(() => undefined)
+    return done
+  }
+
+  async function healWith(argv: Argv): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return void (await runProgram(clock, argv))
+      } catch (error) {
+        if (attempt === HEAL_ATTEMPTS) throw error
+        await sleep(clock, HEAL_RETRY_MS)
+      }
+    }
+  }
+
+  return {
+    async describe(action, node) {
+      const { subject, inject, heal, followUp } = await commandsOf(action, node)
+      const other = subjects.get(subject) ?? node.address
+      if (other !== node.address) throw new Error(`${other} and ${node.address} both lead to ${subject}`)
+      subjects.set(subject, node.address)
+      described.add(`${action} ${subject}`)
+      return [...[inject, ...heal].map(commandText), ...(followUp === undefined ? [] : [followUp.text])].join('; then ')
+    },
+    inject: (action, nodes) =>
+      inTurn(async () => {
+        const all = await Promise.all(
+          nodes.map(async (node) => {
+            const commands = await commandsOf(action, node)
+            if (described.has(`${action} ${commands.subject}`)) return commands
+            throw new Error(`${nodeName(node)} now leads to ${commands.subject}, which was not in the plan`)
+          }),
+        )
+        for (const commands of all) active.push({ commands, disarm: commands.heal.map(runOnExit) })
+        await allOf(all.map(({ inject, allowedCodes }) => runProgram(clock, inject, { allowedCodes })))
+      }),
+    heal: () =>
+      inTurn(() =>
+        allOf(
+          active.splice(0).map(async ({ commands: { subject, heal, followUp }, disarm }) => {
+            try {
+              await allOf(heal.map(healWith))
+              await followUp?.run()
+            } catch (error) {
+              throw new Error(`${subject} may still have the fault, so check it: ${errorMessage(error)}`, {
+                cause: error,
+              })
+            } finally {
+              for (const cancel of disarm) cancel()
+            }
+          }),
+        ),
+      ),
+  }
+}
+
+/** Waits for all of `work` even if some of it fails, and reports every failure. */
+async function allOf(work: readonly Promise<unknown>[]): Promise<void> {
+  const outcomes = await Promise.allSettled(work)
+  const failures = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? errorMessage(outcome.reason) : []))
+  if (failures.length > 0) throw new Error(failures.join('; '))
+}

@@ -1,0 +1,118 @@
+/** Checks that a broker group can take the requested faults, and states what they would touch. */
+import { durability } from '../../broker/foundation/config/options-durability.ts'
+import { AdminConnection } from '../../client/admin/base/connection.ts'
+import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
+import type { Mode } from '../../http-api/api/schemas.ts'
+import { type BrokerView, SILENT_AFTER_MS } from '../../http-api/core/broker-view.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { silentLog } from '../../lib/log.ts'
+import type { ClusterAccess } from '../load/topic-follower.ts'
+import { GroupWatcher } from './group-watcher.ts'
+import { type FaultAction, type FaultTarget, nodeName, type TargetNode } from './target.ts'
+
+export const FAULTS = ['kill-leader', 'pause-leader', 'isolate-leader', 'kill-follower', 'restart-all'] as const
+export type Fault = (typeof FAULTS)[number]
+
+export const ACTIONS: Readonly<Record<Fault, FaultAction>> = {
+  'kill-leader': 'kill',
+  'pause-leader': 'pause',
+  'isolate-leader': 'isolate',
+  'kill-follower': 'kill',
+  'restart-all': 'kill',
+}
+
+export type LossLimits = Readonly<Record<`max${'Unflushed' | 'Unreplicated'}${'Ms' | 'Bytes'}`, number>>
+
+export interface FaultPlan {
+  readonly broker: string
+  /** Injected in turn. */
+  readonly faults: readonly Fault[]
+  /** The number of nodes, all of which must return after each fault. */
+  readonly size: number
+  /** Null for stock RocketMQ, which states no bound for its losses. */
+  readonly mode: Mode | null
+  readonly limits: LossLimits
+  /** For the operator's consent. */
+  readonly lines: readonly string[]
+}
+
+export interface PlanDeps {
+  readonly clock: Clock
+  readonly access: ClusterAccess
+  readonly target: FaultTarget
+  /** May be undefined if the cluster has one broker group. */
+  readonly broker: string | undefined
+  readonly faults: readonly Fault[]
+}
+
+/**
+ * Changes nothing.
+ * @throws if the group is degraded or too small for a fault, or if the target cannot inject one.
+ */
+export async function planFaults({ clock, access, target, faults, ...deps }: PlanDeps): Promise<FaultPlan> {
+  const connection = new AdminConnection({ ...access, clock, log: silentLog })
+  try {
+    const names = (await connection.brokersOf({ broker: deps.broker })).map(({ brokerName }) => brokerName)
+    const [broker = ''] = names
+    if (names.length > 1) throw new Error(`choose a broker group with --broker: ${names.join(', ')}`)
+    const watcher = new GroupWatcher(clock, connection, broker)
+    // The first round finds the nodes, and the second asks them.
+    await watcher.poll()
+    await watcher.poll()
+    const view = watcher.view(-Infinity)
+    const refuseIf = (problems: readonly string[]): void => {
+      if (problems.length > 0)
+        throw new Error(`${broker} is degraded, so a fault could stop it: ${problems.join('; ')}. See raftmq status.`)
+    }
+    refuseIf(degradation(view, 0))
+    const config = await new BrokerStats(connection).config(broker)
+    const { mode } = view
+    // A stock node that is down leaves no trace at the name server.
+    const isDledger = mode === null && config.get('enableDLegerCommitLog') === 'true'
+    refuseIf(degradation(view, isDledger ? (config.get('dLegerPeers')?.match(/[^;\s]+/g)?.length ?? 0) : 0))
+    const voters = view.nodes.filter(({ role }) => mode === null || role === 'leader' || role === 'follower').length
+    const needsFailover = faults.find((fault) => fault !== 'restart-all')
+    if (needsFailover !== undefined && voters < (mode === null && !isDledger ? 2 : 3))
+      throw new Error(`${broker} has too few voters (${voters}) to survive ${needsFailover}; use --fault restart-all`)
+    const nodes = targetNodes(view)
+    const modeText = mode === null ? 'stock RocketMQ' : `flush ${mode.flush}, replication ${mode.replication}`
+    const lines = [`${broker} (${modeText}) is led by ${view.leader}. Its other clients will notice the faults.`]
+    for (const action of new Set(faults.map((fault) => ACTIONS[fault]))) {
+      const namesByText = new Map<string, readonly string[]>()
+      for (const node of nodes) {
+        const text = await target.describe(action, node)
+        namesByText.set(text, [...(namesByText.get(text) ?? []), nodeName(node)])
+      }
+      for (const [text, subjects] of namesByText) lines.push(`  ${action} ${subjects.join(', ')}: ${text}`)
+    }
+    if (mode?.replication === 'async') lines.push('With async replication, they can lose acknowledged messages too.')
+    const limit = (key: keyof LossLimits): number => Number(config.get(key)) || durability[key].default
+    const limits = {
+      maxUnflushedMs: limit('maxUnflushedMs'),
+      maxUnflushedBytes: limit('maxUnflushedBytes'),
+      maxUnreplicatedMs: limit('maxUnreplicatedMs'),
+      maxUnreplicatedBytes: limit('maxUnreplicatedBytes'),
+    }
+    return { broker, faults, size: nodes.length, mode, limits, lines }
+  } finally {
+    connection.close()
+  }
+}
+
+export const targetNodes = ({ broker, nodes }: BrokerView): readonly TargetNode[] =>
+  nodes.flatMap(({ id, address, pid }) => (address === null ? [] : { broker, id, address, pid }))
+
+/** Why the group could not take a fault now. It must have at least `size` nodes. */
+export function degradation({ leader, nodes }: BrokerView, size: number): readonly string[] {
+  const problems = nodes.flatMap(({ id, address, up, error, conditions, lastContactMs }) => {
+    const name = id ?? address
+    if (!up) return `${name} does not respond${error === null ? '' : ` (${error})`}`
+    if ((lastContactMs ?? 0) >= SILENT_AFTER_MS) return `${name} is out of contact with the leader`
+    return conditions.map((condition) => `${name} has the condition ${condition}`)
+  })
+  return [
+    ...(leader === null ? ['it has no leader'] : []),
+    ...(nodes.length < size ? [`only ${nodes.length} of ${size} nodes are registered`] : []),
+    ...problems,
+  ]
+}

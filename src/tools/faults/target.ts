@@ -1,0 +1,40 @@
+/** What a deployment must be able to do so that faults can be injected into it. */
+import { either, between, type Guarded, literal, shape, stringOf } from '../../lib/guards.ts'
+import { withoutBrackets } from '../../lib/hosts.ts'
+
+/**
+ * - `kill`: the process ends without a chance to hand anything over, and is started again
+ * - `pause`: the process freezes with its connections open
+ * - `isolate`: the node cannot reach its peers
+ */
+export const FaultAction = literal('kill', 'pause', 'isolate')
+export type FaultAction = Guarded<typeof FaultAction>
+
+/** A node as it describes itself, so none of these values can be trusted. Stock brokers report no `id` or `pid`. */
+export const TargetNode = shape({
+  broker: stringOf(255),
+  id: either(stringOf(255), literal(null)),
+  /** `host:port` */
+  address: stringOf(300),
+  pid: either(between(1, 2 ** 32), literal(null)),
+})
+export type TargetNode = Guarded<typeof TargetNode>
+
+export interface FaultTarget {
+  /**
+   * States what `inject` and `heal` would do to the node, and changes nothing.
+   * @throws if the target does not have the node or cannot do the action.
+   */
+  describe(action: FaultAction, node: TargetNode): Promise<string>
+  /** Acts on all `nodes` at once. It may have had an effect even if it rejects, so `heal` must follow in any case. */
+  inject(action: FaultAction, nodes: readonly TargetNode[]): Promise<void>
+  /** Ends the faults that this object injected, if any. */
+  heal(): Promise<void>
+}
+
+export const nodeName = ({ id, address }: Pick<TargetNode, 'id' | 'address'>): string => id ?? address
+
+export function endpointOf({ address }: TargetNode): { readonly host: string; readonly port: string } {
+  const colon = address.lastIndexOf(':')
+  return { host: withoutBrackets(address.slice(0, colon)), port: address.slice(colon + 1) }
+}

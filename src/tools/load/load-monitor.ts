@@ -1,0 +1,82 @@
+/** Follows the history of a load as it happens, to tell whether each broker group is serving it. */
+import type { Clock } from '../../lib/clock.ts'
+import type { HistoryEvent } from '../history/events.ts'
+import { GapMeter } from './gap.ts'
+
+/** What one broker group has done since the watch began. */
+export interface Watch {
+  readonly acknowledged: number
+  readonly delivered: number
+  /** The longest times without an acknowledgement and without a delivery. */
+  gaps(): { readonly sendGapMs: number; readonly deliveryGapMs: number }
+  close(): void
+}
+
+interface Meters {
+  readonly broker: string
+  readonly acknowledged: { readonly gap: GapMeter; count: number }
+  readonly delivered: { readonly gap: GapMeter; count: number }
+}
+
+/** The broker group of a queue in a history. */
+export const brokerOf = (queue: string): string => queue.split('@')[1] ?? ''
+
+export class LoadMonitor {
+  readonly #clock: Clock
+  readonly #watches = new Set<Meters>()
+  readonly #lastAckMs = new Map<string, number>()
+  readonly #totals = { acknowledged: 0, unacknowledged: 0 }
+  #lastFailureMs = -Infinity
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** `unacknowledged` sends failed or have an unknown outcome. */
+  get totals(): { readonly acknowledged: number; readonly unacknowledged: number } {
+    return { ...this.#totals }
+  }
+
+  get lastFailureMs(): number {
+    return this.#lastFailureMs
+  }
+
+  lastAckMs(broker: string): number {
+    return this.#lastAckMs.get(broker) ?? -Infinity
+  }
+
+  append(event: HistoryEvent): void {
+    if (event.type === 'failed' || event.type === 'indeterminate') {
+      this.#totals.unacknowledged += 1
+      this.#lastFailureMs = event.atMs
+    }
+    if (event.type !== 'acknowledged' && event.type !== 'delivered') return
+    const broker = brokerOf(event.queue ?? '')
+    if (event.type === 'acknowledged') {
+      this.#totals.acknowledged += 1
+      this.#lastAckMs.set(broker, event.atMs)
+    }
+    for (const meters of this.#watches) {
+      if (meters.broker !== broker) continue
+      meters[event.type].count += 1
+      meters[event.type].gap.mark(event.atMs)
+    }
+  }
+
+  watch(broker: string): Watch {
+    const meter = () => ({ gap: new GapMeter(this.#clock.monotonicMs()), count: 0 })
+    const meters: Meters = { broker, acknowledged: meter(), delivered: meter() }
+    const longest = (gap: GapMeter): number => Math.round(gap.longest(this.#clock.monotonicMs()).lengthMs)
+    this.#watches.add(meters)
+    return {
+      get acknowledged() {
+        return meters.acknowledged.count
+      },
+      get delivered() {
+        return meters.delivered.count
+      },
+      gaps: () => ({ sendGapMs: longest(meters.acknowledged.gap), deliveryGapMs: longest(meters.delivered.gap) }),
+      close: () => void this.#watches.delete(meters),
+    }
+  }
+}

@@ -1,0 +1,70 @@
+/** Gathers the evidence that a cluster is as it was before a load's faults. */
+import { AdminConnection } from '../../client/admin/base/connection.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { silentLog } from '../../lib/log.ts'
+import { RequestCode } from '../../remoting/codes.ts'
+import type { LoadMonitor } from '../load/load-monitor.ts'
+import type { ClusterAccess } from '../load/topic-follower.ts'
+
+export interface RecoveryDeps {
+  readonly clock: Clock
+  readonly access: ClusterAccess
+  /** The broker groups that the load sends to. */
+  readonly brokers: readonly string[]
+  readonly monitor: LoadMonitor
+}
+
+export interface RecoveryEvidence {
+  /** The broker groups that had stopped acknowledging when the load ended. */
+  readonly silentBrokers: readonly string[]
+  /** The nodes that responded before the load, and how many fewer do after it. */
+  readonly nodes: number
+  readonly missingNodes: number
+}
+
+/** A group that acknowledged nothing in the last seconds of the load, nor any send that was then in flight, is silent. */
+export const FINAL_WINDOW_MS = 3_000
+const POLL_INTERVAL_MS = 500
+
+/**
+ * Call it before the load starts. Call the result when the sends in flight have settled, with the time at which sending ended;
+ * it waits up to `timeoutMs` for missing nodes.
+ */
+export async function watchRecovery(
+  deps: RecoveryDeps,
+): Promise<(endMs: number, timeoutMs: number) => Promise<RecoveryEvidence>> {
+  const { clock, brokers, monitor } = deps
+  const before = await respondingNodes(deps)
+  return async (endMs, timeoutMs) => {
+    const silentBrokers = brokers.filter((broker) => monitor.lastAckMs(broker) < endMs - FINAL_WINDOW_MS)
+    const deadlineMs = clock.monotonicMs() + timeoutMs
+    for (;;) {
+      const after = await respondingNodes(deps).catch(() => [])
+      const missingNodes = sum(before.map((count, at) => Math.max(0, count - (after[at] ?? 0))))
+      if (missingNodes === 0 || clock.monotonicMs() >= deadlineMs)
+        return { silentBrokers, nodes: sum(before), missingNodes }
+      await sleep(clock, POLL_INTERVAL_MS)
+    }
+  }
+}
+
+const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0)
+
+/** Counts by group, because a node may return at another address. A refusal is a response too, so no permission is needed. */
+async function respondingNodes({ clock, access, brokers }: RecoveryDeps): Promise<readonly number[]> {
+  const connection = new AdminConnection({ ...access, clock, log: silentLog })
+  try {
+    const groups = await connection.brokers()
+    return await Promise.all(
+      brokers.map(async (name) => {
+        const addresses = new Set(groups.find(({ brokerName }) => brokerName === name)?.addresses.values())
+        const outcomes = await Promise.allSettled(
+          Array.from(addresses, (address) => connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO })),
+        )
+        return outcomes.filter(({ status }) => status === 'fulfilled').length
+      }),
+    )
+  } finally {
+    connection.close()
+  }
+}

@@ -1,0 +1,129 @@
+/**
+ * The verdict of `raftmq verify` and of the console's chaos panel. *Safety* is about the messages, and *recovery* about whether
+ * the cluster serves again. Neither passes without evidence.
+ */
+import type { Report } from '../history/checker.ts'
+import type { FindingKind } from '../history/findings.ts'
+import { formatNumber } from '../report/text.ts'
+import { FINAL_WINDOW_MS, type RecoveryEvidence } from './recovery.ts'
+
+export interface Evidence extends RecoveryEvidence {
+  readonly report: Omit<Report, 'lost'>
+  /** Lost messages that the mode may excuse. `report` does not count them as findings. */
+  readonly allowedLost?: number
+  /** Why the topic could not be read to its end. Loss, skipped offsets and missed deliveries are then not checked. */
+  readonly readError: string | null
+  /** The outcomes of the sends, without those during rounds of faults, which are judged by themselves. */
+  readonly sends: { readonly acknowledged: number; readonly unacknowledged: number }
+  /** The caller's own checks. */
+  readonly more?: { readonly safety: readonly Check[]; readonly recovery: readonly Check[] }
+  /** Why the run proves less than it was meant to. */
+  readonly doubt?: string | null
+}
+
+export interface Check {
+  readonly name: string
+  readonly found: string
+  readonly result: 'ok' | 'VIOLATION' | 'reported' | 'not checked'
+  readonly meaning: string
+}
+
+export interface Result {
+  readonly status: 'passed' | 'failed' | 'inconclusive'
+  /** Empty if it passed. */
+  readonly problems: readonly string[]
+  readonly checks: readonly Check[]
+}
+
+export interface Verdict {
+  readonly safety: Result
+  readonly recovery: Result
+}
+
+const MIN_ACKNOWLEDGED_PERCENT = 90
+
+const SAFETY = {
+  lost: ['lost', 'acknowledged, but missing from the topic'],
+  duplicated: ['duplicated', 'stored twice although the client reported one copy'],
+  disordered: ['reordered', 'stored before a message that was acknowledged before it was sent'],
+  hole: ['offset gaps', 'queue offsets that the reader did not receive'],
+  resurrected: ['stored after failure', 'stored although the send was reported as not stored'],
+  moved: ['moved', 'stored at another position than the acknowledged one'],
+  unsent: ['never sent', 'stored under the name of this run, which did not send it'],
+  changed: ['overwritten', 'one position returned different messages, over time or on different replicas'],
+  skipped: ['skipped', 'the live consumers moved past a message without receiving it'],
+  reordered: ['delivered out of order', 'first delivered after a later message with the same key'],
+  regressed: ['offset regressions', 'an acknowledged consumer offset went back'],
+} as const
+const RECOVERY = {
+  undelivered: ['not delivered', 'stored, but the live consumers never reached it'],
+  stalled: ['stalled queues', 'the live consumers resumed a queue only after the timeout'],
+} as const
+
+/** The bound of a loss is checked for each round, not by the history checker. */
+const CHECKS: Readonly<Record<Exclude<FindingKind, 'overBound'>, readonly [name: string, meaning: string]>> = {
+  ...SAFETY,
+  ...RECOVERY,
+}
+
+/** These checks need the end of the topic. */
+const NEEDS_END: ReadonlySet<string> = new Set<FindingKind>(['lost', 'hole', 'undelivered', 'skipped', 'stalled'])
+
+export const checkName = (kind: FindingKind): string => (kind === 'overBound' ? kind : CHECKS[kind][0])
+
+export const resultOf = (isOk: boolean): Check['result'] => (isOk ? 'ok' : 'VIOLATION')
+
+export function judge(evidence: Evidence): Verdict {
+  const { report, readError, sends, silentBrokers, nodes, missingNodes, more, allowedLost = 0, doubt = null } = evidence
+  const tally: Readonly<Record<string, number>> = report.counts
+  const findings = (checks: Readonly<Record<string, readonly [string, string]>>): Check[] =>
+    Object.entries(checks).map(([kind, [name, meaning]]) => {
+      const count = tally[kind] ?? 0
+      const isUnchecked = report.acknowledged === 0 || (readError !== null && NEEDS_END.has(kind))
+      if (count === 0 && isUnchecked) return { name, found: '–', result: 'not checked', meaning }
+      if (kind === 'lost' && count === 0 && allowedLost > 0)
+        return { name, found: formatNumber(allowedLost), result: 'reported', meaning }
+      return { name, found: formatNumber(count), result: resultOf(count === 0), meaning }
+    })
+  const total = sends.acknowledged + sends.unacknowledged
+  const doubts = [report.acknowledged === 0 ? 'no message was acknowledged' : [], readError ?? [], doubt ?? []].flat()
+  const safety: readonly Check[] = [
+    ...findings(SAFETY),
+    {
+      name: 'duplicated by a retry',
+      found: formatNumber(report.allowedDuplicates),
+      result: 'reported',
+      meaning: 'stored twice after a lost response, as at-least-once delivery allows',
+    },
+    ...(more?.safety ?? []),
+  ]
+  const recovery: readonly Check[] = [
+    {
+      name: 'sends acknowledged',
+      found: `${formatNumber(sends.acknowledged)} of ${formatNumber(total)}`,
+      result: resultOf(total > 0 && sends.acknowledged * 100 >= total * MIN_ACKNOWLEDGED_PERCENT),
+      meaning: `at least ${MIN_ACKNOWLEDGED_PERCENT}% must be, not counting those during a round of --fault`,
+    },
+    {
+      name: 'groups down at the end',
+      found: silentBrokers.length === 0 ? '0' : silentBrokers.join(', '),
+      result: resultOf(silentBrokers.length === 0),
+      meaning: `acknowledged nothing in the last ${FINAL_WINDOW_MS / 1_000} s of the load, or later`,
+    },
+    {
+      name: 'nodes missing',
+      found: `${missingNodes} of ${nodes}`,
+      result: resultOf(missingNodes === 0),
+      meaning: 'responded before the load, but not after it',
+    },
+    ...findings(RECOVERY),
+    ...(more?.recovery ?? []),
+  ]
+  return { safety: conclude(safety, doubts), recovery: conclude(recovery, doubts) }
+}
+
+function conclude(checks: readonly Check[], doubts: readonly string[]): Result {
+  const violations = checks.filter(({ result }) => result === 'VIOLATION').map(({ name, found }) => `${name}: ${found}`)
+  const status = violations.length > 0 ? 'failed' : doubts.length > 0 ? 'inconclusive' : 'passed'
+  return { status, problems: [...violations, ...doubts.map((text) => `inconclusive: ${text}`)], checks }
+}
