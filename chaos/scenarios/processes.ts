@@ -1,5 +1,5 @@
 /** Scenarios that kill, pause and restart processes, or simulate power failures. */
-import { Admin } from '../../src/client/index.ts'
+import { Admin, groupModes } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { pick } from '../../testkit/workloads/combinations.ts'
@@ -43,6 +43,36 @@ async function pause(context: FaultContext, node: NodeProcess, ms: number): Prom
   await context.sleep(ms)
   process.kill(pid, 'SIGCONT')
   return () => Promise.resolve()
+}
+
+const RETURN_TIMEOUT_MS = 30_000
+
+/** The temporary mode has async flush, which loses nothing when processes are killed. */
+async function abandonTemporaryMode(context: FaultContext): Promise<Heal> {
+  const { cluster, round } = context
+  const leader = await cluster.waitForLeader()
+  const victims = [[leader], cluster.nodes, []][round % 3] ?? []
+  const admin = new Admin({ namesrv: cluster.namesrv })
+  const mode = { flush: 'async', replication: 'sync', timeoutMs: victims.length > 0 ? 60_000 : 1_000 }
+  const request = { id: String(round), topic: 'unused', isForced: true, ...mode }
+  await admin.call(leader.plan.broker, 'beginTemporaryMode', request).finally(() => admin.close())
+  context.note('async flush, temporarily')
+  await context.acknowledged(100)
+  const heal = await kill(context, victims)
+  return async () => {
+    await heal()
+    const observer = new Admin({ namesrv: cluster.namesrv })
+    try {
+      for (let waitedMs = 0; waitedMs < RETURN_TIMEOUT_MS; waitedMs += 100) {
+        const [state] = await groupModes(observer).catch(() => [])
+        if (state?.flush === 'sync' && state.returnsTo === undefined) return
+        await context.sleep(100)
+      }
+      throw new Error(`the group has not returned to sync flush within ${RETURN_TIMEOUT_MS} ms`)
+    } finally {
+      observer.close()
+    }
+  }
 }
 
 const HOUR_SECONDS = 3_600
@@ -252,6 +282,17 @@ export const processScenarios: readonly Scenario[] = [
     holdMs: 1_500,
     recoverWithinMs: 30_000,
     maxGapMs: 3_000,
+  },
+  {
+    name: 'abandoned-temporary-mode',
+    family: 'restart',
+    number: '39',
+    hypothesis:
+      'A group returns by itself from a temporary mode that nobody renews, also through the kill of its leader or of all nodes.',
+    mode: { flush: 'sync', replication: 'sync' },
+    fault: abandonTemporaryMode,
+    holdMs: 500,
+    recoverWithinMs: 30_000,
   },
   {
     name: 'clock-jumps',

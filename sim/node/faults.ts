@@ -144,7 +144,8 @@ export const faults = {
     operator.transferLeader(randomMachine(cluster, random).id)
   },
   changeMode({ operator }, random) {
-    void operator.changeMode(pick(modes, random))
+    const to = pick(modes, random)
+    void (random.next() < 0.6 ? operator.changeMode(to) : operator.abandonTemporaryMode(to, random.integer(0, 4)))
   },
   addMember({ operator }) {
     void operator.addVoter()

@@ -49,6 +49,14 @@ export class ModeTracker {
     }
   }
 
+  /** Records the start of a temporary mode. Call the result with whether the group is known to have returned from it. */
+  beginTemporary(to: Modes): (hasReturned: boolean) => void {
+    const own = this.#current
+    const finish = this.beginChange(own ?? to)
+    this.#recordPossible(to)
+    return (hasReturned) => finish(hasReturned && own !== undefined)
+  }
+
   #recordPossible({ flush, replication }: Modes): void {
     this.#wasAsync = {
       flush: this.#wasAsync.flush || flush === 'async',

@@ -1,6 +1,7 @@
 /** A simulated operator: changes modes and membership, transfers leadership and reads loss reports. */
 import { errorCode } from '../../src/lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
 import { declaredLossOf, type DeclaredLoss } from './declared-loss.ts'
@@ -16,6 +17,9 @@ const MIN_VOTERS = 3
 const MAX_ADDED_MACHINES = 3
 /** Maximum number of peers in a node's configuration. */
 const MAX_GROUP_SIZE = 7
+const TEMPORARY_MODE_TIMEOUT_MS = 800
+/** Allows for the last renewals. */
+const RETURN_MS = 10_000
 
 export class Operator {
   readonly #cluster: Cluster
@@ -58,6 +62,44 @@ export class Operator {
     } catch {
       finish(false)
       this.#cluster.log(`mode change to ${text} has an unknown outcome`)
+    }
+  }
+
+  /** Like a `raftmq compare --force` that dies after a few renewals. The group must return to its mode by itself. */
+  async abandonTemporaryMode(to: Modes, renewals: number): Promise<void> {
+    const [{ admin, random }, cluster] = [this.#host, this.#cluster]
+    const [id, use] = [String(random.integer(0, 0xffffffff)), { topic: 'Compared', isForced: true }]
+    const finish = cluster.modes.beginTemporary(to)
+    cluster.counts.add('temporaryMode')
+    try {
+      await admin.call(BROKER, 'beginTemporaryMode', { id, ...to, ...use, timeoutMs: TEMPORARY_MODE_TIMEOUT_MS })
+    } catch {
+      return finish(false)
+    }
+    cluster.log(`temporary mode ${to.flush} × ${to.replication}`)
+    for (let left = renewals; left > 0; left--) {
+      await this.#host.sleep(TEMPORARY_MODE_TIMEOUT_MS / 2)
+      await admin.call(BROKER, 'renewTemporaryMode', { id }).catch(() => undefined)
+    }
+    await this.#host.retryForever(() => admin.call(BROKER, 'checkTemporaryMode', use))
+    finish(true)
+  }
+
+  /** Checks that a node of a recovered group leaves any temporary mode, for the one that the operator has chosen. */
+  async expectOwnMode(machine: Machine): Promise<void> {
+    const { counts, modes, scheduler } = this.#cluster
+    if (counts.of('temporaryMode') === 0) return
+    const endMs = scheduler.nowMs + RETURN_MS
+    for (;;) {
+      const runtime = await this.#host.retryForever(() => this.#host.admin.runtimeInfo(addressOf(machine)))
+      const [flush, replication] = [runtime.get('raftmq.mode.flush'), runtime.get('raftmq.mode.replication')]
+      // An election with untrusted logs may undo a change of the operator.
+      const own = declaredLossOf(runtime).isUntrusted ? undefined : modes.known
+      const isOwn = own === undefined || (own.flush === flush && own.replication === replication)
+      if (isOwn && !runtime.has('raftmq.mode.returnsTo')) return
+      if (scheduler.nowMs > endMs)
+        throw new Violation('temporary-mode', `${machine.id} has not returned from ${flush} × ${replication}`)
+      await this.#host.sleep(TEMPORARY_MODE_TIMEOUT_MS / 2)
     }
   }
 

@@ -160,6 +160,7 @@ async function audit(
       declared = await operator.declaredLoss(machine)
     }
     expectUntrustedElectionJustified(cluster, declared)
+    await operator.expectOwnMode(machine)
     const starts = await readAll(host, machine, { members, index }, messages.history)
     minimums.check(machine.id, starts)
     cluster.expired.checkMinimums(starts)

@@ -84,6 +84,7 @@ import { transactionFeature } from './messaging/transaction/feature.ts'
 import { type UpgradeDeps, upgradeFeature } from './foundation/upgrade/feature.ts'
 import { topicLimitFeature } from './extensions/topic-limits/feature.ts'
 import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
+import { temporaryModeFeature } from './management/temporary-mode/feature.ts'
 
 /** Each feature may use the tables and services of those before it. */
 export const features = [
@@ -120,6 +121,7 @@ export const features = [
   mqttFeature,
   stateMoveFeature,
   groupFeature,
+  temporaryModeFeature,
   healthFeature,
   adminFeature,
   staticTopicFeature,

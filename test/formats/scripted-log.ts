@@ -189,6 +189,11 @@ function metadata(log: Log): void {
   )
   log.add(modeCommands.initialize({ flush: 'sync', replication: 'sync' }), modeCommands.set({ replication: 'async' }))
   log.add(
+    modeCommands.beginTemporary('async', 'async', 'first', null),
+    modeCommands.endTemporary('sync', 'async'),
+    modeCommands.beginTemporary('async', 'sync', 'second', 'T'),
+  )
+  log.add(
     lossCommands.early({ term: 1, maxBytes: 100 }),
     lossCommands.open({ term: 2, maxBytes: 100, isUnclean: false }),
   )

@@ -30,6 +30,8 @@ export interface GroupModeState {
   readonly replication: string
   /** Whether sends currently wait for fsync, which can also happen in async flush mode. */
   readonly isFlushing: boolean
+  /** Present while `raftmq compare` holds the group in a temporary mode: the mode to which it returns, in words. */
+  readonly returnsTo?: string
 }
 
 /** Returns the durability mode of every broker group, or only of `broker`. Throws the errors of {@link Admin}. */
@@ -51,6 +53,7 @@ export async function groupModes(admin: Admin, broker?: string): Promise<GroupMo
         flush: text('flush'),
         replication: text('replication'),
         isFlushing: text('flushing') === 'true',
+        ...(text('returnsTo') !== '' && { returnsTo: text('returnsTo') }),
       }
     }),
   )

@@ -252,6 +252,12 @@ function* replication(observation: Observation): Iterable<Finding> {
       yield error(`${group} has no leader`, 'Start a majority of its nodes and open the peer ports between them.')
       continue
     }
+    if (row(leader, 'mode.returnsTo') !== '') {
+      yield warning(
+        `${group} is in a temporary mode: flush ${row(leader, 'mode.flush')}, replication ${row(leader, 'mode.replication')}`,
+        `Wait for "raftmq compare", or stop it. The group then returns to ${row(leader, 'mode.returnsTo')} by itself.`,
+      )
+    }
     const voters = row(leader, 'voters').split(',').filter(Boolean)
     const missing = voters.filter((id) => !members.some((node) => row(node, 'nodeId') === id))
     if (missing.length > 0) {

@@ -55,7 +55,7 @@ export class ModeSwitch {
     if (leadership.isReady) {
       replica.setFlushPolicy(mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileHealthy' : 'written')
     }
-    this.#warn(mode)
+    this.#warn(table.temporary?.returnsTo ?? mode)
   }
 
   /** Changes the group's mode and resolves when it is in effect. Rejects like `Proposals.command`. */

@@ -2,6 +2,8 @@
  * The group's durability mode, which determines when a send is acknowledged. It is a replicated table, so all nodes
  * switch at the same log position. Configuration files supply only the initial value.
  */
+import { assert } from '../../../lib/assert.ts'
+import { either, isString, literal, struct } from '../../../lib/guards.ts'
 import { type ArgsOf, command, commandHandlers, defineCommands, unchecked } from '../common/commands.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import type { Mode, SyncMode } from '../config/mode.ts'
@@ -12,6 +14,25 @@ const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
 /** Any other value counts as null. */
 const modeChange = command<[flush: SyncMode | null, replication: SyncMode | null]>(unchecked, unchecked)
 
+const isSyncMode = literal('sync', 'async')
+const isTopicOrNull = either(isString, literal(null))
+
+/** Marks the current mode as temporary (`management/temporary-mode`). */
+export interface TemporaryMode {
+  /** Chosen by the client that holds it. */
+  readonly id: string
+  /** The only topic that may be written in this mode, or null if all may. */
+  readonly topic: string | null
+  readonly returnsTo: Mode
+}
+
+const TEMPORARY_KEY = 'temporary'
+const isTemporaryMode = struct<TemporaryMode>({
+  id: isString,
+  topic: isTopicOrNull,
+  returnsTo: struct<Mode>({ flush: isSyncMode, replication: isSyncMode }),
+})
+
 export const modeCommands = defineCommands(TABLE, {
   /** Sets the initial mode if there is none. */
   initialize: modeChange.from(({ flush, replication }: Mode) => [flush, replication]),
@@ -20,14 +41,34 @@ export const modeCommands = defineCommands(TABLE, {
     flush,
     replication,
   ]),
+  /** Changes the mode, and records the one to return to in the same entry, so that no replica has one without the other. */
+  beginTemporary: command<[flush: SyncMode, replication: SyncMode, id: string, topic: string | null]>(
+    isSyncMode,
+    isSyncMode,
+    isString,
+    isTopicOrNull,
+  ).since(2),
+  /** The arguments repeat `returnsTo`, because a change to a sync mode takes effect when it is proposed (`ModeSwitch`). */
+  endTemporary: command<[flush: SyncMode, replication: SyncMode]>(isSyncMode, isSyncMode).since(2),
+})
+
+type ModeChange = ArgsOf<typeof modeCommands.set>
+
+const STRICTEST: Mode = { flush: 'sync', replication: 'sync' }
+
+const changed = (before: Mode, [flush, replication]: ModeChange): Mode => ({
+  flush: parseSyncMode(flush) ?? before.flush,
+  replication: parseSyncMode(replication) ?? before.replication,
 })
 
 export class GroupMode implements ReplicatedTable {
   readonly name = TABLE
-  readonly budget = { exempt: 'it has one row' }
+  readonly budget = { exempt: 'it has three rows at most' }
   readonly #onSyncReplication: () => void
   #mode: Mode | undefined
+  #temporary: TemporaryMode | undefined
   #isChanged = false
+  #isTemporaryChanged = false
 
   /** `onSyncReplication` is called while applying an entry that selects sync replication. */
   constructor(onSyncReplication: () => void = () => undefined) {
@@ -39,37 +80,61 @@ export class GroupMode implements ReplicatedTable {
     return this.#mode
   }
 
+  /** Defined while `current` is a temporary mode. */
+  get temporary(): TemporaryMode | undefined {
+    return this.#temporary
+  }
+
   readonly apply = commandHandlers(modeCommands, {
     initialize: (change) => (this.#mode === undefined ? this.#set(change) : undefined),
-    set: (change) => this.#set(change),
+    set: (change) => {
+      this.#set(change)
+      // The end of a temporary mode must not undo an operator's change.
+      const temporary = this.#temporary
+      if (temporary !== undefined) this.#setTemporary({ ...temporary, returnsTo: changed(temporary.returnsTo, change) })
+    },
+    beginTemporary: ([flush, replication, id, topic]) => {
+      this.#setTemporary({ id, topic, returnsTo: this.#temporary?.returnsTo ?? this.#mode ?? STRICTEST })
+      this.#set([flush, replication])
+    },
+    endTemporary: (change) => {
+      this.#setTemporary(undefined)
+      this.#set(change)
+    },
   })
 
-  #set([flush, replication]: ArgsOf<typeof modeCommands.set>): void {
-    const before = this.#mode ?? { flush: 'sync', replication: 'sync' }
-    this.#mode = {
-      flush: parseSyncMode(flush) ?? before.flush,
-      replication: parseSyncMode(replication) ?? before.replication,
-    }
+  #setTemporary(temporary: TemporaryMode | undefined): void {
+    this.#temporary = temporary
+    this.#isTemporaryChanged = true
+  }
+
+  #set(change: ModeChange): void {
+    this.#mode = changed(this.#mode ?? STRICTEST, change)
     this.#isChanged = true
-    if (replication === 'sync') this.#onSyncReplication()
+    if (change[1] === 'sync') this.#onSyncReplication()
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
     const changes = new Map<string, unknown>(this.#isChanged ? this.rows() : [])
-    this.#isChanged = false
+    if (this.#isTemporaryChanged) changes.set(TEMPORARY_KEY, this.#temporary)
+    this.#isChanged = this.#isTemporaryChanged = false
     return changes
   }
 
   *rows(): Generator<readonly [key: string, value: unknown]> {
     if (this.#mode === undefined) return
     for (const key of keys) yield [key, this.#mode[key]]
+    if (this.#temporary !== undefined) yield [TEMPORARY_KEY, this.#temporary]
   }
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     const values = new Map(rows)
     const [flush, replication] = keys.map((key) => parseSyncMode(values.get(key)))
     this.#mode = flush === undefined || replication === undefined ? undefined : { flush, replication }
-    this.#isChanged = false
+    const temporary = values.get(TEMPORARY_KEY)
+    assert(temporary === undefined || isTemporaryMode(temporary), 'the row of a temporary mode must be valid')
+    this.#temporary = temporary
+    this.#isChanged = this.#isTemporaryChanged = false
   }
 }
 
@@ -85,8 +150,8 @@ export function selectsSyncReplication(command: Command | undefined): boolean {
 
 export const selectsSyncFlush = (command: Command): boolean => changeIn(command)?.[0] === 'sync'
 
-const changeIn = (command: Command | undefined) =>
-  modeCommands.initialize.argsOf(command) ?? modeCommands.set.argsOf(command)
+/** The arguments of every mode command begin with the flush mode and the replication mode. */
+const changeIn = (command: Command | undefined) => (isModeCommand(command) ? command?.args : undefined)
 
 /** Validates a value from the log or another process. Returns undefined if it is invalid. */
 export function parseSyncMode(value: unknown): SyncMode | undefined {

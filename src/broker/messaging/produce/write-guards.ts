@@ -21,6 +21,8 @@ export interface WriteGuard {
   creationRefusal?(topic: string): Error | undefined
   /** During validation: the error for any message, even the retry of one that is already stored. */
   refusal?(topic: string): Error | undefined
+  /** In `WritePath.admit`, which alone precedes the writes that share an entry: a retriable error. */
+  admissionRefusal?(topic: string): Error | undefined
   /** After deduplication, so that the retry of a stored send succeeds. `topic` is undefined for a message that the group already had. */
   refusalOfNew?(topic: string | undefined): Error | undefined
   /**
@@ -56,8 +58,8 @@ export class WriteGuards {
     this.#guards.push(guard)
   }
 
-  /** The first error that a guard returns for a topic during validation. */
-  refusal(question: 'creationRefusal' | 'refusal', topic: string): Error | undefined {
+  /** The first error that a guard returns for a topic. */
+  refusal(question: 'creationRefusal' | 'refusal' | 'admissionRefusal', topic: string): Error | undefined {
     for (const guard of this.#guards) {
       const refusal = guard[question] !== undefined && guard.scope(topic) ? guard[question](topic) : undefined
       if (refusal !== undefined) return refusal

@@ -148,7 +148,11 @@ export class WritePath implements CopyWriter {
     done: (admitted: Admitted | Error) => void,
     mayWait = true,
   ): void {
-    const { throttle, stats } = this.#deps
+    const { throttle, stats, writeGuards } = this.#deps
+    for (const { topic } of usage) {
+      const refusal = topic === undefined ? undefined : writeGuards.refusal('admissionRefusal', topic)
+      if (refusal !== undefined) return done(this.#countFailure(requester, refusal))
+    }
     const bytes = usage.reduce((sum, one) => sum + one.bytes, 0)
     if (!throttle.isActive) return done(this.#enter(requester, bytes))
     // A write that the log rejects anyway must not use up a quota.

@@ -59,10 +59,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 async function show(admin: Admin, { broker, json = false }: ShowFlags, io: ClientIo): Promise<void> {
   const modes = await groupModes(admin, broker)
   if (json) return printJson(io, modes)
-  const rows = modes.map(({ brokerName, flush, replication, isFlushing }) => [
+  const rows = modes.map(({ brokerName, flush, replication, isFlushing, returnsTo }) => [
     brokerName,
     `${flush}${flush === 'async' && isFlushing ? ' (temporarily sync: the group cannot tolerate another node failure)' : ''}`,
-    replication,
+    `${replication}${returnsTo === undefined ? '' : ` (temporary; returns to ${returnsTo})`}`,
   ])
   await print(io, formatTable(['broker', 'flush', 'replication'], rows))
 }

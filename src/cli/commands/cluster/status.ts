@@ -48,6 +48,8 @@ interface NodeStatus {
   readonly role: string
   readonly leader: string | null
   readonly mode: { readonly flush: string | null; readonly replication: string | null }
+  /** While `mode` is temporary, the mode to which the group returns. */
+  readonly modeReturnsTo: string | null
   readonly term: number | null
   readonly lastIndex: number | null
   readonly commitIndex: number | null
@@ -136,6 +138,7 @@ function nodeStatus(node: BrokerNode, all: readonly BrokerNode[]): NodeStatus {
     role: text('role') === 'follower' && isLearner ? 'learner' : (text('role') ?? inferRole(node)),
     leader: text('leader'),
     mode: { flush: text('mode.flush'), replication: text('mode.replication') },
+    modeReturnsTo: text('mode.returnsTo'),
     term: number('term'),
     lastIndex: number('lastIndex'),
     commitIndex: number('commitIndex'),
@@ -185,7 +188,8 @@ function heading(broker: string, leader: NodeStatus | undefined): string {
   if (leader === undefined) return `${broker}: no leader`
   const { flush, replication } = leader.mode
   const mode = flush === null ? '' : `, flush ${flush}, replication ${replication ?? '?'}`
-  return `${broker} (${leader.cluster})${leader.term === null ? '' : `: term ${leader.term}`}${mode}`
+  const temporary = leader.modeReturnsTo === null ? '' : ` (temporary; returns to ${leader.modeReturnsTo})`
+  return `${broker} (${leader.cluster})${leader.term === null ? '' : `: term ${leader.term}`}${mode}${temporary}`
 }
 
 /** Infers the ID of a node that did not report one from the leader's list of followers. */

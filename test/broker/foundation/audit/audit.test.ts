@@ -43,6 +43,7 @@ test('every operation that needs more than the permissions of a client or a read
     'inspectMirrorSource',
     'readBackup',
     'readFencedPending',
+    'renewTemporaryMode',
   ])
 })
 

@@ -1,0 +1,22 @@
+/** Durability modes that end by themselves, for measuring a running group. Their state is in the table of the mode. */
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { ModeKeeper, type ModeKeeperDeps } from './keeper.ts'
+import { temporaryModeOperations } from './operations.ts'
+
+export const temporaryModeFeature = defineFeature({
+  directory: 'management/temporary-mode',
+  featureLevel: 2,
+  operations: temporaryModeOperations,
+  services: (deps: ModeKeeperDeps & Pick<BasicDeps, 'listen'>) => ({ modeKeeper: deps.listen(new ModeKeeper(deps)) }),
+  handlers: ({ modeKeeper }) => ({
+    checkTemporaryMode: (request) => modeKeeper.check(request),
+    beginTemporaryMode: (request) => modeKeeper.begin(request),
+    renewTemporaryMode: ({ id }) => modeKeeper.renew(id),
+    endTemporaryMode: ({ id }) => modeKeeper.end(id),
+  }),
+  runtimeInfo({ mode: { temporary } }) {
+    if (temporary === undefined) return {}
+    const { flush, replication } = temporary.returnsTo
+    return { 'mode.returnsTo': `flush ${flush}, replication ${replication}` }
+  },
+})
