@@ -9,11 +9,9 @@ import type { SetupSummary } from './summary.ts'
 
 type Values = readonly number[]
 
-const SETUP_AXIS = { label: 'flush × replication ("1:" is the single node)', unit: '' }
-
 export function comparisonCharts(
   all: readonly SetupSummary[],
-  { ratePerSecond, nodes }: Pick<Parameters, 'ratePerSecond' | 'nodes'>,
+  { ratePerSecond, nodes, running }: Pick<Parameters, 'ratePerSecond' | 'nodes' | 'running'>,
 ): readonly Chart[] {
   const rate = `${formatNumber(ratePerSecond)} messages/s`
   const categories = all.map(({ setup }) => shortName(setup))
@@ -21,11 +19,11 @@ export function comparisonCharts(
     title,
     kind: 'bars',
     categories,
-    x: SETUP_AXIS,
+    x: { label: `flush × replication${running === undefined ? ' ("1:" is the single node)' : ''}`, unit: '' },
     y,
     series,
   })
-  const group = nodes === 1 ? '1 node' : `${nodes} nodes and 1 node`
+  const group = running?.broker ?? (nodes === 1 ? '1 node' : `${nodes} nodes and 1 node`)
   return [
     bars(`Throughput, ${group}`, { label: 'acknowledged', unit: 'messages/s' }, [
       medianSeries('', all, ({ acksPerSecond }) => acksPerSecond),

@@ -8,8 +8,8 @@ import type { Conditions } from './profiles.ts'
 import type { ReportedLoss } from './results.ts'
 import { type Fault, LAG_MS, type Setup } from './setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { ProcessCluster, type ProcessClusterOptions } from '../../local-cluster/process-cluster.ts'
+import { pollNodes, reportedLosses, type Runtime } from './runtime.ts'
 
 export interface ComparedGroupsDeps {
   /** A directory that this class owns and removes. */
@@ -20,9 +20,6 @@ export interface ComparedGroupsDeps {
   readonly clock: Clock
   readonly signal: AbortSignal
 }
-
-const TIMEOUT_MS = 30_000
-const POLL_MS = 20
 
 export class ComparedGroups implements Groups {
   readonly #deps: ComparedGroupsDeps
@@ -47,7 +44,7 @@ export class ComparedGroups implements Groups {
     }).then((cluster) => new ComparedGroup(cluster, { directory, conditions, clock, signal }))
     this.#open.add(starting)
     const group = await starting
-    await group.waitForMode(setup)
+    await group.prepare(setup)
     return group
   }
 
@@ -84,7 +81,9 @@ interface GroupDeps {
 }
 
 class ComparedGroup implements Group {
-  readonly namesrv: string
+  readonly access: Group['access']
+  readonly topic = 'compare'
+  readonly signal: AbortSignal
   readonly #cluster: ProcessCluster
   readonly #deps: GroupDeps
   readonly #admin: Admin
@@ -93,16 +92,18 @@ class ComparedGroup implements Group {
   constructor(cluster: ProcessCluster, deps: GroupDeps) {
     this.#cluster = cluster
     this.#deps = deps
-    this.namesrv = cluster.namesrv
+    this.access = { namesrv: cluster.namesrv }
+    this.signal = deps.signal
     this.#admin = new Admin({ namesrv: cluster.namesrv, clock: deps.clock })
   }
 
-  /** Resolves when the mode is committed. Until then a group uses sync flush and sync replication. */
-  async waitForMode({ flush, replication }: Setup): Promise<void> {
+  /** Resolves when the mode is committed, until which a group uses sync flush and sync replication, and the topic exists. */
+  async prepare({ flush, replication }: Setup): Promise<void> {
     await this.#pollLeader((runtime) => {
       const isSet = runtime.get('raftmq.mode.flush') === flush && runtime.get('raftmq.mode.replication') === replication
       return isSet ? true : undefined
     })
+    await this.#admin.createTopic({ topic: this.topic, queues: 4 })
   }
 
   async bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }> {
@@ -137,14 +138,7 @@ class ComparedGroup implements Group {
   }
 
   losses(): Promise<readonly ReportedLoss[]> {
-    return this.#pollLeader((runtime) =>
-      parseLosses(runtime.get('raftmq.losses') ?? null).map(({ term, maxBytes, isUnclean, found }) => ({
-        term,
-        maxBytes,
-        isUnclean,
-        foundMessages: found?.messages ?? null,
-      })),
-    )
+    return this.#pollLeader(reportedLosses)
   }
 
   /** Idempotent. */
@@ -159,18 +153,8 @@ class ComparedGroup implements Group {
     removeDirectory(this.#deps.directory)
   }
 
-  /** Polls the leader's runtime information until `read` returns a value. */
-  async #pollLeader<T>(read: (runtime: ReadonlyMap<string, string>) => T | undefined): Promise<T> {
-    const { clock, signal } = this.#deps
-    const endMs = clock.monotonicMs() + TIMEOUT_MS
-    while (clock.monotonicMs() < endMs) {
-      const nodes = await this.#admin.nodes().catch(() => [])
-      const leader = nodes.find(({ runtime }) => runtime?.get('raftmq.role') === 'leader')
-      const found = leader?.runtime === undefined ? undefined : read(leader.runtime)
-      if (found !== undefined) return found
-      await sleep(clock, POLL_MS, signal)
-    }
-    throw new Error(`no leader responded within ${TIMEOUT_MS / 1_000} s`)
+  #pollLeader<T>(read: (runtime: Runtime) => T | undefined): Promise<T> {
+    return pollNodes({ ...this.#deps, admin: this.#admin }, (leader) => read(leader))
   }
 }
 

@@ -1,5 +1,4 @@
 /** Repeatedly injects faults into a group under load and measures downtime and data loss. */
-import { Admin } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { checkHistory } from '../history/checker.ts'
 import type { HistoryEvent } from '../history/events.ts'
@@ -7,7 +6,7 @@ import { readTopic } from '../load/read-topic.ts'
 import { LoadRecord } from '../load/load-record.ts'
 import { BODY_BYTES, RecordedLoad } from '../load/recorded-load.ts'
 import { Workload } from '../load/workload.ts'
-import type { Group } from './group.ts'
+import { ABANDON_SENDS_MS, type Group } from './group.ts'
 import { type ObservedFault, faultOutcomes, unattributedLosses } from './outcomes.ts'
 import type { Parameters } from './plan.ts'
 import type { ReportedLoss, FaultsResult } from './results.ts'
@@ -18,13 +17,11 @@ export interface InjectFaultsDeps {
   readonly group: Group
   readonly setup: Setup
   readonly fault: Fault
-  readonly parameters: Pick<Parameters, 'kills' | 'ratePerSecond'>
-  readonly signal: AbortSignal
+  readonly parameters: Pick<Parameters, 'kills' | 'ratePerSecond' | 'running'>
   /** Reports the current activity. */
   readonly print: (text: string) => void
 }
 
-const TOPIC = 'compare'
 const RUN = 'compare'
 /** Pause between faults, so that the load returns to its target rate. */
 const SETTLE_MS = 1_000
@@ -39,15 +36,13 @@ const POLL_INTERVAL_MS = 50
 export async function injectFaults(
   deps: InjectFaultsDeps,
 ): Promise<Pick<FaultsResult, 'outcomes' | 'indeterminate' | 'violations'>> {
-  const { clock, group, parameters, signal, print: reportActivity } = deps
-  const { namesrv } = group
+  const { clock, group, parameters, print: reportActivity } = deps
+  const { access, topic, signal } = group
   const events: HistoryEvent[] = []
   const history = { append: (event: HistoryEvent) => void events.push(event), flush: () => {}, close: () => {} }
-  const admin = new Admin({ namesrv, clock })
-  await admin.createTopic({ topic: TOPIC, queues: 4 }).finally(() => admin.close())
   const { ratePerSecond } = parameters
   const record = new LoadRecord(clock, history)
-  const load = new RecordedLoad({ clock, namesrv, topic: TOPIC, run: RUN, ratePerSecond, history, record })
+  const load = new RecordedLoad({ ...access, clock, topic, run: RUN, ratePerSecond, history, record })
   const faults: ObservedFault[] = []
   try {
     await load.start()
@@ -56,18 +51,17 @@ export async function injectFaults(
       faults.push(await injectFault(deps, record))
     }
   } catch (error) {
-    // Do not wait for responses from nodes that are down.
-    void load.stop().catch(() => undefined)
+    await Promise.race([load.stop().catch(() => undefined), sleep(clock, ABANDON_SENDS_MS)])
     throw error
   }
   reportActivity('reading')
   await load.stop()
-  const verification = new Workload({ clock, run: RUN, topic: TOPIC, bodyBytes: BODY_BYTES, history })
+  const verification = new Workload({ clock, run: RUN, topic, bodyBytes: BODY_BYTES, history })
   await readTopic({
+    ...access,
     clock,
-    namesrv,
-    topic: TOPIC,
-    group: 'compare',
+    topic,
+    group: topic,
     onMessage: (message) => verification.received('verifier', message),
     signal,
   })
@@ -86,34 +80,37 @@ export async function injectFaults(
 }
 
 async function injectFault(
-  { clock, group, setup, fault, parameters, signal }: InjectFaultsDeps,
+  { clock, group, setup, fault, parameters }: InjectFaultsDeps,
   record: LoadRecord,
 ): Promise<ObservedFault> {
+  const { signal } = group
   await sleep(clock, SETTLE_MS, signal)
   const before = await group.losses()
   const targets = await group.faultTargets(fault)
   // Strike while sends are being acknowledged, or there would be nothing to lose.
   await record.waitForAcks(1, RECOVERY_TIMEOUT_MS, signal)
   record.resetGap()
-  const atMs = clock.monotonicMs()
+  const beforeMs = clock.monotonicMs()
   record.note(fault)
   await targets.kill()
+  const afterMs = clock.monotonicMs()
   const downtimeMs = fault === 'power' ? POWER_DOWNTIME_MS : setup.nodes > 2 ? LEADER_DOWNTIME_MS : 0
   if (downtimeMs > 0) await sleep(clock, downtimeMs, signal)
   // Wait for more acknowledgements than could still be in flight from the killed nodes.
   const recovered = (): Promise<void> =>
     record.waitForAcks(Math.ceil(parameters.ratePerSecond / 4), RECOVERY_TIMEOUT_MS, signal)
   // The old leader has the longest log. If it returned before the election, it would win and hide the loss.
-  if (fault === 'lag' && setup.nodes > 2) await recovered()
-  targets.restart()
+  if (fault !== 'power' && setup.nodes > 2) await recovered()
+  await targets.restart()
   await group.waitUntilReady()
   await recovered()
   const { gap } = record
+  // A command such as `kubectl` takes effect at an unknown time while it runs. The start of the gap tells when.
+  const atMs = Math.min(afterMs, Math.max(beforeMs, gap.startMs))
   const mayLose = lossWindowMs(setup, fault) > 0
   const declared = await lossesReportedSince(before, {
     clock,
     group,
-    signal,
     timeoutMs: mayLose ? LOSS_REPORT_TIMEOUT_MS : 0,
   })
   return { atMs, gap, declared }
@@ -122,15 +119,15 @@ async function injectFault(
 /** The reported losses that are not in `before`. Waits, up to a timeout, for former leaders to confirm them. */
 async function lossesReportedSince(
   before: readonly ReportedLoss[],
-  deps: Pick<InjectFaultsDeps, 'clock' | 'group' | 'signal'> & { readonly timeoutMs: number },
+  deps: Pick<InjectFaultsDeps, 'clock' | 'group'> & { readonly timeoutMs: number },
 ): Promise<readonly ReportedLoss[]> {
-  const { clock, group, signal, timeoutMs } = deps
+  const { clock, group, timeoutMs } = deps
   const endMs = clock.monotonicMs() + timeoutMs
   const known = new Set(before.map(({ term }) => term))
   for (;;) {
     const declared = (await group.losses()).filter(({ term }) => !known.has(term))
     const isUnconfirmed = declared.some(({ isUnclean, foundMessages }) => !isUnclean && foundMessages === null)
     if (!isUnconfirmed || clock.monotonicMs() >= endMs) return declared
-    await sleep(clock, POLL_INTERVAL_MS, signal)
+    await sleep(clock, POLL_INTERVAL_MS, group.signal)
   }
 }

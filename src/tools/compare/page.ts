@@ -35,6 +35,8 @@ export function page(comparison: Comparison): string {
   const { parameters } = comparison
   const hasViolations = findViolations(all).length > 0
   const { headline, details } = recommend(comparison)
+  const hasFaults = parameters.kills > 0
+  const loss = `<p>${lossCaption(parameters)} ${hasViolations ? '' : NO_VIOLATIONS}</p>\n${renderTable(lossRows(all, parameters))}`
   return pageOf({
     title: 'RaftMQ: flush and replication modes compared',
     style: STYLE,
@@ -46,14 +48,12 @@ ${tradeoffChart(all, parameters)}</figure>
 <section${hasViolations ? ' class="no"' : ''}><h2>Recommendation</h2><p><strong>${escapeHtml(headline)}</strong></p>${list(details)}</section>
 </div>
 <h2>Loss</h2>
-<p>${lossCaption(parameters)} ${hasViolations ? '' : NO_VIOLATIONS}</p>
-${renderTable(lossRows(all, parameters))}
+${hasFaults ? loss : '<p>No faults were injected.</p>'}
 <h2>Speed</h2>
 <p>Median (minimum–maximum). ${NOISE_NOTE}</p>
 ${renderTable(speedRows(all, parameters))}
 <div class="plots">${comparisonCharts(all, parameters).map(renderFigure).join('')}</div>
-<h2>All faults</h2>
-${renderTable(faultRows(all))}
+${hasFaults ? `<h2>All faults</h2>\n${renderTable(faultRows(all))}` : ''}
 <h2>Method</h2>
 ${renderTable(acknowledgementRows(all))}
 ${list(methodLines(comparison))}
@@ -62,26 +62,33 @@ ${list(methodLines(comparison))}
 }
 
 function methodLines({ parameters, results }: Comparison): readonly string[] {
-  const { ratePerSecond, kills, rounds, seconds } = parameters
+  const { ratePerSecond, kills, rounds, seconds, running } = parameters
   const hasIoCounters = results.every((result) => result.kind !== 'speed' || result.bytesFrom === 'system')
   const rate = `${ratePerSecond.toLocaleString('en-US')} messages/s`
+  const only = (condition: boolean, ...lines: string[]): string[] => (condition ? lines : [])
+  const place =
+    running === undefined
+      ? 'All nodes and the load generator run on this machine, each node in a separate process.'
+      : 'The group was held in each mode temporarily. Latency includes the network between the load generator and the group, and one load generator may not saturate it.'
   return [
-    `All nodes and the load generator run on this machine, each node in a separate process. Message bodies are ${LOAD.bodyBytes} bytes. ` +
+    `${place} Message bodies are ${LOAD.bodyBytes} bytes. ` +
       `Each setup is measured once per round, for ${rounds} ${rounds === 1 ? 'round' : 'rounds'}.`,
-    'Delays are injected with timers inside the nodes, to about 1 ms. They add no jitter, packet loss or bandwidth limit, and clients are not delayed.',
+    ...only(running === undefined, 'Delays are injected with timers inside the nodes, to about 1 ms. They add no jitter, packet loss or bandwidth limit, and clients are not delayed.'),
     `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${seconds} s. ` +
       'With long delays, this limit on messages in flight bounds the throughput.',
-    `Latency: ${rate} for ${seconds} s, measured from the scheduled send time to avoid coordinated omission.`,
+    `Latency: ${rate} for ${seconds} s, measured from the scheduled send time to avoid coordinated omission. ` +
+      'It is not reported if less than 90% of that rate was acknowledged, or more than 1% of the sends failed.',
+    'Warm-up: each load first runs until its result has stopped improving.',
     'Noise: each measurement is split into four intervals. Two results are within noise if their ranges overlap, their medians differ by less than 10%, or either has fewer than four samples.',
-    `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'} per round. ` +
+    ...only(kills > 0, `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'} per round. ` +
       'A single node is restarted immediately.',
-    'Lost: acknowledged messages that a consumer does not find when it reads the whole topic afterwards.',
-    `Kill with lag: what the leader sends to its followers first waits in a queue for ${LAG_MS} ms, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
+    'Lost: acknowledged messages that a consumer does not find when it reads the whole topic afterwards.'),
+    ...only(kills > 0 && running === undefined, `Kill with lag: what the leader sends to its followers first waits in a queue for ${LAG_MS} ms, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
     'Power loss: all nodes are killed, and they buffer unsynced writes in memory for this ' +
-      'test. The simulation drops whole writes; it does not produce torn writes.',
+      'test. The simulation drops whole writes; it does not produce torn writes.'),
     'Bound: the messages sent in the window that the mode may lose (maxUnflushedMs, maxUnreplicatedMs). ' +
       'Reported: whether the broker reported the loss (raftmq status, raftmq lost).',
-    `Bytes written: the total of all nodes, ${hasIoCounters ? 'from the I/O counters of their processes' : 'from log growth, because process I/O counters are unavailable'}.`,
+    `Bytes written: the total of all nodes, ${hasIoCounters ? 'from the I/O counters of their processes' : 'from the growth of their logs'}.`,
   ]
 }
 

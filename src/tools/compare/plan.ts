@@ -1,13 +1,9 @@
 /** The parameters of a comparison and its ordered list of steps. */
 import { type Conditions, DEFAULT_PROFILE, PROFILES } from './profiles.ts'
-import { faultsOf, setupName, setupsOf, type Fault, type Setup } from './setups.ts'
+import { faultsOf, setupName, setupsOf, type Fault, type Setup, type Subject } from './setups.ts'
 
-export interface Parameters extends Conditions {
-  /** Size of the replicated group. A single node is always measured too. */
-  readonly nodes: number
+export interface Parameters extends Conditions, Subject {
   readonly rounds: number
-  /** Faults of each kind per setup and round. */
-  readonly kills: number
   /** Duration of each measurement. */
   readonly seconds: number
   /** Send rate for the latency and fault tests. */
@@ -37,10 +33,10 @@ export interface Step {
 }
 
 /** Rounds are the outer loop, so that background noise affects all setups equally. */
-export function planSteps({ nodes, rounds }: Parameters): readonly Step[] {
-  return Array.from({ length: rounds }, (_, index) => index + 1).flatMap((round) =>
-    setupsOf(nodes).flatMap((setup) =>
-      (['speed', ...faultsOf(setup)] as const).map((kind): Step => ({ round, setup, kind })),
+export function planSteps(parameters: Parameters): readonly Step[] {
+  return Array.from({ length: parameters.rounds }, (_, index) => index + 1).flatMap((round) =>
+    setupsOf(parameters).flatMap((setup) =>
+      (['speed', ...faultsOf(setup, parameters)] as const).map((kind): Step => ({ round, setup, kind })),
     ),
   )
 }
@@ -58,6 +54,9 @@ export function sameParameters(a: Parameters, b: Parameters): boolean {
 }
 
 /** Formats the parameters as command-line options. */
-export function parametersText({ nodes, rounds, kills, seconds, ratePerSecond, rttMs, fsyncMs }: Parameters): string {
-  return `--nodes ${nodes} --rounds ${rounds} --kills ${kills} --seconds ${seconds} --rate ${ratePerSecond} --rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`
+export function parametersText(parameters: Parameters): string {
+  const { nodes, rounds, kills, seconds, ratePerSecond, rttMs, fsyncMs, running } = parameters
+  const load = `--rounds ${rounds} --kills ${kills} --seconds ${seconds} --rate ${ratePerSecond}`
+  if (running !== undefined) return `--broker ${running.broker} ${load}`
+  return `--nodes ${nodes} ${load} --rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`
 }

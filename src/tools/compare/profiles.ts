@@ -1,4 +1,5 @@
 /** The network and disk conditions that a comparison injects into its nodes. */
+import type { Subject } from './setups.ts'
 
 export interface Conditions {
   /** Added to every round trip between two nodes. Clients are not delayed. */
@@ -21,7 +22,8 @@ export const DEFAULT_PROFILE = 'cross-zone'
 export const MAX_CONDITIONS: Conditions = { rttMs: 200, fsyncMs: 100 }
 
 /** One sentence that says what was injected. */
-export function conditionsText({ rttMs, fsyncMs, nodes }: Conditions & { readonly nodes: number }): string {
+export function conditionsText({ rttMs, fsyncMs, nodes, running }: Conditions & Pick<Subject, 'nodes' | 'running'>): string {
+  if (running !== undefined) return `The running group ${running.broker}, on its own disks and network.`
   const [profile = 'custom'] =
     Object.entries(PROFILES).find(([, known]) => known.rttMs === rttMs && known.fsyncMs === fsyncMs) ?? []
   const injected = [

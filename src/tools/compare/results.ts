@@ -18,12 +18,19 @@ export interface LoadStats {
   readonly bytesWritten: number
 }
 
+export interface WarmUp {
+  readonly intervals: readonly LoadStats[]
+  readonly isWarm: boolean
+}
+
 export interface SpeedResult extends Step {
   readonly kind: 'speed'
   /** At maximum throughput. */
   readonly saturated: readonly LoadStats[]
   /** At `Parameters.ratePerSecond`. */
   readonly paced: readonly LoadStats[]
+  /** The intervals before each measurement. Unless `isWarm`, the results were still improving, and the reports leave them out. */
+  readonly warmUp: Readonly<Record<'saturated' | 'paced', WarmUp>>
   /** The source of the byte count: `/proc/PID/io`, or log growth if that is unavailable. */
   readonly bytesFrom: 'system' | 'logs'
 }
@@ -77,5 +84,5 @@ export interface Comparison {
   readonly results: readonly StepResult[]
 }
 
-export const FORMAT = 2
+export const FORMAT = 3
 export const TIMELINE = { fromMs: -500, toMs: 3_000, stepMs: 50 } as const

@@ -1,5 +1,6 @@
 /** Runs the remaining steps of a comparison and saves the result of each. */
 import type { Clock } from '../../lib/clock.ts'
+import { errorCode } from '../../lib/errors.ts'
 import { injectFaults } from './inject-faults.ts'
 import type { Groups } from './group.ts'
 import { measureSpeed } from './measure-speed.ts'
@@ -26,6 +27,8 @@ export interface Progress {
   readonly secondsLeft: number | undefined
 }
 
+const STEP_ATTEMPTS = 3
+
 /** Kept short so that a progress line fits in 80 columns. */
 const TITLES = { speed: 'speed', kill: 'kills', lag: 'kills with lag', power: 'power losses' } as const
 
@@ -44,25 +47,40 @@ export async function runComparison(initial: Comparison, deps: RunDeps): Promise
     const title = `${setupName(step.setup)}, ${TITLES[step.kind]}`
     const reportActivity = (text: string): void => onProgress({ number, total, text: `${title}: ${text}`, secondsLeft })
     signal.throwIfAborted()
-    const result = await runStep(step, comparison, { ...deps, reportActivity })
+    const result = await runWithRetries(() => runStep(step, initial, { ...deps, reportActivity }))
     comparison = { ...comparison, results: [...comparison.results, result] }
     save(comparison)
   }
   return comparison
 }
 
+/** A group that prefers a leader, or balances its leaders, holds an election some time after each fault. */
+async function runWithRetries(run: () => Promise<StepResult>): Promise<StepResult> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await run()
+    } catch (error) {
+      if (errorCode(error) !== 'COMPARE_ELECTION' || attempt === STEP_ATTEMPTS) throw error
+    }
+  }
+}
+
 async function runStep(
   step: Step,
   { parameters }: Comparison,
-  { clock, groups, signal, reportActivity }: RunDeps & { readonly reportActivity: (text: string) => void },
+  { clock, groups, reportActivity }: RunDeps & { readonly reportActivity: (text: string) => void },
 ): Promise<StepResult> {
   const { setup, kind } = step
   reportActivity('starting')
   const group = await groups.start(setup, kind)
-  const shared = { clock, group, parameters, signal, print: reportActivity }
+  const shared = { clock, group, parameters, print: reportActivity }
   try {
-    if (kind === 'speed') return { ...step, kind, ...(await measureSpeed(shared)) }
-    return { ...step, kind, ...(await injectFaults({ ...shared, setup, fault: kind })) }
+    const result: StepResult =
+      kind === 'speed'
+        ? { ...step, kind, ...(await measureSpeed(shared)) }
+        : { ...step, kind, ...(await injectFaults({ ...shared, setup, fault: kind })) }
+    await group.confirmMode?.()
+    return result
   } finally {
     await group.close()
   }

@@ -25,19 +25,45 @@ export const FAULT_NAMES: Readonly<Record<Fault, string>> = {
   power: 'power loss',
 }
 
-export const faultsOf = ({ nodes }: Setup): readonly Fault[] => FAULTS.filter((fault) => nodes > 1 || fault !== 'lag')
+/** The options that bound what an async mode may lose. */
+export interface Bounds {
+  readonly maxUnflushedMs: number
+  readonly maxUnreplicatedMs: number
+}
 
-/** The loss bounds used in every setup. They equal the broker defaults (docs/reference/options.md). */
-export const BOUNDS = { maxUnflushedMs: 500, maxUnreplicatedMs: 1_000 } as const
+/** A broker group that the comparison has not started itself. */
+export interface RunningGroupFacts {
+  readonly broker: string
+  readonly bounds: Bounds
+}
+
+/** What determines the setups and their faults. */
+export interface Subject {
+  /** Size of the replicated group. With local processes, a single node is measured too. */
+  readonly nodes: number
+  /** Faults of each kind per setup and round. */
+  readonly kills: number
+  /** Undefined for local processes. */
+  readonly running?: RunningGroupFacts
+}
+
+/** Lag and power losses are simulated inside the nodes, which a running group cannot do. */
+export function faultsOf({ nodes }: Pick<Setup, 'nodes'>, { kills, running }: Subject): readonly Fault[] {
+  if (kills === 0) return []
+  return running === undefined ? FAULTS.filter((fault) => nodes > 1 || fault !== 'lag') : ['kill']
+}
+
+/** The loss bounds of local processes. They equal the broker defaults (docs/reference/options.md). */
+export const BOUNDS = { maxUnflushedMs: 500, maxUnreplicatedMs: 1_000 } as const satisfies Bounds
 
 const SYNC_MODES: readonly SyncMode[] = ['sync', 'async']
 
-/** All mode combinations for a group of `nodes`, followed by both flush modes for a single node. */
-export function setupsOf(nodes: number): readonly Setup[] {
+/** All mode combinations for a group of `nodes`, followed for local processes by both flush modes for a single node. */
+export function setupsOf({ nodes, running }: Pick<Subject, 'nodes' | 'running'>): readonly Setup[] {
   const singleNode = SYNC_MODES.map((flush): Setup => ({ nodes: 1, flush, replication: 'sync' }))
   if (nodes === 1) return singleNode
   const group = SYNC_MODES.flatMap((replication) => SYNC_MODES.map((flush): Setup => ({ nodes, flush, replication })))
-  return [...group, ...singleNode]
+  return running === undefined ? [...group, ...singleNode] : group
 }
 
 export function setupName({ nodes, flush, replication }: Setup): string {
@@ -62,10 +88,10 @@ export function shortName({ nodes, flush, replication }: Setup): string {
  * The loss window: messages acknowledged within this time before the fault may be lost (docs/concepts/durability.md). 0
  * means that no loss is allowed.
  */
-export function lossWindowMs({ nodes, flush, replication }: Setup, fault: Fault): number {
-  const unreplicated = nodes > 1 && replication === 'async' ? BOUNDS.maxUnreplicatedMs : 0
+export function lossWindowMs({ nodes, flush, replication }: Setup, fault: Fault, bounds: Bounds = BOUNDS): number {
+  const unreplicated = nodes > 1 && replication === 'async' ? bounds.maxUnreplicatedMs : 0
   // A process crash does not lose writes that are in the page cache.
-  const unflushed = fault === 'power' && flush === 'async' ? BOUNDS.maxUnflushedMs : 0
+  const unflushed = fault === 'power' && flush === 'async' ? bounds.maxUnflushedMs : 0
   return unreplicated + unflushed
 }
 

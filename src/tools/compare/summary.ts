@@ -1,7 +1,7 @@
 /** Aggregates the results of each setup. */
 import { formatNumber } from '../report/text.ts'
 import type { Comparison, FaultOutcome, FaultsResult, LoadStats, SpeedResult, StepResult } from './results.ts'
-import { FAULT_NAMES, FAULTS, setupName, setupsOf, lossWindowMs, type Fault, type Setup } from './setups.ts'
+import { FAULT_NAMES, FAULTS, faultsOf, setupName, setupsOf, lossWindowMs, type Fault, type Bounds, type Setup } from './setups.ts'
 
 export interface LossSummary {
   readonly windowMs: number
@@ -21,6 +21,12 @@ export interface LossSummary {
 
 export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly setup: Setup
+  /** The kinds of fault that the comparison injects into this setup. */
+  readonly faults: readonly Fault[]
+  /** The rate that was reached instead, if a round did not sustain the fixed rate. Its delays only measure a backlog, so there are no latencies. */
+  readonly unsustainedRate: number | undefined
+  /** Whether a round was left out of the throughput or the latency, because it was still warming up. */
+  readonly wasCold: boolean
   /** One value per interval of each completed round. */
   readonly acksPerSecond: readonly number[]
   readonly p50Ms: readonly number[]
@@ -32,18 +38,29 @@ export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly gapsMs: readonly number[]
 }
 
+/** A load has sustained its rate if this much of it was acknowledged, and hardly any send failed. */
+const SUSTAINED_FRACTION = 0.9
+const FAILED_FRACTION = 0.01
+
 /** One summary per setup, in the order of `setupsOf`. */
 export function summaries({
   parameters,
   results,
 }: Pick<Comparison, 'parameters' | 'results'>): readonly SetupSummary[] {
-  return setupsOf(parameters.nodes).map((setup) => {
+  return setupsOf(parameters).map((setup) => {
     const matching = results.filter((result) => setupName(result.setup) === setupName(setup))
     const speeds = matching.filter(isSpeed)
-    const [saturated, paced] = [speeds.flatMap((speed) => speed.saturated), speeds.flatMap((speed) => speed.paced)]
-    const kill = lossSummary(setup, 'kill', matching)
+    const warm = (phase: 'saturated' | 'paced'): readonly LoadStats[] =>
+      speeds.flatMap((speed) => (speed.warmUp[phase].isWarm ? speed[phase] : []))
+    const unsustained = speeds.flatMap((speed) => unsustainedRate(speed.paced, parameters.ratePerSecond) ?? [])
+    const [saturated, paced] = [warm('saturated'), unsustained.length > 0 ? [] : warm('paced')]
+    const lossOf = (fault: Fault): LossSummary => lossSummary(setup, fault, matching, parameters.running?.bounds)
+    const kill = lossOf('kill')
     return {
       setup,
+      faults: faultsOf(setup, parameters),
+      unsustainedRate: unsustained.length > 0 ? Math.round(Math.min(...unsustained)) : undefined,
+      wasCold: speeds.some(({ warmUp }) => !warmUp.saturated.isWarm || !warmUp.paced.isWarm),
       acksPerSecond: saturated.map(({ acknowledged, seconds }) => acknowledged / seconds),
       p50Ms: paced.map(({ p50Ms }) => p50Ms),
       p99Ms: paced.map(({ p99Ms }) => p99Ms),
@@ -51,16 +68,16 @@ export function summaries({
       bytesPaced: speeds.map((speed) => bytesPerMessage(speed.paced)),
       gapsMs: kill.outcomes.map(({ gapMs }) => gapMs),
       kill,
-      lag: lossSummary(setup, 'lag', matching),
-      power: lossSummary(setup, 'power', matching),
+      lag: lossOf('lag'),
+      power: lossOf('power'),
     }
   })
 }
 
-function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[]): LossSummary {
+function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[], bounds?: Bounds): LossSummary {
   const matching = results.filter((result): result is FaultsResult => result.kind === fault)
   const outcomes = matching.flatMap((result) => result.outcomes)
-  const allowedMs = lossWindowMs(setup, fault)
+  const allowedMs = lossWindowMs(setup, fault, bounds)
   const max = (select: (outcome: FaultOutcome) => number): number =>
     outcomes.reduce((highest, outcome) => Math.max(highest, select(outcome)), 0)
   const sum = (select: (outcome: FaultOutcome) => number): number =>
@@ -82,9 +99,17 @@ function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[])
 
 const isSpeed = (result: StepResult): result is SpeedResult => result.kind === 'speed'
 
-function bytesPerMessage(intervals: readonly LoadStats[]): number {
-  const sum = (field: keyof LoadStats): number => intervals.reduce((total, stats) => total + stats[field], 0)
-  return sum('bytesWritten') / sum('acknowledged')
+const total = (intervals: readonly LoadStats[], field: keyof LoadStats): number =>
+  intervals.reduce((sum, stats) => sum + stats[field], 0)
+
+const bytesPerMessage = (intervals: readonly LoadStats[]): number =>
+  total(intervals, 'bytesWritten') / total(intervals, 'acknowledged')
+
+function unsustainedRate(intervals: readonly LoadStats[], ratePerSecond: number): number | undefined {
+  const acknowledged = total(intervals, 'acknowledged')
+  const reached = acknowledged / total(intervals, 'seconds')
+  const hasFailures = total(intervals, 'failed') > FAILED_FRACTION * acknowledged
+  return hasFailures || reached < SUSTAINED_FRACTION * ratePerSecond ? reached : undefined
 }
 
 /** The fault that lost the most messages, with the widest loss window of any fault. */

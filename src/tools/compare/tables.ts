@@ -6,7 +6,7 @@ import { parametersText, planSteps, type Parameters } from './plan.ts'
 import { conditionsText } from './profiles.ts'
 import { recommend } from './recommendation.ts'
 import type { Comparison } from './results.ts'
-import { acknowledgementCondition, FAULT_NAMES, FAULTS, faultsOf, messagesIn, setupName } from './setups.ts'
+import { acknowledgementCondition, FAULT_NAMES, faultsOf, messagesIn, setupName } from './setups.ts'
 import { summaries, type LossSummary, type SetupSummary } from './summary.ts'
 
 type Cell = (values: readonly number[], unit: string) => string
@@ -24,21 +24,25 @@ const rangeCell: Cell = (values, unit) => spreadText({ values, unit })
 export const medianCell: Cell = (values, unit) => spreadText({ values: [median(values)], unit })
 
 /** One row per setup. Pass `medianCell` for a narrow table without ranges. */
-export function speedRows(all: readonly SetupSummary[], { ratePerSecond }: Rate, cell: Cell = rangeCell): Rows {
+export function speedRows(all: readonly SetupSummary[], parameters: Parameters, cell: Cell = rangeCell): Rows {
+  const { ratePerSecond, kills } = parameters
   const rate = `${formatNumber(ratePerSecond)}/s`
   const [baseline] = all
   const metrics = [
     ['acksPerSecond', ''],
     ['p50Ms', 'ms'],
     ['p99Ms', 'ms'],
-    ['gapsMs', 'ms'],
+    ...(kills > 0 ? [['gapsMs', 'ms'] as const] : []),
   ] as const
   return [
-    [SETUP, 'max messages/s', `p50 at ${rate}`, `p99 at ${rate}`, 'failover'],
+    [SETUP, 'max messages/s', `p50 at ${rate}`, `p99 at ${rate}`, ...(kills > 0 ? ['failover'] : [])],
     ...all.map((summary) => [
       setupName(summary.setup),
       ...metrics.map(([metric, unit]) => {
-        if (summary[metric].length === 0) return '–'
+        const { unsustainedRate, wasCold } = summary
+        if (metric === 'p50Ms' && unsustainedRate !== undefined) return `not sustained: ${formatNumber(unsustainedRate)}/s`
+        if (metric === 'p99Ms' && unsustainedRate !== undefined) return '–'
+        if (summary[metric].length === 0) return wasCold && metric !== 'gapsMs' ? 'not warm' : '–'
         const isNoise = summary !== baseline && isWithinNoise(summary[metric], baseline?.[metric] ?? [])
         return `${isNoise ? '≈ ' : ''}${cell(summary[metric], unit)}`
       }),
@@ -50,13 +54,15 @@ export const lossCaption = ({ ratePerSecond }: Rate): string =>
   `Acknowledged messages lost in the worst fault of each kind, beside the bound that the mode promises at ${formatNumber(ratePerSecond)} messages/s.`
 
 /** One row per setup: the observed loss and the promised bound for each fault. */
-export function lossRows(all: readonly SetupSummary[], { ratePerSecond }: Rate): Rows {
+export function lossRows(all: readonly SetupSummary[], parameters: Parameters): Rows {
+  const { ratePerSecond } = parameters
+  const faults = faultsOf(parameters, parameters)
   return [
-    [SETUP, ...FAULTS.map((fault) => FAULT_NAMES[fault])],
+    [SETUP, ...faults.map((fault) => FAULT_NAMES[fault])],
     ...all.map((summary) => [
       setupName(summary.setup),
-      ...FAULTS.map((fault) => {
-        if (!faultsOf(summary.setup).includes(fault)) return 'no followers'
+      ...faults.map((fault) => {
+        if (!summary.faults.includes(fault)) return 'no followers'
         const { outcomes, worst, windowMs, exceedsBound } = summary[fault]
         const observed = outcomes.length === 0 ? '–' : formatNumber(worst)
         return `${observed} (bound ${formatNumber(messagesIn(windowMs, ratePerSecond))})${exceedsBound ? ' VIOLATION' : ''}`
@@ -70,7 +76,7 @@ export function faultRows(all: readonly SetupSummary[]): Rows {
   return [
     [SETUP, 'fault', 'runs', 'with loss', 'acknowledged', 'lost in total', 'oldest lost', 'may lose', 'reported'],
     ...all.flatMap((summary) =>
-      faultsOf(summary.setup).map((fault) => [
+      summary.faults.map((fault) => [
         setupName(summary.setup),
         FAULT_NAMES[fault],
         ...faultCells(summary[fault]),
@@ -101,9 +107,13 @@ export function acknowledgementRows(all: readonly SetupSummary[]): Rows {
 export function provenanceText({ version, parameters, machine, begunAt, results }: Comparison): string {
   const total = planSteps(parameters).length
   const part = results.length < total ? `, ${results.length} of ${total} steps complete` : ''
+  const where =
+    parameters.running === undefined
+      ? `${machineText(machine)}; 4 KiB write + fdatasync: ${machine.fsyncMs} ms`
+      : `load generated on ${machineText(machine)}`
   return (
     `\`raftmq compare ${parametersText(parameters)}\`${part}; raftmq ${version}, ${begunAt.slice(0, 10)}, ` +
-    `${machineText(machine)}; 4 KiB write + fdatasync: ${machine.fsyncMs} ms; load average before the run: ${machine.loadBefore}`
+    `${where}; load average before the run: ${machine.loadBefore}`
   )
 }
 
@@ -116,8 +126,7 @@ export function markdown(comparison: Comparison): string {
     conditionsText(parameters),
     `**${headline}**`,
     details.map((line) => `- ${line}`).join('\n'),
-    lossCaption(parameters),
-    markdownTable(lossRows(all, parameters)),
+    ...(parameters.kills > 0 ? [lossCaption(parameters), markdownTable(lossRows(all, parameters))] : []),
     `Median (minimum–maximum). ${NOISE_NOTE}`,
     markdownTable(speedRows(all, parameters)),
     `${provenanceText(comparison)}.`,

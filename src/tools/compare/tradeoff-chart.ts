@@ -18,13 +18,14 @@ const HALO = { stroke: BACKGROUND, 'stroke-width': 5, 'stroke-linejoin': 'round'
  */
 export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSecond }: Parameters): string {
   const modes = all
-    .filter(({ setup, p50Ms, power }) => setup.nodes === nodes && p50Ms.length > 0 && power.outcomes.length > 0)
+    .filter(({ setup, p50Ms }) => setup.nodes === nodes && p50Ms.length > 0)
+    .filter((summary) => summary.faults.every((fault) => summary[fault].outcomes.length > 0))
     .map((summary) => {
       const { lost, windowMs } = worstFault(summary)
       const bound = messagesIn(windowMs, ratePerSecond)
       const latency = spreadOf(summary.p50Ms)
-      const loss =
-        bound === 0 ? `lost ${lost}, may lose none` : `lost ${formatNumber(lost)}, may lose ${formatNumber(bound)}`
+      const observed = summary.faults.length === 0 ? 'no faults' : `lost ${formatNumber(lost)}`
+      const loss = `${observed}, may lose ${bound === 0 ? 'none' : formatNumber(bound)}`
       const label = [modeName(summary.setup), `${formatNumber(latency.median)} ms; ${loss}`]
       return { ...latency, lost, bound, label, color: seriesColor(all.indexOf(summary)) }
     })

@@ -2,14 +2,14 @@
 import { Admin, PushConsumer, type ReceivedMessage } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { retryUntilSuccess } from './retry-until.ts'
+import type { ClusterAccess } from './topic-follower.ts'
 
-export interface ReadTopicDeps {
+export interface ReadTopicDeps extends ClusterAccess {
   readonly clock: Clock
-  readonly namesrv: string
   readonly topic: string
   /** A consumer group without committed offsets. */
   readonly group: string
-  onMessage(message: ReceivedMessage): void
+  readonly onMessage: (message: ReceivedMessage) => void
   /** Fail if no message arrives for this long. Default 30,000. */
   readonly idleTimeoutMs?: number
   readonly signal?: AbortSignal
@@ -23,20 +23,22 @@ const IDLE_TIMEOUT_MS = 30_000
  * stalls.
  */
 export async function readTopic(deps: ReadTopicDeps): Promise<number> {
-  const { clock, namesrv, topic, group, idleTimeoutMs = IDLE_TIMEOUT_MS, signal } = deps
+  const { clock, topic, group, onMessage, idleTimeoutMs = IDLE_TIMEOUT_MS, signal } = deps
+  const { namesrv, tls, accessKey, secretKey, securityToken } = deps
+  const access = { namesrv, tls, accessKey, secretKey, securityToken }
   /** queue → next offset to read. */
   const nextOffsets = new Map<string, number>()
   let count = 0
   let lastMs = clock.monotonicMs()
-  const consumer = new PushConsumer({ namesrv, group, from: 'first', clock }).subscribe(topic)
-  const admin = new Admin({ namesrv, clock })
+  const consumer = new PushConsumer({ ...access, group, from: 'first', clock }).subscribe(topic)
+  const admin = new Admin({ ...access, clock })
   try {
     await consumer.run((message) => {
       count += 1
       lastMs = clock.monotonicMs()
       const key = queueName(message)
       nextOffsets.set(key, Math.max(nextOffsets.get(key) ?? 0, message.queueOffset + 1))
-      deps.onMessage(message)
+      onMessage(message)
     })
     for (;;) {
       const ends = await retryUntilSuccess(clock, () => admin.topicStats(topic), signal)

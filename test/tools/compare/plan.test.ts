@@ -10,7 +10,7 @@ import {
 } from '../../../src/tools/compare/setups.ts'
 
 test('the setups cover every mode of a group and a single node', () => {
-  expect(setupsOf(3).map(setupName)).toEqual([
+  expect(setupsOf({ nodes: 3 }).map(setupName)).toEqual([
     '3 nodes, sync × sync',
     '3 nodes, async × sync',
     '3 nodes, sync × async',
@@ -18,7 +18,7 @@ test('the setups cover every mode of a group and a single node', () => {
     '1 node, sync',
     '1 node, async',
   ])
-  expect(setupsOf(1).map(setupName)).toEqual(['1 node, sync', '1 node, async'])
+  expect(setupsOf({ nodes: 1 }).map(setupName)).toEqual(['1 node, sync', '1 node, async'])
 })
 
 test('every round runs each step of each setup once', () => {
@@ -60,7 +60,7 @@ test('the loss windows follow the broker defaults', () => {
     maxUnflushedMs: durability.maxUnflushedMs.default,
     maxUnreplicatedMs: durability.maxUnreplicatedMs.default,
   })
-  expect(setupsOf(3).map((setup) => [lossWindowMs(setup, 'kill'), lossWindowMs(setup, 'power')])).toEqual([
+  expect(setupsOf({ nodes: 3 }).map((setup) => [lossWindowMs(setup, 'kill'), lossWindowMs(setup, 'power')])).toEqual([
     [0, 0],
     [0, 500],
     [1_000, 1_000],
@@ -68,5 +68,5 @@ test('the loss windows follow the broker defaults', () => {
     [0, 0],
     [0, 500],
   ])
-  expect(new Set(setupsOf(3).map(acknowledgementCondition)).size).toBe(6)
+  expect(new Set(setupsOf({ nodes: 3 }).map(acknowledgementCondition)).size).toBe(6)
 })

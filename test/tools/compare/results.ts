@@ -22,6 +22,8 @@ const outcome: FaultOutcome = {
   timeline: Array.from({ length: 70 }, () => 100),
 }
 
+const warm = { intervals: [], isWarm: true }
+
 const load = (acknowledged: number, p50Ms: number) => ({
   seconds: 5,
   acknowledged,
@@ -44,14 +46,14 @@ export function comparisonOf(
       const p50Ms = (setup.replication === 'async' ? 1 : setup.flush === 'async' ? 3.9 : 4) + (round - 1) * 0.2
       const intervals = (acknowledged: number) => Array.from({ length: 4 }, () => load(acknowledged, p50Ms))
       const saturated = intervals(setup.nodes === 1 ? 500_000 : 250_000 + round * 1_000)
-      return { kind, round, setup, saturated, paced: intervals(10_000), bytesFrom: 'system' }
+      return { kind, round, setup, saturated, paced: intervals(10_000), warmUp: { saturated: warm, paced: warm }, bytesFrom: 'system' }
     }
     const losses = lossesOf(setupName(setup), kind)
     const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index] }))
     return { kind, round, setup, outcomes, indeterminate: 0, violations: [] }
   })
   return {
-    format: 2,
+    format: 3,
     version: '1.2.3',
     parameters,
     machine: {

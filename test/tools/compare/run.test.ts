@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from 'vitest'
-import type { Group, Groups } from '../../../src/tools/compare/group.ts'
+import { type Group, type Groups, comparedGroupErrors } from '../../../src/tools/compare/group.ts'
 import { planSteps, remaining, stepKey, type Parameters } from '../../../src/tools/compare/plan.ts'
 import type { Comparison } from '../../../src/tools/compare/results.ts'
 import { runComparison, type Progress } from '../../../src/tools/compare/run.ts'
@@ -7,6 +7,7 @@ import { setupName } from '../../../src/tools/compare/setups.ts'
 import { summaries } from '../../../src/tools/compare/summary.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
+import { Admin } from '../../../src/client/index.ts'
 import { comparisonOf } from './results.ts'
 
 const parameters: Parameters = { nodes: 1, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400, rttMs: 0, fsyncMs: 0 }
@@ -35,9 +36,13 @@ function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { 
       started.push(`${setupName(setup)}${kind === 'power' ? ', discarding unsynced writes' : ''}`)
       const fake = await FakeCluster.start()
       open.add(fake)
+      const admin = new Admin({ namesrv: fake.namesrv })
+      await admin.createTopic({ topic: 'compare', queues: 4 }).finally(() => admin.close())
       let bytes = 0
       return {
-        namesrv: fake.namesrv,
+        access: { namesrv: fake.namesrv },
+        topic: 'compare',
+        signal: new AbortController().signal,
         bytesWritten: () => Promise.resolve({ bytes: (bytes += 1_000), from: 'system' }),
         faultTargets: () => Promise.resolve({ kill: () => Promise.resolve(onKill(fake)), restart: () => {} }),
         waitUntilReady: () => Promise.resolve(),
@@ -91,7 +96,7 @@ describe('a comparison', () => {
     // The space left in 80 columns after "step 10 of 54, 16 min left: 3 nodes, async × async, ".
     for (const line of lines) expect(line.replace(/^.*sync, /, '').length).toBeLessThan(28)
     const [sync] = summaries(comparison)
-    expect(sync?.acksPerSecond).toHaveLength(4)
+    expect(comparison.results[0]).toMatchObject({ saturated: { length: 4 }, paced: { length: 4 } })
     expect(sync?.kill).toMatchObject({ lost: 0, undeclared: 0, exceedsBound: false, violations: [] })
     expect(sync?.kill.acknowledged).toBeGreaterThan(0)
   })
@@ -114,6 +119,16 @@ describe('a comparison', () => {
     expect(resumed.lines[0]).toBe('5/6 1 node, sync, power losses: starting')
     expect(resumed.comparison.results.slice(0, 4)).toEqual(partial.results)
     expect(remaining(parameters, resumed.comparison.results)).toEqual([])
+  })
+
+  test('repeats a step that an election has spoiled, and keeps no result of it', async () => {
+    const groups = fakeGroups()
+    const spoiled = comparedGroupErrors.create('COMPARE_ELECTION', 'elected')
+    const confirmMode = () => (groups.started.length === 1 ? Promise.reject(spoiled) : Promise.resolve())
+    const { saved } = await run(completeExcept(0), {
+      start: async (setup, kind) => ({ ...(await groups.start(setup, kind)), confirmMode }),
+    })
+    expect([groups.started.length, saved.length]).toEqual([2, 1])
   })
 
   test('detects an unreported loss of acknowledged messages', async () => {

@@ -1,0 +1,44 @@
+/** Reads the runtime information of the nodes of a compared group. */
+import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
+import type { Admin } from '../../client/index.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
+import type { ReportedLoss } from './results.ts'
+
+export type Runtime = ReadonlyMap<string, string>
+
+export interface PollDeps {
+  readonly admin: Pick<Admin, 'nodes'>
+  readonly clock: Clock
+  readonly signal: AbortSignal
+  /** Undefined if the cluster has one group. */
+  readonly broker?: string
+}
+
+const TIMEOUT_MS = 120_000
+const POLL_MS = 50
+
+/** Polls until the group has a leader, and `read` returns a value for it and for all nodes that respond. */
+export async function pollNodes<T>(
+  { admin, clock, signal, broker }: PollDeps,
+  read: (leader: Runtime, all: readonly Runtime[]) => T | undefined,
+): Promise<T> {
+  const endMs = clock.monotonicMs() + TIMEOUT_MS
+  while (clock.monotonicMs() < endMs) {
+    const nodes = await admin.nodes().catch(() => [])
+    const all = nodes.flatMap(({ brokerName, runtime }) => ((broker ?? brokerName) === brokerName && runtime) || [])
+    const leader = all.find((runtime) => runtime.get('raftmq.role') === 'leader')
+    const found = leader && read(leader, all)
+    if (found !== undefined) return found
+    await sleep(clock, POLL_MS, signal)
+  }
+  throw new Error(`the group was not ready within ${TIMEOUT_MS / 1_000} s; see raftmq status`)
+}
+
+export function reportedLosses(leader: Runtime): readonly ReportedLoss[] {
+  return parseLosses(leader.get('raftmq.losses') ?? null).map(({ term, maxBytes, isUnclean, found }) => ({
+    term,
+    maxBytes,
+    isUnclean,
+    foundMessages: found?.messages ?? null,
+  }))
+}
