@@ -131,11 +131,33 @@ export function npm() {
   return found
 }
 
+const PROGRESS_PERIOD_MS = 10_000
+/** The steps that are running, outermost first. */
+const runningSteps = []
+
+/** Announces a step, and repeats that while it takes long, unless a step within it is reporting. */
+async function withProgress(label, work) {
+  console.error(label)
+  const startMs = performance.now()
+  const timer = setInterval(() => {
+    if (runningSteps.at(-1) === label) console.error(`${label}: ${Math.round((performance.now() - startMs) / 1000)} s`)
+  }, PROGRESS_PERIOD_MS)
+  runningSteps.push(label)
+  try {
+    return await work()
+  } finally {
+    clearInterval(timer)
+    runningSteps.splice(runningSteps.indexOf(label), 1)
+  }
+}
+
 /** Runs `npm ci` unless node_modules already matches the lock file. */
 export async function install() {
   if (isInstalled()) return
-  console.error('Installing dependencies (npm ci)')
-  const code = await runNode(npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error'])
+  // npm would hide the output of the build in its `prepare` step, so the caller builds afterwards.
+  const code = await withProgress('Installing dependencies (npm ci)', () =>
+    runNode(npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error'], { env: { RAFTMQ_SKIP_BUILD: '1' } }),
+  )
   if (code !== 0) throw new Error('npm ci failed')
 }
 
@@ -251,12 +273,11 @@ async function buildCached({ out, label = `${out}/`, sources, entry, produce }) 
   const stamp = fingerprint([...sources, 'package-lock.json'])
   const target = join(root, out)
   if (existsSync(join(target, entry)) && existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp) return
-  console.error(`Building ${label}`)
   mkdirSync(dirname(stampFile), { recursive: true })
   // Build in a temporary directory and rename it, so that a failed or concurrent build leaves no partial output.
   const temporary = join(dirname(target), `.${basename(out)}-${process.pid}`)
   try {
-    await produce(temporary)
+    await withProgress(`Building ${label}`, () => produce(temporary))
     replace(target, temporary)
   } finally {
     rmSync(temporary, { recursive: true, force: true })

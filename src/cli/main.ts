@@ -6,6 +6,7 @@ import { nodeVersionError } from './node-version.ts'
 import { buildProgram, verboseFirst, withLongFlags } from './program.ts'
 import { notifySupervisor } from '../process/notify-supervisor.ts'
 import { describeError } from '../process/user-errors.ts'
+import { runnableHints } from './support/hints.ts'
 
 // Also covers files that native code (LevelDB) and child processes create.
 process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)
@@ -13,7 +14,7 @@ process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)
 const argv = withLongFlags(verboseFirst(process.argv.slice(2)))
 
 function fail(error: unknown, isUnexpected = false): void {
-  process.stderr.write(`raftmq: ${describeError(error, isUnexpected || argv.includes('--verbose'))}\n`)
+  process.stderr.write(`raftmq: ${runnableHints(describeError(error, isUnexpected || argv.includes('--verbose')))}\n`)
   notifySupervisor({ type: 'failed', message: describeError(error) })
   process.exitCode = 1
 }

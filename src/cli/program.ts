@@ -1,6 +1,7 @@
 /** The command registry. Only the requested command is loaded, which keeps startup fast. */
 import { Command, Help, type CommanderError } from 'commander'
 import { USAGE_EXIT_CODE } from './support/arguments.ts'
+import { runnableHints } from './support/hints.ts'
 
 interface Entry {
   readonly summary: string
@@ -139,6 +140,10 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .commandsGroup('Help:')
     .helpCommand('help [command]', 'display help for a command')
     .exitOverride((end) => process.exit(isUsageError(end) ? USAGE_EXIT_CODE : end.exitCode))
+    .configureOutput({
+      writeOut: (text) => process.stdout.write(runnableHints(text)),
+      writeErr: (text) => process.stderr.write(runnableHints(text)),
+    })
     .enablePositionalOptions()
     .addHelpText(
       'after',

@@ -68,10 +68,8 @@ export interface Supervisor {
   kill(): void
 }
 
-/** Print the state of the nodes if one of them is not running after this time. */
-const FAILED_START_MS = 10_000
-/** Print it in any case after this time. A slow machine may need half of it for a normal start. */
-const SLOW_START_MS = 60_000
+/** How often the state of the nodes is printed until the cluster is ready. A slow start is not a failure. */
+const PROGRESS_PERIOD_MS = 10_000
 
 const SHUTDOWN_TIMEOUT_MS = 15_000
 
@@ -117,11 +115,12 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   const faultsOf = ({ plan }: NodeProcess): NodeFaults => ({
     network: { blockedPorts: partitions.blockedPorts(plan, deps.nodes) },
   })
-  const reportSlowStart = (afterMs: number): void =>
-    printLine(`not ready after ${afterMs / 1000} s: ${describeUnreadyNodes(nodes)}; see the node.log files for details`)
-  let slowStartTimer = clock.after(FAILED_START_MS, () => {
-    if (nodes.some(({ pid, isRemoved }) => pid === undefined && !isRemoved)) reportSlowStart(FAILED_START_MS)
-    else slowStartTimer = clock.after(SLOW_START_MS - FAILED_START_MS, () => reportSlowStart(SLOW_START_MS))
+  let waitedMs = 0
+  const progressTimer = clock.every(PROGRESS_PERIOD_MS, () => {
+    waitedMs += PROGRESS_PERIOD_MS
+    const isMissing = nodes.some(({ pid, isRemoved }) => pid === undefined && !isRemoved)
+    const hint = isMissing ? '; see the node.log files for details' : ''
+    printLine(`still starting after ${waitedMs / 1000} s: ${describeUnreadyNodes(nodes)}${hint}`)
   })
   for (const child of children) start(child)
 
@@ -139,7 +138,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   function checkReady(): void {
     if (isReady || !isServing(nodes)) return
     isReady = true
-    slowStartTimer.cancel()
+    progressTimer.cancel()
     ready.resolve()
   }
 
@@ -225,7 +224,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     ready: ready.promise,
     async stop() {
       isStopping = true
-      slowStartTimer.cancel()
+      progressTimer.cancel()
       for (const { plan } of nodes) faults.restore(plan)
       const exits = nodes.map((node) => node.stop())
       const timeout = clock.after(SHUTDOWN_TIMEOUT_MS, () => {
@@ -237,7 +236,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     },
     kill() {
       isStopping = true
-      slowStartTimer.cancel()
+      progressTimer.cancel()
       killAll()
     },
   }

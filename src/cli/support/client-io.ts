@@ -15,6 +15,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { Log } from '../../lib/log.ts'
 import { connectionOptionsFromEnv, type ConnectionOptions } from './environment.ts'
+import { runnableHints } from './hints.ts'
 
 export interface ClientIo {
   readonly input: NodeJS.ReadableStream
@@ -50,6 +51,11 @@ export function processIo(): ClientIo {
 /** Writes to standard output, respecting backpressure. */
 export async function print(io: ClientIo, text: string | Uint8Array): Promise<void> {
   if (!io.output.write(text)) await once(io.output, 'drain')
+}
+
+/** Like `print`, for a report that may suggest commands. */
+export function printReport(io: ClientIo, text: string): Promise<void> {
+  return print(io, runnableHints(text))
 }
 
 export function printJson(io: ClientIo, value: unknown): Promise<void> {
@@ -134,7 +140,7 @@ export async function reportChange(
 }
 
 export function printStatus(io: ClientIo, line: string): void {
-  io.stderr.write(`${line}\n`)
+  io.stderr.write(`${runnableHints(line)}\n`)
 }
 
 /** A logger that writes client warnings and errors to standard error. */

@@ -10,7 +10,7 @@ const at = { flush: undefined, replication: undefined, clusterName: 'C', ports: 
 
 const node = (id: string) => ({ broker: 'broker-a', id })
 
-test('reports the missing nodes if the cluster is not ready after ten seconds', () => {
+test('reports the missing nodes every ten seconds while the cluster starts', () => {
   const dir = mkdtempSync(`${tmpdir()}/raftmq-test-`)
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
   const clock = new FrozenClock()
@@ -30,7 +30,9 @@ test('reports the missing nodes if the cluster is not ready after ten seconds', 
   clock.advance(9_999)
   expect(lines).toEqual([])
   clock.advance(1)
-  expect(lines).toEqual(['not ready after 10 s: broker-a n0 is not running; see the node.log files for details'])
+  expect(lines).toEqual(['still starting after 10 s: broker-a n0 is not running; see the node.log files for details'])
+  clock.advance(10_000)
+  expect(lines[1]).toMatch(/^still starting after 20 s/)
 })
 
 test('lists running nodes only until they are ready', () => {

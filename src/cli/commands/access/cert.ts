@@ -11,16 +11,7 @@ import { certificateErrors } from '../../../tools/certificates/errors.ts'
 import { Rotation, type Servers } from '../../../tools/certificates/rotation.ts'
 import { queryServers } from '../../../tools/certificates/servers.ts'
 import { argument, directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
-import {
-  type ClientIo,
-  formatTable,
-  jsonOption,
-  namesrvOption,
-  print,
-  printJson,
-  printStatus,
-  processIo,
-} from '../../support/client-io.ts'
+import { type ClientIo, formatTable, jsonOption, namesrvOption, print, printJson, printStatus, processIo, printReport } from '../../support/client-io.ts'
 import { certificateNamesArgument, hostArgument } from '../../support/host-arguments.ts'
 
 interface CertFlags {
@@ -175,7 +166,7 @@ async function run(action: Action, flags: CertFlags, io: ClientIo): Promise<void
   warnOfAuthority(directory, io)
   if (flags.json === true) return printJson(io, { files, next })
   const written = files.length === 0 ? ['No file needed a change.'] : files.map((path) => `Wrote ${path}`)
-  await print(io, `${[...written, '', ...next].join('\n')}\n`)
+  await printReport(io, `${[...written, '', ...next].join('\n')}\n`)
 }
 
 function warnOfAuthority(directory: CertificateDirectory, io: ClientIo): void {
@@ -231,5 +222,5 @@ async function show({ dir, json = false }: CertFlags, io: ClientIo): Promise<voi
     names.join(',') || subject,
   ])
   await print(io, formatTable(['file', 'status', 'expires', 'days left', 'issuer', 'names'], rows))
-  if (nextStep !== null) await print(io, `\nA CA rotation is in progress. Next: raftmq cert rotate-ca ${nextStep}\n`)
+  if (nextStep !== null) await printReport(io, `\nA CA rotation is in progress. Next: raftmq cert rotate-ca ${nextStep}\n`)
 }

@@ -6,17 +6,7 @@ import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { usageError } from '../../support/arguments.ts'
-import {
-  clientCommand,
-  type ClientFlags,
-  type ClientIo,
-  formatTable,
-  print,
-  printJson,
-  printStatus,
-  reportChange,
-  withAdmin,
-} from '../../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, formatTable, print, printJson, printStatus, reportChange, withAdmin, printReport } from '../../support/client-io.ts'
 
 interface DrainFlags extends ClientFlags {
   readonly createTopics?: boolean
@@ -68,7 +58,7 @@ async function drain(admin: Admin, group: string, flags: DrainFlags, io: ClientI
   if (flags.status !== true) printStatus(io, `${group} is draining`)
   const status = await (flags.wait === true ? waitUntilEmpty(admin, group, io) : admin.drainStatus(group))
   if (flags.json === true) return printJson(io, { command: 'cluster drain', group, ...status, warnings })
-  if (status.remains.length > 0) await print(io, remainsTable(status.remains))
+  if (status.remains.length > 0) await printReport(io, remainsTable(status.remains))
   for (const note of status.notes) printStatus(io, `note: ${note}`)
   if (status.state !== 'draining') printStatus(io, `${group} is ${status.state}`)
   else if (status.remains.length === 0) printStatus(io, `nothing remains; run: raftmq cluster remove ${group}`)

@@ -9,18 +9,7 @@ import {
 } from '../../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import type { Operation } from '../../../broker/foundation/api/operation.ts'
-import {
-  clientCommand,
-  type ClientFlags,
-  type ClientIo,
-  formatTable,
-  pluralize,
-  print,
-  printJson,
-  printStatus,
-  reportChange,
-  withConnection,
-} from '../../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, formatTable, pluralize, printJson, printStatus, reportChange, withConnection, printReport } from '../../support/client-io.ts'
 
 interface MoveFlags extends ClientFlags {
   readonly to: string
@@ -36,7 +25,7 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
       withConnection(flags, io, async (connection) => {
         const clusters = await describeClusters(connection)
         if (clusters.length === 0) throw new Error('no RaftMQ broker group that belongs to a cluster has responded')
-        await (flags.json === true ? printJson(io, clusters) : print(io, clusters.map(formatCluster).join('\n')))
+        await (flags.json === true ? printJson(io, clusters) : printReport(io, clusters.map(formatCluster).join('\n')))
       }),
   )
 

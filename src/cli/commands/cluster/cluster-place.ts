@@ -12,17 +12,7 @@ import { callOperation, checkedResult, describeClusters } from '../../../client/
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { present } from '../../../lib/assert.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import {
-  clientCommand,
-  type ClientFlags,
-  type ClientIo,
-  formatTable,
-  print,
-  printJson,
-  printStatus,
-  reportChange,
-  withConnection,
-} from '../../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, formatTable, printJson, printStatus, reportChange, withConnection, printReport } from '../../support/client-io.ts'
 
 interface PlaceFlags extends ClientFlags {
   readonly to?: string
@@ -135,7 +125,7 @@ async function show(
     shards.map(shardLabel).join(', '),
     problem,
   ])
-  await print(
+  await printReport(
     io,
     formatTable(['cluster', 'placement', 'holder', 'state', 'moving to', 'spread over', 'problem'], cells),
   )

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { type CheckResult, diagnose } from '../../../tools/doctor/diagnose.ts'
 import { observe } from '../../../tools/doctor/observe.ts'
-import { type ClientIo, jsonOption, namesrvOption, pluralize, print, processIo } from '../../support/client-io.ts'
+import { type ClientIo, jsonOption, namesrvOption, pluralize, print, processIo, printReport } from '../../support/client-io.ts'
 
 interface DoctorFlags {
   readonly namesrv: string
@@ -20,7 +20,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(jsonOption())
     .action(async ({ namesrv, json = false }: DoctorFlags) => {
       const checks = diagnose(await observe({ namesrv, clock: io.clock, ...io.connectionOptions }))
-      await print(io, json ? `${JSON.stringify({ checks })}\n` : checks.map(describe).join(''))
+      await (json ? print : printReport)(io, json ? `${JSON.stringify({ checks })}\n` : checks.map(describe).join(''))
       const errors = checks.flatMap(({ findings }) => findings).filter(({ severity }) => severity === 'error')
       if (errors.length > 0) throw new Error(`found ${pluralize(errors.length, 'error')}`)
     })

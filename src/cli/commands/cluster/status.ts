@@ -14,16 +14,7 @@ import {
   type CorruptMessagesStatus,
 } from '../../../client/admin/brokers/loss-status.ts'
 import { truncatedQueuesText, lossText, corruptMessagesText } from './data-loss-report.ts'
-import {
-  formatBytes,
-  jsonOption,
-  namesrvOption,
-  print,
-  processIo,
-  formatTable,
-  withConnection,
-  pluralize,
-} from '../../support/client-io.ts'
+import { formatBytes, jsonOption, namesrvOption, print, processIo, formatTable, withConnection, pluralize, printReport } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 import { tierFindings, tierMembers } from '../../../tools/doctor/tier.ts'
 import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
@@ -104,7 +95,7 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
     })),
     authFailures: Object.fromEntries(report.authFailures),
   }
-  await print(
+  await (json ? print : printReport)(
     io,
     json
       ? `${JSON.stringify({ namesrv, nodes, groups: health.groups, nameServers: health.nameServers, ...reported, problems })}\n`

@@ -1,19 +1,7 @@
 import type { Command } from 'commander'
 import { tierOperations } from '../../../broker/extensions/tier/operations.ts'
 import { tierFindings, type TierMember, tierMembers } from '../../../tools/doctor/tier.ts'
-import {
-  clientCommand,
-  type ClientFlags,
-  type ClientIo,
-  formatBytes,
-  formatTable,
-  pluralize,
-  print,
-  printJson,
-  processIo,
-  reportChange,
-  withAdmin,
-} from '../../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, formatBytes, formatTable, pluralize, print, printJson, processIo, reportChange, withAdmin, printReport } from '../../support/client-io.ts'
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const tier = program
@@ -33,7 +21,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const silent = nodes.filter(({ runtime }) => runtime === undefined).map(({ address }) => address)
         const lines = findings.map(({ severity, problem, fix }) => `${severity}: ${problem}\n  fix: ${fix}\n`)
         if (flags.json === true) await printJson(io, { members, findings })
-        else if (members.length > 0) await print(io, describe(members) + lines.join(''))
+        else if (members.length > 0) await printReport(io, describe(members) + lines.join(''))
         else if (silent.length === 0) await print(io, 'No node has tierUrl set.\n')
         if (silent.length > 0) throw new Error(`no status from ${silent.join(', ')}`)
         const errors = findings.filter(({ severity }) => severity === 'error')

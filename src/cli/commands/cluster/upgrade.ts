@@ -6,18 +6,7 @@ import { clientErrors, responseCodeOf } from '../../../client/core/errors.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { integerArgument } from '../../support/arguments.ts'
-import {
-  clientCommand,
-  type ClientFlags,
-  type ClientIo,
-  formatTable,
-  print,
-  printJson,
-  processIo,
-  reportChange,
-  withAdmin,
-  withConnection,
-} from '../../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, formatTable, printJson, processIo, reportChange, withAdmin, withConnection, printReport } from '../../support/client-io.ts'
 import { missingGroups } from '../../../client/admin/base/change-groups.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 
@@ -101,7 +90,7 @@ async function status(
     stateOf(group),
   ])
   if (json) await printJson(io, groups)
-  else if (rows.length > 0) await print(io, formatTable(['broker', 'level', 'supported levels', 'state'], rows))
+  else if (rows.length > 0) await printReport(io, formatTable(['broker', 'level', 'supported levels', 'state'], rows))
   const failures = outcomes.flatMap((outcome, at) =>
     outcome.status === 'rejected' ? [`${names[at]}: ${errorMessage(outcome.reason)}`] : [],
   )

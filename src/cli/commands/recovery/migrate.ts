@@ -10,18 +10,7 @@ import { describeFindings, type FindingKind, OFFLINE_FINDINGS } from '../../../l
 import { acceptOption } from './accept-option.ts'
 import { migrate, type MigrationReport } from '../../../tools/migrate/migrate.ts'
 import { runningPeer } from '../../support/accepts-connections.ts'
-import {
-  type ClientIo,
-  formatBytes,
-  formatTable,
-  jsonOption,
-  pluralize,
-  print,
-  printJson,
-  printStatus,
-  processIo,
-  stderrLog,
-} from '../../support/client-io.ts'
+import { type ClientIo, formatBytes, formatTable, jsonOption, pluralize, printJson, printStatus, processIo, stderrLog, printReport } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
 
 interface MigrateFlags {
@@ -89,7 +78,7 @@ async function run(flags: MigrateFlags, version: string | undefined, io: ClientI
     throw signal.aborted ? new Error('the migration was interrupted; repeat the command to continue it') : error
   })
   if (flags.json === true) await printJson(io, { command: isDryRun ? 'migrate --dry-run' : 'migrate', ...report })
-  else await print(io, describe(report, isDryRun))
+  else await printReport(io, describe(report, isDryRun))
   const open = report.findings.filter(({ isAccepted }) => !isAccepted)
   if (open.length > 0) throw refused(describeFindings(open))
   checkStopped()

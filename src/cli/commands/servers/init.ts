@@ -8,6 +8,7 @@ import { ADMIN_USER, type ClusterPlan, ConfigDirectory, MEMBERS_MAX } from '../.
 import { argument, directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
 import { type ClientIo, jsonOption, print, printJson, printStatus, processIo } from '../../support/client-io.ts'
 import { certificateNamesArgument } from '../../support/host-arguments.ts'
+import { runnableHints } from '../../support/hints.ts'
 
 interface InitFlags extends Omit<ClusterPlan, 'hosts'> {
   readonly hosts?: readonly string[]
@@ -30,6 +31,9 @@ interface Outcome {
 const nodeIdArgument = argument(matching(NODE_ID, 'a node ID such as n3'))
 /** An addition takes these from the existing files. */
 const NEW_CLUSTER_ONLY = ['groups', 'configDir', 'dataDir', 'tls']
+
+/** The servers run on other hosts, where the package is installed. */
+const RUNS_ON_HOST = /raftmq (?:namesrv|broker) -c /
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const command: Command = program
@@ -68,7 +72,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       const directory = new ConfigDirectory(flags.out, { ...flags, nowMs: io.clock.nowMs() })
       const { lines, details } = await init(directory, flags, command, io)
       if (flags.json === true) await printJson(io, { out: flags.out, files: directory.written, ...details })
-      else await print(io, `${lines.join('\n')}\n`)
+      else await print(io, `${lines.map((line) => (RUNS_ON_HOST.test(line) ? line : runnableHints(line))).join('\n')}\n`)
     })
 }
 
