@@ -57,7 +57,9 @@ describe('a temporary mode', () => {
     )
     await wait(TIMEOUT_MS)
     expect(await modes()).toBe(OWN)
-    expect(await call('endTemporaryMode', { id: 'a' })).toMatchObject({ endedBecause: expect.stringMatching('renewed') })
+    expect(await call('endTemporaryMode', { id: 'a' })).toMatchObject({
+      endedBecause: expect.stringMatching('renewed'),
+    })
   })
 
   test('is ended by its own client only, and excludes another', async () => {

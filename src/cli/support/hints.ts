@@ -16,6 +16,7 @@ export interface Launch {
 /** Never pass it the data of a user, such as a message. */
 export function runnableHints(text: string, { argv, env }: Launch = process): string {
   const isByNpm =
-    env['npm_lifecycle_event'] === 'start' || /[\\/](?:_npx|node_modules[\\/]\.bin)[\\/](?:.*[\\/])?(?:raftmq|main\.js)$/.test(argv[1] ?? '')
+    env['npm_lifecycle_event'] === 'start' ||
+    /[\\/](?:_npx|node_modules[\\/]\.bin)[\\/](?:.*[\\/])?(?:raftmq|main\.js)$/.test(argv[1] ?? '')
   return isByNpm ? text.replace(HINT, 'npx raftmq') : text
 }

@@ -73,19 +73,28 @@ function methodLines({ parameters, results }: Comparison): readonly string[] {
   return [
     `${place} Message bodies are ${LOAD.bodyBytes} bytes. ` +
       `Each setup is measured once per round, for ${rounds} ${rounds === 1 ? 'round' : 'rounds'}.`,
-    ...only(running === undefined, 'Delays are injected with timers inside the nodes, to about 1 ms. They add no jitter, packet loss or bandwidth limit, and clients are not delayed.'),
+    ...only(
+      running === undefined,
+      'Delays are injected with timers inside the nodes, to about 1 ms. They add no jitter, packet loss or bandwidth limit, and clients are not delayed.',
+    ),
     `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${seconds} s. ` +
       'With long delays, this limit on messages in flight bounds the throughput.',
     `Latency: ${rate} for ${seconds} s, measured from the scheduled send time to avoid coordinated omission. ` +
       'It is not reported if less than 90% of that rate was acknowledged, or more than 1% of the sends failed.',
     'Warm-up: each load first runs until its result has stopped improving.',
     'Noise: each measurement is split into four intervals. Two results are within noise if their ranges overlap, their medians differ by less than 10%, or either has fewer than four samples.',
-    ...only(kills > 0, `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'} per round. ` +
-      'A single node is restarted immediately.',
-    'Lost: acknowledged messages that a consumer does not find when it reads the whole topic afterwards.'),
-    ...only(kills > 0 && running === undefined, `Kill with lag: what the leader sends to its followers first waits in a queue for ${LAG_MS} ms, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
-    'Power loss: all nodes are killed, and they buffer unsynced writes in memory for this ' +
-      'test. The simulation drops whole writes; it does not produce torn writes.'),
+    ...only(
+      kills > 0,
+      `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'} per round. ` +
+        'A single node is restarted immediately.',
+      'Lost: acknowledged messages that a consumer does not find when it reads the whole topic afterwards.',
+    ),
+    ...only(
+      kills > 0 && running === undefined,
+      `Kill with lag: what the leader sends to its followers first waits in a queue for ${LAG_MS} ms, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
+      'Power loss: all nodes are killed, and they buffer unsynced writes in memory for this ' +
+        'test. The simulation drops whole writes; it does not produce torn writes.',
+    ),
     'Bound: the messages sent in the window that the mode may lose (maxUnflushedMs, maxUnreplicatedMs). ' +
       'Reported: whether the broker reported the loss (raftmq status, raftmq lost).',
     `Bytes written: the total of all nodes, ${hasIoCounters ? 'from the I/O counters of their processes' : 'from the growth of their logs'}.`,

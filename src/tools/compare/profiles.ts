@@ -22,7 +22,12 @@ export const DEFAULT_PROFILE = 'cross-zone'
 export const MAX_CONDITIONS: Conditions = { rttMs: 200, fsyncMs: 100 }
 
 /** One sentence that says what was injected. */
-export function conditionsText({ rttMs, fsyncMs, nodes, running }: Conditions & Pick<Subject, 'nodes' | 'running'>): string {
+export function conditionsText({
+  rttMs,
+  fsyncMs,
+  nodes,
+  running,
+}: Conditions & Pick<Subject, 'nodes' | 'running'>): string {
   if (running !== undefined) return `The running group ${running.broker}, on its own disks and network.`
   const [profile = 'custom'] =
     Object.entries(PROFILES).find(([, known]) => known.rttMs === rttMs && known.fsyncMs === fsyncMs) ?? []

@@ -57,7 +57,11 @@ export function recommend(comparison: Comparison): Recommendation {
           ]
         : []),
       ...others.map((other) => alternative(other, safest)),
-      ...(parameters.running === undefined ? [`A single node${parameters.nodes > 1 ? ' is listed for reference only. It' : ''} stops while it restarts and loses everything with its disk, which this comparison does not test.`] : []),
+      ...(parameters.running === undefined
+        ? [
+            `A single node${parameters.nodes > 1 ? ' is listed for reference only. It' : ''} stops while it restarts and loses everything with its disk, which this comparison does not test.`,
+          ]
+        : []),
     ],
   }
 }
@@ -68,9 +72,11 @@ function alternative(summary: SetupSummary, safest: SetupSummary): string {
   const { fault, lost, windowMs } = worstFault(summary)
   const isCompared = [summary, safest].every(({ p50Ms, acksPerSecond }) => p50Ms.length * acksPerSecond.length > 0)
   const observed =
-    summary.faults.length === 0 ? 'It' : lost === 0
-      ? 'It happened to lose nothing in this run, but'
-      : `It lost ${formatNumber(lost)} acknowledged ${lost === 1 ? 'message' : 'messages'} when ${WHEN[fault]}, and`
+    summary.faults.length === 0
+      ? 'It'
+      : lost === 0
+        ? 'It happened to lose nothing in this run, but'
+        : `It lost ${formatNumber(lost)} acknowledged ${lost === 1 ? 'message' : 'messages'} when ${WHEN[fault]}, and`
   return (
     `${name.charAt(0).toUpperCase()}${name.slice(1)} ` +
     `${benefits.length === 0 ? 'was not measurably faster' : benefits.join(' and ')}. ` +

@@ -1,7 +1,17 @@
 /** Aggregates the results of each setup. */
 import { formatNumber } from '../report/text.ts'
 import type { Comparison, FaultOutcome, FaultsResult, LoadStats, SpeedResult, StepResult } from './results.ts'
-import { FAULT_NAMES, FAULTS, faultsOf, setupName, setupsOf, lossWindowMs, type Fault, type Bounds, type Setup } from './setups.ts'
+import {
+  FAULT_NAMES,
+  FAULTS,
+  faultsOf,
+  setupName,
+  setupsOf,
+  lossWindowMs,
+  type Fault,
+  type Bounds,
+  type Setup,
+} from './setups.ts'
 
 export interface LossSummary {
   readonly windowMs: number

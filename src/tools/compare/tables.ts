@@ -40,7 +40,8 @@ export function speedRows(all: readonly SetupSummary[], parameters: Parameters, 
       setupName(summary.setup),
       ...metrics.map(([metric, unit]) => {
         const { unsustainedRate, wasCold } = summary
-        if (metric === 'p50Ms' && unsustainedRate !== undefined) return `not sustained: ${formatNumber(unsustainedRate)}/s`
+        if (metric === 'p50Ms' && unsustainedRate !== undefined)
+          return `not sustained: ${formatNumber(unsustainedRate)}/s`
         if (metric === 'p99Ms' && unsustainedRate !== undefined) return '–'
         if (summary[metric].length === 0) return wasCold && metric !== 'gapsMs' ? 'not warm' : '–'
         const isNoise = summary !== baseline && isWithinNoise(summary[metric], baseline?.[metric] ?? [])
@@ -76,11 +77,7 @@ export function faultRows(all: readonly SetupSummary[]): Rows {
   return [
     [SETUP, 'fault', 'runs', 'with loss', 'acknowledged', 'lost in total', 'oldest lost', 'may lose', 'reported'],
     ...all.flatMap((summary) =>
-      summary.faults.map((fault) => [
-        setupName(summary.setup),
-        FAULT_NAMES[fault],
-        ...faultCells(summary[fault]),
-      ]),
+      summary.faults.map((fault) => [setupName(summary.setup), FAULT_NAMES[fault], ...faultCells(summary[fault])]),
     ),
   ]
 }

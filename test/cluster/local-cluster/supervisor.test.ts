@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { planCluster, portsFrom } from '../../../src/local-cluster/cluster-plan.ts'
 import { isServing, describeUnreadyNodes } from '../../../src/local-cluster/readiness.ts'
 import { supervise } from '../../../src/local-cluster/supervisor.ts'
-import { FrozenClock } from '../../support/frozen-clock.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 const at = { flush: undefined, replication: undefined, clusterName: 'C', ports: portsFrom(10_911) } as const
 
@@ -13,7 +13,7 @@ const node = (id: string) => ({ broker: 'broker-a', id })
 test('reports the missing nodes every ten seconds while the cluster starts', () => {
   const dir = mkdtempSync(`${tmpdir()}/raftmq-test-`)
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
-  const clock = new FrozenClock()
+  const clock = new ManualClock()
   const lines: string[] = []
   const supervisor = supervise({
     nodes: planCluster({ ...at, nodes: 1, brokers: 1, dir }),

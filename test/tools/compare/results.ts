@@ -46,7 +46,15 @@ export function comparisonOf(
       const p50Ms = (setup.replication === 'async' ? 1 : setup.flush === 'async' ? 3.9 : 4) + (round - 1) * 0.2
       const intervals = (acknowledged: number) => Array.from({ length: 4 }, () => load(acknowledged, p50Ms))
       const saturated = intervals(setup.nodes === 1 ? 500_000 : 250_000 + round * 1_000)
-      return { kind, round, setup, saturated, paced: intervals(10_000), warmUp: { saturated: warm, paced: warm }, bytesFrom: 'system' }
+      return {
+        kind,
+        round,
+        setup,
+        saturated,
+        paced: intervals(10_000),
+        warmUp: { saturated: warm, paced: warm },
+        bytesFrom: 'system',
+      }
     }
     const losses = lossesOf(setupName(setup), kind)
     const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index] }))

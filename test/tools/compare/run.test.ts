@@ -28,7 +28,10 @@ afterEach(async () => {
 })
 
 /** Single-node groups backed by a fake broker. `onKill` runs instead of a real kill. */
-function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { readonly started: string[] } {
+function fakeGroups(
+  onKill: (fake: FakeCluster) => void = () => {},
+  signal = new AbortController().signal,
+): Groups & { readonly started: string[] } {
   const started: string[] = []
   return {
     started,
@@ -42,7 +45,7 @@ function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { 
       return {
         access: { namesrv: fake.namesrv },
         topic: 'compare',
-        signal: new AbortController().signal,
+        signal,
         bytesWritten: () => Promise.resolve({ bytes: (bytes += 1_000), from: 'system' }),
         faultTargets: () => Promise.resolve({ kill: () => Promise.resolve(onKill(fake)), restart: () => {} }),
         waitUntilReady: () => Promise.resolve(),
@@ -107,7 +110,7 @@ describe('a comparison', () => {
     const before = completeExcept(1, 2, 4)
     const stopping = runComparison(before, {
       clock: systemClock,
-      groups: fakeGroups(),
+      groups: fakeGroups(undefined, controller.signal),
       signal: controller.signal,
       save: (snapshot) => saved.push(snapshot),
       onProgress: ({ number }) => number === 5 && controller.abort(new Error('Ctrl-C')),

@@ -11,7 +11,17 @@ import { certificateErrors } from '../../../tools/certificates/errors.ts'
 import { Rotation, type Servers } from '../../../tools/certificates/rotation.ts'
 import { queryServers } from '../../../tools/certificates/servers.ts'
 import { argument, directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
-import { type ClientIo, formatTable, jsonOption, namesrvOption, print, printJson, printStatus, processIo, printReport } from '../../support/client-io.ts'
+import {
+  type ClientIo,
+  formatTable,
+  jsonOption,
+  namesrvOption,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+  printReport,
+} from '../../support/client-io.ts'
 import { certificateNamesArgument, hostArgument } from '../../support/host-arguments.ts'
 
 interface CertFlags {
@@ -222,5 +232,6 @@ async function show({ dir, json = false }: CertFlags, io: ClientIo): Promise<voi
     names.join(',') || subject,
   ])
   await print(io, formatTable(['file', 'status', 'expires', 'days left', 'issuer', 'names'], rows))
-  if (nextStep !== null) await printReport(io, `\nA CA rotation is in progress. Next: raftmq cert rotate-ca ${nextStep}\n`)
+  if (nextStep !== null)
+    await printReport(io, `\nA CA rotation is in progress. Next: raftmq cert rotate-ca ${nextStep}\n`)
 }

@@ -6,7 +6,18 @@ import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { usageError } from '../../support/arguments.ts'
-import { clientCommand, type ClientFlags, type ClientIo, formatTable, print, printJson, printStatus, reportChange, withAdmin, printReport } from '../../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  print,
+  printJson,
+  printStatus,
+  reportChange,
+  withAdmin,
+  printReport,
+} from '../../support/client-io.ts'
 
 interface DrainFlags extends ClientFlags {
   readonly createTopics?: boolean

@@ -9,7 +9,18 @@ import {
 } from '../../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import type { Operation } from '../../../broker/foundation/api/operation.ts'
-import { clientCommand, type ClientFlags, type ClientIo, formatTable, pluralize, printJson, printStatus, reportChange, withConnection, printReport } from '../../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  pluralize,
+  printJson,
+  printStatus,
+  reportChange,
+  withConnection,
+  printReport,
+} from '../../support/client-io.ts'
 
 interface MoveFlags extends ClientFlags {
   readonly to: string

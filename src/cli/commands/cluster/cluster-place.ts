@@ -12,7 +12,17 @@ import { callOperation, checkedResult, describeClusters } from '../../../client/
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { present } from '../../../lib/assert.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import { clientCommand, type ClientFlags, type ClientIo, formatTable, printJson, printStatus, reportChange, withConnection, printReport } from '../../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  printJson,
+  printStatus,
+  reportChange,
+  withConnection,
+  printReport,
+} from '../../support/client-io.ts'
 
 interface PlaceFlags extends ClientFlags {
   readonly to?: string

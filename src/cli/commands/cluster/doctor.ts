@@ -1,7 +1,15 @@
 import type { Command } from 'commander'
 import { type CheckResult, diagnose } from '../../../tools/doctor/diagnose.ts'
 import { observe } from '../../../tools/doctor/observe.ts'
-import { type ClientIo, jsonOption, namesrvOption, pluralize, print, processIo, printReport } from '../../support/client-io.ts'
+import {
+  type ClientIo,
+  jsonOption,
+  namesrvOption,
+  pluralize,
+  print,
+  processIo,
+  printReport,
+} from '../../support/client-io.ts'
 
 interface DoctorFlags {
   readonly namesrv: string

@@ -14,7 +14,17 @@ import {
   type CorruptMessagesStatus,
 } from '../../../client/admin/brokers/loss-status.ts'
 import { truncatedQueuesText, lossText, corruptMessagesText } from './data-loss-report.ts'
-import { formatBytes, jsonOption, namesrvOption, print, processIo, formatTable, withConnection, pluralize, printReport } from '../../support/client-io.ts'
+import {
+  formatBytes,
+  jsonOption,
+  namesrvOption,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+  pluralize,
+  printReport,
+} from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 import { tierFindings, tierMembers } from '../../../tools/doctor/tier.ts'
 import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'

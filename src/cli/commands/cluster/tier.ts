@@ -1,7 +1,20 @@
 import type { Command } from 'commander'
 import { tierOperations } from '../../../broker/extensions/tier/operations.ts'
 import { tierFindings, type TierMember, tierMembers } from '../../../tools/doctor/tier.ts'
-import { clientCommand, type ClientFlags, type ClientIo, formatBytes, formatTable, pluralize, print, printJson, processIo, reportChange, withAdmin, printReport } from '../../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatBytes,
+  formatTable,
+  pluralize,
+  print,
+  printJson,
+  processIo,
+  reportChange,
+  withAdmin,
+  printReport,
+} from '../../support/client-io.ts'
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const tier = program

@@ -6,7 +6,18 @@ import { clientErrors, responseCodeOf } from '../../../client/core/errors.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { integerArgument } from '../../support/arguments.ts'
-import { clientCommand, type ClientFlags, type ClientIo, formatTable, printJson, processIo, reportChange, withAdmin, withConnection, printReport } from '../../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  printJson,
+  processIo,
+  reportChange,
+  withAdmin,
+  withConnection,
+  printReport,
+} from '../../support/client-io.ts'
 import { missingGroups } from '../../../client/admin/base/change-groups.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 

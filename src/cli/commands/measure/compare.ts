@@ -66,7 +66,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--fsync-ms <ms>', "delay per fsync; overrides the profile's", integerArgument(0, MAX_CONDITIONS.fsyncMs))
     .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
     .option('--rounds <n>', 'repetitions of each setup', integerArgument(1, 100))
-    .option('--kills <n>', 'faults of each kind per setup and round', integerArgument(1, 100))
+    .option('--kills <n>', 'faults of each kind per setup and round; 0 measures only speed', integerArgument(0, 100))
     .option('--seconds <s>', 'duration of each measurement', positiveArgument)
     .option('--rate <n>', 'messages per second for the latency and fault tests', integerArgument(1, 100_000))
     .option(
@@ -186,10 +186,11 @@ function report(comparison: Comparison): string {
   const { parameters } = comparison
   const all = summaries(comparison)
   const { headline, details } = recommend(comparison)
+  const verdict = findViolations(all).length === 0 ? `${NO_VIOLATIONS}\n` : ''
   return [
     `${conditionsText(parameters)}\n`,
     `${table(speedRows(all, parameters, medianCell))}${NOISE_NOTE}\n`,
-    `${lossCaption(parameters)}\n${table(lossRows(all, parameters))}${findViolations(all).length === 0 ? `${NO_VIOLATIONS}\n` : ''}`,
+    ...(parameters.kills > 0 ? [`${lossCaption(parameters)}\n${table(lossRows(all, parameters))}${verdict}`] : []),
     `${headline}\n${details.map((line) => `- ${line}\n`).join('')}`,
   ].join('\n')
 }

@@ -10,7 +10,18 @@ import { describeFindings, type FindingKind, OFFLINE_FINDINGS } from '../../../l
 import { acceptOption } from './accept-option.ts'
 import { migrate, type MigrationReport } from '../../../tools/migrate/migrate.ts'
 import { runningPeer } from '../../support/accepts-connections.ts'
-import { type ClientIo, formatBytes, formatTable, jsonOption, pluralize, printJson, printStatus, processIo, stderrLog, printReport } from '../../support/client-io.ts'
+import {
+  type ClientIo,
+  formatBytes,
+  formatTable,
+  jsonOption,
+  pluralize,
+  printJson,
+  printStatus,
+  processIo,
+  stderrLog,
+  printReport,
+} from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
 
 interface MigrateFlags {

@@ -72,7 +72,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       const directory = new ConfigDirectory(flags.out, { ...flags, nowMs: io.clock.nowMs() })
       const { lines, details } = await init(directory, flags, command, io)
       if (flags.json === true) await printJson(io, { out: flags.out, files: directory.written, ...details })
-      else await print(io, `${lines.map((line) => (RUNS_ON_HOST.test(line) ? line : runnableHints(line))).join('\n')}\n`)
+      else
+        await print(io, `${lines.map((line) => (RUNS_ON_HOST.test(line) ? line : runnableHints(line))).join('\n')}\n`)
     })
 }
 
