@@ -26,6 +26,7 @@ import { type Expectation, tryEveryField } from './fields.ts'
 import { type FloodTarget, floods } from './floods.ts'
 import { sendSeries, series } from './reported.ts'
 import {
+  abandonLeases,
   COMPACTED_BYTES_MAX,
   deleteOwnTopics,
   deleteState,
@@ -38,6 +39,7 @@ import {
   type Tenant,
   usageOf,
   useEveryTable,
+  writeAdministratorsTables,
 } from './state.ts'
 import { createUsers, honest, nobody, shop, visitor } from './users.ts'
 
@@ -170,6 +172,8 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     )
   }
   await asTenant(shop, deleteState)
+  await attack('tables without a budget: silences', () => asTenant(shop, abandonLeases))
+  await attack('tables without a budget: settings and mirrors', () => asTenant(shop, writeAdministratorsTables))
   for (const [budget, fill] of [
     ['compactedMessages', fillCompactedTopics],
     ['logicalQueues', fillLogicalQueues],

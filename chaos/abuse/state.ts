@@ -6,6 +6,7 @@ import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { describe } from '../../src/lib/guards.ts'
+import { until } from '../consumers/round.ts'
 import type { Caller } from './caller.ts'
 import { clientOperations } from './fields.ts'
 import { validValue } from './requests.ts'
@@ -29,6 +30,8 @@ const TRANSIENT: ReadonlySet<string | undefined> = new Set(['BROKER_BUSY', 'BROK
 /** Rounds in a row in which a filler adds nothing, after which it is considered broken. */
 const STALLED_ROUNDS_MAX = 20
 const CACHE_STALLED_ROUNDS_MAX = 3
+/** The second half of this time is recorded. */
+const ABANDONED_MS = 6_000
 
 let names = 0
 
@@ -184,6 +187,38 @@ export function fillLogicalQueues(tenant: Tenant, other: Tenant): Promise<string
     await send('first')
     await other.connect(async (honest) => (await sender(honest, other))('k'))
     return `logicalQueues ${Math.round(bytes / 1_024)} KiB`
+  })
+}
+
+/** Abandons as many short leases as the tenant may have, so that the leader records their silence. Rejects unless all expire. */
+export async function abandonLeases(tenant: Tenant): Promise<string> {
+  const measure = async (): Promise<number> => (await usageOf(tenant)).get('jmsLeases') ?? 0
+  const { bytes, failure } = await tenant.connect((caller) => {
+    const prefix = `${tenant.username}-${++names}`
+    const lease = { clientId: '', replaces: false, durationMs: ABANDONED_MS, waitedMs: 0 }
+    const open = (key: string) => caller.call('openLease', { lease: `${prefix}-${key}-`.padEnd(64, 'x'), ...lease })
+    return repeat(open, measure, CACHE_STALLED_ROUNDS_MAX)
+  })
+  if (bytes === 0) throw new Error(`no lease was opened: ${errorMessage(failure)}`)
+  await until('the abandoned leases have expired', async () => (await measure()) === 0)
+  return `jmsLeases ${Math.round(bytes / 1_024)} KiB`
+}
+
+/** The tables of settings and mirrors have no budget, because only administrators may write them. Rejects if the tenant can. */
+export function writeAdministratorsTables({ admin, connect }: Tenant): Promise<string> {
+  return connect(async (caller) => {
+    const before = await admin.call('getConfig', {})
+    const source = { namesrvs: ['127.0.0.1:1'] }
+    const mirror = { name: 'shop', source, sourceBroker: 'broker-a', otherBrokers: [], topics: ['shop*'], adopts: true }
+    const outcomes = await Promise.all([
+      caller.attempt('updateConfig', { text: 'fileReservedTime=0\ncleanFileForciblyEnable=true' }),
+      caller.attempt('setMirror', mirror),
+      caller.attempt('resyncMirror', { name: 'shop', topic: 'shop' }),
+    ])
+    const codes = outcomes.map((outcome) => errorCode(outcome) ?? 'success')
+    if (codes.some((code) => code !== 'BROKER_NO_PERMISSION')) throw new Error(`the outcomes are ${codes.join(', ')}`)
+    if ((await admin.call('getConfig', {})).text !== before.text) throw new Error('the settings have changed')
+    return `${codes.length} requests refused`
   })
 }
 

@@ -21,6 +21,7 @@ import { FeatureLoad } from '../feature-load.ts'
 import { admin as administrator } from '../fuzz/target.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
 import { setWallClock } from '../wall-clocks.ts'
+import { episodes } from './episodes.ts'
 import { drawFault } from './faults.ts'
 import { gatewaysOf } from './gateways.ts'
 import {
@@ -77,7 +78,7 @@ export class EnduranceRound {
 
   /** Rejects on any violation. `onFault` is called just before the faults, and `onRecovery` when all consumers have resumed. */
   async run(onFault: () => void, onRecovery: () => void): Promise<void> {
-    const { sites, random, count, recoverWithinMs } = this.#deps
+    const { random, count, recoverWithinMs } = this.#deps
     mkdirSync(this.#backups, { recursive: true })
     while (this.workloads.length < COMBINATIONS) await this.#draw()
     const restores = random.next() < RESTORE_SHARE
@@ -122,14 +123,29 @@ export class EnduranceRound {
     if (load.violations.length > 0) throw new Error(load.violations.join('; '))
     await this.#auditMirror()
     for (const step of steps) await step()
+    await this.#clear()
+    await this.#runEpisode()
+    for (const { combination } of this.workloads)
+      for (const feature of ['all', ...featuresOf(combination)]) count(`combinations: ${feature}`)
+    rmSync(this.#dir, { recursive: true })
+  }
+
+  async #clear(): Promise<void> {
+    const { sites, recoverWithinMs } = this.#deps
     for (const site of [sites.primary, sites.standby]) {
       await site.clear()
       await site.expireLog()
       await site.recovered(recoverWithinMs)
     }
-    for (const { combination } of this.workloads)
-      for (const feature of ['all', ...featuresOf(combination)]) count(`combinations: ${feature}`)
-    rmSync(this.#dir, { recursive: true })
+  }
+
+  async #runEpisode(): Promise<void> {
+    const { round, note, count } = this.#deps
+    const [name, run] = present(episodes[round % episodes.length], 'an episode')
+    note(name)
+    await run(this.#deps)
+    count(`faults: ${name}`)
+    await this.#clear()
   }
 
   /** Adds a workload, unless the combination cannot work. Then the cluster must refuse its topic. */

@@ -1,11 +1,13 @@
 /**
  * Runs one seed of the deletion scope: the bystander workload, under faults that could make a group delete its messages. In half of
- * the seeds, a standby mirrors the one topic that the workload changes, and is promoted.
+ * the seeds, a standby mirrors the one topic that the workload changes, and is promoted. Some of the others end with repeated
+ * elections.
  */
 import { Admin } from '../../src/client/admin/admin.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { BystanderWorkload } from '../../testkit/workloads/bystanders.ts'
 import type { Driver } from '../../testkit/workloads/driver.ts'
+import { checkRepeatedElections } from '../../testkit/workloads/elections.ts'
 import { Sites, STANDBY } from '../mirror/sites.ts'
 import { ClientHost } from '../node/client-host.ts'
 import { Cluster } from '../node/cluster.ts'
@@ -27,6 +29,8 @@ import { schedule } from './faults.ts'
 const TOPIC = 'orders'
 const MIRROR = 'out'
 const MIRROR_STEP = 4
+const ELECTIONS_STEP = 5
+const ELECTIONS_MS = 200_000
 const ROUNDS = 2
 const HOUR_MS = 3_600_000
 const BOOTSTRAP_MS = 20_000
@@ -86,6 +90,17 @@ export async function runDeletionSeed({
     })
   }
 
+  async function repeatElections(): Promise<void> {
+    await feature.fixture.close()
+    await checkRepeatedElections(simulatedDriver(cluster, host), 'locked', async () => {
+      const { leader } = cluster
+      if (leader === undefined) return
+      cluster.kill(leader)
+      cluster.boot(leader)
+      while (cluster.leader === undefined) await host.sleep(100)
+    })
+  }
+
   let steps: { readonly last: number } | undefined
   let violation: unknown
   try {
@@ -109,6 +124,8 @@ export async function runDeletionSeed({
     await expectDelivered({ cluster, features: [feature] })
     const audited = feature.check(pick(cluster.machines, random), { isSettled: true, declared: noLoss })
     await runWithTimeout(cluster, SETTLE_MS, 'the audit completes', audited)
+    if (!isMirrored && stepRandom(seed, ELECTIONS_STEP).next() < 0.4 && !without.has(ELECTIONS_STEP))
+      await runWithTimeout(cluster, ELECTIONS_MS, 'the lock of a dead client is released', repeatElections())
   } catch (error) {
     violation = error
   }

@@ -53,4 +53,12 @@ export const deletionMutants: readonly Mutant[] = [
     scope: 'deletion',
     reference: 'past RaftMQ bug: a promotion succeeded with 3 of the 8 messages of a recreated topic',
   },
+  {
+    name: 'an election restarts every lease',
+    file: 'broker/foundation/leases/lease-watcher',
+    find: 'this.#liveness.heardFrom(lease, silentMs)',
+    replace: 'this.#liveness.heardFrom(lease)',
+    scope: 'deletion',
+    reference: 'past RaftMQ bug: a crashed ordered consumer kept its queue locks while leaders were killed',
+  },
 ]

@@ -6,13 +6,14 @@
  *     a disk of 2 MB/s            { on: 'write', bytesPerSecond: 2_000_000 }
  *     a failed fsync              { on: 'sync', code: 'EIO', path: 'commitlog', times: 1 }
  *     a full disk                 { on: 'write', code: 'ENOSPC' }
+ *     other files on the volume   { on: 'space', usedRatio: 0.92 }
  *     a read-only file system     { on: 'write', code: 'EROFS' }, { on: 'name', code: 'EROFS' }
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import type { FileSystem, DirectoryLock, OpenFile, OpenMode } from '../../store/index.ts'
 
-/** `name`: creating, renaming or removing a file or directory. */
-export type DiskOperation = 'read' | 'write' | 'sync' | 'name'
+/** `name`: creating, renaming or removing a file or directory. `space`: asking for the free space. */
+export type DiskOperation = 'read' | 'write' | 'sync' | 'name' | 'space'
 
 export interface DiskFault {
   readonly on: DiskOperation
@@ -26,6 +27,8 @@ export interface DiskFault {
   readonly bytesPerSecond?: number
   /** Fails the operation with this system error code, without performing it. */
   readonly code?: string
+  /** For `space`: at least this fraction of the volume is reported as used. */
+  readonly usedRatio?: number
 }
 
 interface Active {
@@ -101,8 +104,11 @@ export class FaultyDisk implements FileSystem {
     return this.#disk.isLink(path)
   }
 
-  space(path: string): Promise<{ readonly totalBytes: number; readonly freeBytes: number }> {
-    return this.#disk.space(path)
+  async space(path: string): Promise<{ readonly totalBytes: number; readonly freeBytes: number }> {
+    await this.#inject('space', path, 0)
+    const { totalBytes, freeBytes } = await this.#disk.space(path)
+    const usedRatio = this.#active.find((active) => matches(active, 'space', path))?.fault.usedRatio ?? 0
+    return { totalBytes, freeBytes: Math.min(freeBytes, Math.floor(totalBytes * (1 - usedRatio))) }
   }
 
   #wrap(file: OpenFile, path: string): OpenFile {
