@@ -1,6 +1,7 @@
 /** A pino-based `Log` that writes to standard error: pretty-printed on a TTY, JSON lines otherwise. */
 import { pino } from 'pino'
 import type { Log } from '../lib/log.ts'
+import { escapeControls, escapeLines } from '../lib/printable.ts'
 import { logFiles, type LogName } from './log-files.ts'
 import { STANDARD_ERROR, writeOut } from './safe-output.ts'
 
@@ -15,19 +16,23 @@ export interface PinoLogOptions {
 /** Writes synchronously, so that the last lines before a crash are not lost. */
 export async function pinoLog({ verbose, isTerminal, files = [] }: PinoLogOptions): Promise<Log> {
   const level = verbose ? 'debug' : 'info'
-  const format = isTerminal ? await prettyFormatter() : (line: string): string => line
+  const format = await lineFormatter(isTerminal)
   const directory = process.env['RAFTMQ_LOG_DIR'] ?? ''
   const append = logFiles(directory, directory === '' ? [] : files)
   const write = (line: string): void => {
-    append(line)
+    append(escapeLines(line))
     writeOut(STANDARD_ERROR, format(line))
   }
   const log = pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, { write })
   return log
 }
 
-/** Loaded lazily, because pino-pretty adds about forty modules to startup. */
-async function prettyFormatter(): Promise<(line: string) => string> {
+/** Formats a JSON line for standard error, without the control characters that a client may have put in it. */
+export async function lineFormatter(isTerminal: boolean): Promise<(line: string) => string> {
+  if (!isTerminal) return escapeLines
+  // Loaded lazily, because pino-pretty adds about forty modules to startup.
   const { default: pretty } = await import('pino-pretty')
-  return pretty.prettyFactory({ ignore: 'pid,hostname', translateTime: 'SYS:HH:MM:ss.l', colorize: true })
+  const format = pretty.prettyFactory({ ignore: 'pid,hostname', translateTime: 'SYS:HH:MM:ss.l', colorize: true, messageFormat: (log, key) => escapeControls(String(log[key])) })
+  // It would decode the JSON escapes of control characters, so their backslashes are escaped too.
+  return (line) => format(escapeLines(line).replace(/\\(?:u[\da-f]{4}|[bfr\\])/g, (one) => (one === '\\\\' ? one : `\\${one}`)))
 }

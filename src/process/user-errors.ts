@@ -1,5 +1,6 @@
 /** Formats errors as concise messages for the command line. */
 import { errorCode, errorMessage } from '../lib/errors.ts'
+import { escapeLines } from '../lib/printable.ts'
 
 interface SystemErrorDetails {
   readonly path: string
@@ -29,7 +30,7 @@ const systemErrors: Readonly<Record<string, (details: SystemErrorDetails) => str
  * returns the stack traces of the error and its causes instead.
  */
 export function describeError(thrown: unknown, verbose = false): string {
-  return verbose && thrown instanceof Error ? stacks(thrown) : describeBriefly(thrown)
+  return escapeLines(verbose && thrown instanceof Error ? stacks(thrown) : describeBriefly(thrown))
 }
 
 function describeBriefly(thrown: unknown): string {

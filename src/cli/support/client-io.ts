@@ -3,19 +3,17 @@
  * commands in process.
  */
 import { once } from 'node:events'
-import { Option } from 'commander'
-import type { Command } from 'commander'
-import stringWidth from 'string-width'
+import { Option, type Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { checkTopicName } from '../../client/core/names.ts'
 import type { TopicRoute } from '../../client/core/topic-route.ts'
-import { systemClock } from '../../lib/clock.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { silentLog } from '../../lib/log.ts'
-import type { Log } from '../../lib/log.ts'
+import { systemClock, type Clock } from '../../lib/clock.ts'
+import { silentLog, type Log } from '../../lib/log.ts'
 import { connectionOptionsFromEnv, type ConnectionOptions } from './environment.ts'
 import { runnableHints } from './hints.ts'
+import { escapeControls, escapeLines } from '../../lib/printable.ts'
+import stringWidth from 'string-width'
 
 export interface ClientIo {
   readonly input: NodeJS.ReadableStream
@@ -48,9 +46,9 @@ export function processIo(): ClientIo {
   }
 }
 
-/** Writes to standard output, respecting backpressure. */
-export async function print(io: ClientIo, text: string | Uint8Array): Promise<void> {
-  if (!io.output.write(text)) await once(io.output, 'drain')
+/** Writes to standard output, respecting backpressure. Control characters are escaped, because clients choose much of the text. */
+export async function print(io: ClientIo, text: string): Promise<void> {
+  if (!io.output.write(escapeLines(text))) await once(io.output, 'drain')
 }
 
 /** Like `print`, for a report that may suggest commands. */
@@ -140,7 +138,7 @@ export async function reportChange(
 }
 
 export function printStatus(io: ClientIo, line: string): void {
-  io.stderr.write(`${runnableHints(line)}\n`)
+  io.stderr.write(`${escapeLines(runnableHints(line))}\n`)
 }
 
 /** A logger that writes client warnings and errors to standard error. */
@@ -154,7 +152,7 @@ export function stderrLog(io: ClientIo): Log {
  * two cells.
  */
 export function formatTable(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
-  const cells = [head, ...rows].map((row) => row.map(String).map((text) => ({ text, width: stringWidth(text) })))
+  const cells = [head, ...rows].map((row) => row.map((cell) => escapeControls(String(cell))).map((text) => ({ text, width: stringWidth(text) })))
   const columns = head.map((_, column) => ({
     width: cells.reduce((widest, row) => Math.max(widest, row[column]?.width ?? 0), 0),
     isNumeric: rows.length > 0 && rows.every((row) => typeof row[column] === 'number'),
@@ -168,11 +166,6 @@ export function formatTable(head: readonly string[], rows: readonly (readonly (s
     return `${padded.join('  ').trimEnd()}\n`
   })
   return lines.join('')
-}
-
-/** For text that clients choose, which may contain control characters that a terminal would interpret. */
-export function escapeControls(text: string): string {
-  return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
 /** `1 message`, `2 messages`. */

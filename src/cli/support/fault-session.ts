@@ -24,8 +24,9 @@ import { type Argv, startProgram } from '../../tools/faults/programs.ts'
 import type { FaultTarget } from '../../tools/faults/target.ts'
 import { templateCommands } from '../../tools/faults/template.ts'
 import type { ClusterAccess } from '../../tools/load/topic-follower.ts'
+import { escapeControls } from '../../lib/printable.ts'
 import { argument } from './arguments.ts'
-import { type ClientIo, escapeControls, print, printStatus, processIo } from './client-io.ts'
+import { type ClientIo, print, printStatus, processIo } from './client-io.ts'
 import { isTerminal } from './secret-input.ts'
 
 export interface FaultSession {

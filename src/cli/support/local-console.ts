@@ -7,6 +7,7 @@ import type { ConsoleOptions, RunningConsole } from '../../http-api/index.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import { escapeControls } from '../../lib/printable.ts'
 
 export const CONSOLE_PORT = 8090
 
@@ -37,7 +38,7 @@ export async function startLocalConsole(
 function fileLog(path: string): Log {
   const writer = (level: string) => (fields: object, msg: string) => {
     try {
-      appendFileSync(path, `${JSON.stringify({ level, time: systemClock.nowMs(), ...fields, msg })}\n`, { mode: 0o600 })
+      appendFileSync(path, `${escapeControls(JSON.stringify({ level, time: systemClock.nowMs(), ...fields, msg }))}\n`, { mode: 0o600 })
     } catch (error) {
       process.stderr.write(`warning: cannot write ${path}: ${errorMessage(error)}\n`)
     }

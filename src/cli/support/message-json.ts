@@ -12,6 +12,12 @@ export function bodyBytes(message: ReceivedMessage): Buffer {
   }
 }
 
+/** In ISO 8601, or as the number if a client has set a time that is out of range. */
+export function clientTime(ms: number): string {
+  const date = new Date(ms)
+  return Number.isNaN(date.getTime()) ? String(ms) : date.toISOString()
+}
+
 export function messageJson(message: ReceivedMessage): string {
   const { topic, brokerName, queueId, queueOffset, messageId, tag, keys, bornTimestampMs, storeTimestampMs } = message
   const body = bodyBytes(message)
@@ -24,7 +30,7 @@ export function messageJson(message: ReceivedMessage): string {
     tag,
     keys,
     liteTopic: message.liteTopic,
-    bornTime: new Date(bornTimestampMs).toISOString(),
+    bornTime: clientTime(bornTimestampMs),
     storeTime: new Date(storeTimestampMs).toISOString(),
     reconsumeTimes: message.reconsumeTimes,
     properties: Object.fromEntries(message.properties),

@@ -3,17 +3,7 @@ import { type AuditListing, readAuditLog } from '../../../client/admin/access/au
 import { AUDIT_OUTCOMES, AUDIT_PAGE_MAX, type AuditQuery } from '../../../lib/audit.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { integerArgument, timeArgument } from '../../support/arguments.ts'
-import {
-  clientCommand,
-  type ClientFlags,
-  type ClientIo,
-  escapeControls,
-  formatTable,
-  print,
-  printStatus,
-  processIo,
-  withConnection,
-} from '../../support/client-io.ts'
+import { clientCommand, type ClientFlags, type ClientIo, formatTable, print, printStatus, processIo, withConnection } from '../../support/client-io.ts'
 
 interface AuditFlags extends ClientFlags, Omit<AuditQuery, 'sinceMs'> {
   readonly broker?: string
@@ -63,6 +53,6 @@ function describe(entries: AuditListing['entries']): string {
   const head = ['time', 'user', 'address', 'node', 'action', 'outcome', 'input']
   return formatTable(
     head,
-    rows.map((row) => row.map(escapeControls)),
+    rows,
   )
 }

@@ -18,6 +18,7 @@ import {
   processIo,
   stderrLog,
 } from '../../support/client-io.ts'
+import { escapeControls, escapeLines } from '../../../lib/printable.ts'
 
 interface ConsumeFlags extends ClientFlags {
   readonly topic: string
@@ -95,7 +96,7 @@ async function printMessages(
     while (printed < count) {
       const { done, value } = await messages.next()
       if (done === true) break
-      await write(io, json ? `${messageJson(value)}\n` : Buffer.concat([bodyBytes(value), LINE_END]))
+      await write(io, json ? `${escapeControls(messageJson(value))}\n` : bodyLine(io, bodyBytes(value)))
       printed += 1
     }
     // Requesting the next message acknowledges the last printed one. Any message it yields remains unacknowledged.
@@ -104,6 +105,11 @@ async function printMessages(
     await consumer.close()
   }
   return printed
+}
+
+/** A pipe or file gets the bytes as they are. */
+function bodyLine({ output }: ClientIo, body: Buffer): string | Buffer {
+  return 'isTTY' in output && output.isTTY === true ? `${escapeLines(body.toString())}\n` : Buffer.concat([body, LINE_END])
 }
 
 /** Resolves when the line has left this process, because a message that is only buffered must not be committed. */

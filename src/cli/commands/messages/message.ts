@@ -3,7 +3,7 @@ import { traceOf } from '../../../client/admin/messages/message-traces.ts'
 import { Messages } from '../../../client/admin/messages/messages.ts'
 import type { ReceivedMessage } from '../../../client/core/received-message.ts'
 import { integerArgument, usageError, timeArgument } from '../../support/arguments.ts'
-import { bodyBytes, messageJson } from '../../support/message-json.ts'
+import { bodyBytes, messageJson, clientTime } from '../../support/message-json.ts'
 import {
   type ClientFlags,
   type ClientIo,
@@ -139,7 +139,7 @@ function trace(id: string, { json = false, ...flags }: ClientFlags, io: ClientIo
     if (events.length === 0)
       return printStatus(io, `no trace found for ${id}; only clients created with trace: true record traces`)
     const rows = events.map(({ type, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
-      new Date(atMs).toISOString(),
+      clientTime(atMs),
       type,
       group,
       isSuccess === undefined ? '–' : isSuccess ? 'success' : 'failure',
@@ -170,7 +170,7 @@ async function show(message: ReceivedMessage, { json = false }: ClientFlags, io:
     ['id', message.messageId],
     ['position', `${message.storedTopic}/${message.queueId} on ${message.brokerName}, offset ${message.queueOffset}`],
     ['offset id', message.offsetMessageId],
-    ['born', new Date(message.bornTimestampMs).toISOString()],
+    ['born', clientTime(message.bornTimestampMs)],
     ['stored', new Date(message.storeTimestampMs).toISOString()],
     ['redeliveries', `${message.reconsumeTimes}`],
     ...[...message.properties].map(([name, value]) => [`property ${name}`, value]),
