@@ -188,14 +188,16 @@ export class AccessCheck {
 
 /**
  * Whether a user sets its own password to the current one. `mqadmin updateUser -c` repeats that request on every member of a
- * group, and signs it with the previous password. Presenting the password proves as much as a signature does.
+ * group, and signs it with the previous password. Presenting the password proves as much as a signature does, and is throttled like
+ * one. Nothing protects the rest of such a request, so it must change nothing.
  */
 function repeatsOwnPassword(call: CheckedCall, key: SigningKey): boolean {
   const { code, fields, body } = call
   if (code !== RequestCode.AUTH_UPDATE_USER || body.length > PASSWORD_UPDATE_BYTES_MAX) return false
   if (fields.get('username') !== usernameOf(call)) return false
   try {
-    const { password = '' } = UserInfo.decode(body)
+    const { password = '', username = usernameOf(call), userType, userStatus } = UserInfo.decode(body)
+    if (username !== usernameOf(call) || userType !== undefined || userStatus !== undefined) return false
     return password !== '' && isSameSignature(new SigningKey(password).sign('', []), key.sign('', []))
   } catch {
     return false

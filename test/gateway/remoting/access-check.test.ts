@@ -101,6 +101,11 @@ describe('authentication', () => {
     expect(update('root', 'secret')).toBeUndefined()
     const rejected = { code: 16, remark: 'check signature failed.' }
     expect(update('root', 'guess')).toEqual(rejected)
+    for (const change of [{ username: 'app' }, { userType: 'Normal' }, { userStatus: 'disable' }]) {
+      const body = Buffer.from(JSON.stringify({ password: 'secret', ...change }))
+      const signed = { by: 'root', secretKey: 'old', body }
+      expect(fixture.request(RequestCode.AUTH_UPDATE_USER, { username: 'root' }, signed)).toEqual(rejected)
+    }
     expect(update('app', 'secret')).toEqual(rejected)
     expect(update('root', 'secret', RequestCode.AUTH_DELETE_USER)).toEqual(rejected)
   })

@@ -4,6 +4,7 @@ import { isAddressRange } from '../../../net/address-ranges.ts'
 import type { Principal } from '../api/context.ts'
 import { actions } from '../api/permissions.ts'
 import type { UserDetails, AclDetails } from '../api/shapes.ts'
+import { Claims, whileClaimed } from '../replication/claims.ts'
 import type { AuthHandlers } from './operations.ts'
 import { parseResource, resourceText } from './resource.ts'
 import type { Cluster } from '../cluster/cluster.ts'
@@ -19,7 +20,7 @@ export interface AccessAdminDeps {
   readonly acls: Acls
   readonly cluster: Pick<Cluster, 'propagation'>
   readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly leadership: Pick<Leadership, 'readBarrier' | 'isReady' | 'term'>
   readonly options: Readonly<Record<'exposeUserPasswords' | 'authenticationEnabled' | 'aclEnable', boolean>>
 }
 
@@ -33,6 +34,8 @@ const USER_ERRORS: Readonly<Record<Exclude<UserOutcome, 'done'>, string>> = {
 }
 
 export function accessAdminHandlers({ users, acls, cluster, proposals, leadership, options }: AccessAdminDeps) {
+  /** The users whom an entry in flight deletes, demotes or disables. */
+  const leaving = new Claims<string>(leadership)
   return {
     async createUser(request, context) {
       const { principal } = context
@@ -48,13 +51,16 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
     async updateUser(request, context) {
       const changes = parseUser(request)
       const command = userCommands.update(checkedName(request.username), changes, isSuper(context.principal))
-      checkOutcome(await proposals.command(chargedTo(ownerOf(context), command)))
+      const propose = (): Promise<UserOutcome> => proposals.command(chargedTo(ownerOf(context), command))
+      const revokes = changes.userType === 'Normal' || changes.userStatus === 'disable'
+      checkOutcome(await (revokes ? unlessLastSuper(request.username, context.principal, propose) : propose()))
       return cluster.propagation(context)
     },
 
     async deleteUser({ username }, context) {
       if (username.trim() === '') throw denied('username can not be blank')
-      checkOutcome(await proposals.command(userCommands.delete(username, isSuper(context.principal))))
+      const command = userCommands.delete(username, isSuper(context.principal))
+      checkOutcome(await unlessLastSuper(username, context.principal, () => proposals.command(command)))
       return cluster.propagation(context)
     },
 
@@ -123,6 +129,18 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
       })
     },
   } satisfies AuthHandlers
+
+  /** Only a super user can create another, so the last one could not be replaced without a restart. */
+  function unlessLastSuper(username: string, by: Principal, propose: () => Promise<UserOutcome>): Promise<UserOutcome> {
+    if (!options.authenticationEnabled || !isSuper(by)) return propose()
+    if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the user was changed')
+    const isActive = (user: User | undefined): boolean => user?.userType === 'Super' && user.userStatus === 'enable'
+    const remains = (user: User): boolean => isActive(user) && user.username !== username && !leaving.has(user.username)
+    if (isActive(users.get(username)) && !users.some(remains))
+      throw denied(`User:${username} is the last enabled super user; create another one first.`)
+    // An earlier attempt whose outcome is unknown keeps its claim.
+    return leaving.has(username) ? propose() : whileClaimed(leaving, [username], propose)
+  }
 
   /** Anonymous clients reach this point only when access control is disabled, so they count as super users. */
   function isSuper({ username }: Principal): boolean {

@@ -80,6 +80,11 @@ export class Users extends RowTable<User> implements ReplicatedTable {
     return this.stored.has(username)
   }
 
+  some(matches: (user: User) => boolean): boolean {
+    for (const user of this.stored.values()) if (matches(user)) return true
+    return false
+  }
+
   /** Sorted by name. */
   all(): User[] {
     return Array.from(
