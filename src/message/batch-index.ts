@@ -11,7 +11,7 @@ import { Buffer } from 'node:buffer'
 import { type BatchRange, checkBatchCount, checkedEndInBatch, propertiesStartInBatch } from './batch.ts'
 import { writeInt32 } from './int64.ts'
 import { MessageKeys } from './message-keys.ts'
-import { hasProperty } from './properties.ts'
+import { hasProperty, type NameSet } from './properties.ts'
 import { javaHashCode } from './tags-code.ts'
 
 export const INDEX_ROW_BYTES = 10
@@ -35,12 +35,7 @@ let hashes: Buffer = rows
  * Validates a batch for `topic`, builds its index section, and looks for properties with these `names`, other than the indexed
  * ones. Throws `MESSAGE_BAD_BATCH`.
  */
-export function scanBatch(
-  topic: string,
-  batch: Buffer,
-  { start, end }: BatchRange,
-  names: readonly Uint8Array[] = [],
-): ScannedBatch {
+export function scanBatch(topic: string, batch: Buffer, { start, end }: BatchRange, names: NameSet = []): ScannedBatch {
   keys.selectTopic(javaHashCode(topic))
   let messages = 0
   let hashesEnd = 0

@@ -12,7 +12,7 @@ import { messageErrors } from './errors.ts'
 import { readInt32, readUInt16, writeInt32 } from './int64.ts'
 import { PROPERTIES_BYTES_MAX } from './record.ts'
 import type { RecordContent } from './record-writer.ts'
-import { checkPropertiesBytes, hasProperty } from './properties.ts'
+import { checkPropertiesBytes, hasProperty, type NameSet } from './properties.ts'
 
 /** A decoded message of a batch. `body` and `properties` are views of the batch. */
 export interface BatchMessage {
@@ -160,7 +160,7 @@ export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLik
 }
 
 /** Whether any message has a property with one of these names. */
-export function hasPropertyInBatch(bytes: Buffer, { start, end }: BatchRange, names: readonly Uint8Array[]): boolean {
+export function hasPropertyInBatch(bytes: Buffer, { start, end }: BatchRange, names: NameSet): boolean {
   for (let at = start; at < end; at = nextInBatch(bytes, at))
     if (hasProperty(bytes, propertiesStartInBatch(bytes, at), nextInBatch(bytes, at), names)) return true
   return false

@@ -15,8 +15,11 @@ export const JmsProperty = {
   correlationId: 'JMSCorrelationID',
   /** Absent for `PERSISTENT`. */
   deliveryMode: 'JMSDeliveryMode',
-  /** Milliseconds since the Unix epoch. */
+  /** Milliseconds since the Unix epoch, by the producer's clock. */
   expiration: 'JMSExpiration',
+  /** From it the leader computes `expiresAtMs`, by the group's clock, which takes precedence over `expiration`. */
+  timeToLiveMs: 'JMS_TTL_MS',
+  expiresAtMs: 'JMS_EXPIRES_MS',
   priority: 'JMSPriority',
   groupId: 'JMSXGroupID',
 } as const
@@ -90,8 +93,14 @@ export function expirationMsOf(properties: Properties): number {
   return Number.isSafeInteger(ms) && ms > 0 ? ms : 0
 }
 
+/** When the broker discards the message; 0 for never. */
+export function deadlineMsOf(properties: Properties): number {
+  const ms = Number(properties.get(JmsProperty.expiresAtMs))
+  return Number.isSafeInteger(ms) && ms > 0 ? ms : expirationMsOf(properties)
+}
+
 export function isExpired(properties: Properties, nowMs: number): boolean {
-  const ms = expirationMsOf(properties)
+  const ms = deadlineMsOf(properties)
   return ms > 0 && ms <= nowMs
 }
 

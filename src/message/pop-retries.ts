@@ -42,6 +42,11 @@ export function subscribedTopicOf(message: Retry): string | undefined {
   return popOriginOf(message)?.topic ?? findProperty(message.properties, PropertyName.RETRY_TOPIC)
 }
 
+/** The topic that `name` stands for in the RETRY_TOPIC of a retry or dead letter in `topic`. RocketMQ may record a POP retry topic there. */
+export function retriedTopic(topic: string, name: string): string {
+  return poppedTopicOf(name, topic.slice(topic.indexOf('%', 1) + 1)) ?? name
+}
+
 /** The topic type as encoded in POP receipts and responses (RocketMQ ExtraInfoUtil.getRetry). */
 export function retryFlag(topic: string): '0' | '1' | '2' {
   if (!isRetryTopic(topic)) return '0'

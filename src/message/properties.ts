@@ -8,7 +8,7 @@ import { PROPERTIES_BYTES_MAX } from './record.ts'
 
 export type Properties = ReadonlyMap<string, string>
 
-/** Well-known names (RocketMQ MessageConst). */
+/** Well-known names (RocketMQ MessageConst). `trust.ts` says who may set each. */
 export const PropertyName = {
   KEYS: 'KEYS',
   TAGS: 'TAGS',
@@ -76,6 +76,10 @@ export const PropertyName = {
   PRIORITY: '_SYS_MSG_PRIORITY_',
   /** A RaftMQ extension: identifies the message in its topic's deduplication window. */
   IDEMPOTENCY_KEY: 'IDEMPOTENCY_KEY',
+  /** A RaftMQ extension: when the half message of which this is a copy was first stored. */
+  TRAN_BEGIN_MS: 'TRAN_BEGIN_MS',
+  /** A RaftMQ extension: the user who supplied the content of this retry, and may not publish it to the topics that it names. */
+  RETURNED_BY: '__RETURNED_BY',
 } as const
 
 /** Separates the keys in `KEYS`. */
@@ -90,6 +94,13 @@ export function encodeProperties(properties: Iterable<readonly [name: string, va
   let text = ''
   for (const [name, value] of properties) text += pair(name, value)
   return checkPropertiesLength(Buffer.from(text))
+}
+
+/** The inverse of `parseProperties`, for pairs that are known to be valid. */
+export function propertyText(properties: Iterable<readonly [name: string, value: string]>): string {
+  let text = ''
+  for (const [name, value] of properties) text += `${name}\u0001${value}\u0002`
+  return text
 }
 
 /** Decodes properties as RocketMQ does: malformed pairs are skipped and the last duplicate wins. */
@@ -186,10 +197,23 @@ function isRestOfUniqueKey(bytes: Buffer, at: number): boolean {
   return readInt32(bytes, at) === UNDERSCORE_KEY_WORD && bytes[at + 4] === NAME_END
 }
 
+/** Property names by a hash of their first two bytes, so that a search costs the same however many there are. */
+export type NameSet = readonly (readonly Uint8Array[])[]
+
+const slotAt = (bytes: Uint8Array, at: number): number => ((bytes[at] ?? 0) * 31 + (bytes[at + 1] ?? 0)) & 0xff
+
+/** The names must have at least two bytes. */
+export function nameSet(names: readonly string[]): NameSet {
+  const encoded = names.map((name) => Buffer.from(name))
+  return Array.from({ length: 256 }, (_, slot) => encoded.filter((name) => slotAt(name, 0) === slot))
+}
+
+const NO_NAMES: readonly Uint8Array[] = []
+
 /** Whether `bytes[start, end)` has a property with one of these names. Does not allocate. */
-export function hasProperty(bytes: Buffer, start: number, end: number, names: readonly Uint8Array[]): boolean {
+export function hasProperty(bytes: Buffer, start: number, end: number, names: NameSet): boolean {
   for (let at = start; at < end; ) {
-    for (const name of names) {
+    for (const name of names[slotAt(bytes, at)] ?? NO_NAMES) {
       let matched = 0
       while (matched < name.length && bytes[at + matched] === name[matched]) matched++
       if (matched === name.length && at + matched < end && bytes[at + matched] === NAME_END) return true

@@ -32,7 +32,13 @@ export async function lineFormatter(isTerminal: boolean): Promise<(line: string)
   if (!isTerminal) return escapeLines
   // Loaded lazily, because pino-pretty adds about forty modules to startup.
   const { default: pretty } = await import('pino-pretty')
-  const format = pretty.prettyFactory({ ignore: 'pid,hostname', translateTime: 'SYS:HH:MM:ss.l', colorize: true, messageFormat: (log, key) => escapeControls(String(log[key])) })
+  const format = pretty.prettyFactory({
+    ignore: 'pid,hostname',
+    translateTime: 'SYS:HH:MM:ss.l',
+    colorize: true,
+    messageFormat: (log, key) => escapeControls(String(log[key])),
+  })
   // It would decode the JSON escapes of control characters, so their backslashes are escaped too.
-  return (line) => format(escapeLines(line).replace(/\\(?:u[\da-f]{4}|[bfr\\])/g, (one) => (one === '\\\\' ? one : `\\${one}`)))
+  return (line) =>
+    format(escapeLines(line).replace(/\\(?:u[\da-f]{4}|[bfr\\])/g, (one) => (one === '\\\\' ? one : `\\${one}`)))
 }

@@ -52,7 +52,9 @@ test('tables, status lines and errors are escaped, and a cell cannot add a row',
 
 test.each([false, true])('a log entry is escaped (terminal: %s)', async (isTerminal) => {
   const format = await lineFormatter(isTerminal)
-  const text = format(`${JSON.stringify({ level: 30, msg: `${HOSTILE}\nforged`, [HOSTILE]: HOSTILE, err: { stack: HOSTILE } })}\n`)
+  const text = format(
+    `${JSON.stringify({ level: 30, msg: `${HOSTILE}\nforged`, [HOSTILE]: HOSTILE, err: { stack: HOSTILE } })}\n`,
+  )
   // oxlint-disable-next-line no-control-regex -- the colors of the formatter
   expect(text.replace(/\u001b\[\d+m/g, '')).not.toMatch(CONTROL)
   expect(text).not.toContain('\nforged')

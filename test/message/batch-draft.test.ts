@@ -5,7 +5,7 @@ import { batchDraft, draftMessages, type MessagesDraft } from '../../src/message
 import { scanBatch } from '../../src/message/batch-index.ts'
 import { BatchRecord, logRecordError, unpackedRecords } from '../../src/message/batch-record.ts'
 import { entryLength, frameRecordsStart, writeEntry } from '../../src/message/entry-frame.ts'
-import { encodeProperties } from '../../src/message/properties.ts'
+import { encodeProperties, nameSet } from '../../src/message/properties.ts'
 import { decodeRecord, decodeRecords, type RecordDraft } from '../../src/message/record.ts'
 import { javaHashCode, tagsCode } from '../../src/message/tags-code.ts'
 import { anyDraft, batchRecordDraft, draft } from './drafts.ts'
@@ -118,7 +118,7 @@ describe('batch record', () => {
         ]),
       )
       const batch = record.open()
-      const { hasProperty } = scanBatch('t', batch, { start: 0, end: batch.length }, [Buffer.from('DELAY')])
+      const { hasProperty } = scanBatch('t', batch, { start: 0, end: batch.length }, nameSet(['DELAY']))
       expect(hasProperty).toBe(all.some(({ DELAY }) => DELAY !== undefined))
     },
   )

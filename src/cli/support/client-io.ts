@@ -152,7 +152,9 @@ export function stderrLog(io: ClientIo): Log {
  * two cells.
  */
 export function formatTable(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
-  const cells = [head, ...rows].map((row) => row.map((cell) => escapeControls(String(cell))).map((text) => ({ text, width: stringWidth(text) })))
+  const cells = [head, ...rows].map((row) =>
+    row.map((cell) => escapeControls(String(cell))).map((text) => ({ text, width: stringWidth(text) })),
+  )
   const columns = head.map((_, column) => ({
     width: cells.reduce((widest, row) => Math.max(widest, row[column]?.width ?? 0), 0),
     isNumeric: rows.length > 0 && rows.every((row) => typeof row[column] === 'number'),

@@ -38,7 +38,11 @@ export async function startLocalConsole(
 function fileLog(path: string): Log {
   const writer = (level: string) => (fields: object, msg: string) => {
     try {
-      appendFileSync(path, `${escapeControls(JSON.stringify({ level, time: systemClock.nowMs(), ...fields, msg }))}\n`, { mode: 0o600 })
+      appendFileSync(
+        path,
+        `${escapeControls(JSON.stringify({ level, time: systemClock.nowMs(), ...fields, msg }))}\n`,
+        { mode: 0o600 },
+      )
     } catch (error) {
       process.stderr.write(`warning: cannot write ${path}: ${errorMessage(error)}\n`)
     }

@@ -10,6 +10,7 @@ import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { checkFunction, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { propertiesFrom } from '../../message/trust.ts'
 import { Admin } from './admin.ts'
 import type { AdminConnection } from './base/connection.ts'
 import { GroupOffsets } from './consumer-groups/group-offsets.ts'
@@ -65,31 +66,25 @@ const isSendResult = shape({ status: isString })
 /** Consumer group whose offsets record resend progress. */
 export const RESEND_GROUP = 'raftmq_dlq'
 
+const NOT_PUBLISHED = 'a consumer without permission to publish supplied the content, and the topic has no such message'
+
 /** Delivery-specific properties that are stripped before resending. */
 const deliveryProperties: ReadonlySet<string> = new Set([
-  PropertyName.DELAY,
-  PropertyName.REAL_TOPIC,
-  PropertyName.REAL_QID,
+  ...propertiesFrom('broker'),
   PropertyName.RETRY_TOPIC,
+  PropertyName.FIRST_POP_TIME,
+  PropertyName.INNER_MULTI_QUEUE_OFFSET,
+  PropertyName.DELAY,
+  PropertyName.TIMER_DELAY_SEC,
+  PropertyName.TIMER_DELAY_MS,
+  PropertyName.TIMER_DELIVER_MS,
+  PropertyName.TRAN_MSG,
   PropertyName.RECONSUME_TIME,
   PropertyName.MAX_RECONSUME_TIMES,
   PropertyName.CONSUME_START_TIME,
   PropertyName.MIN_OFFSET,
   PropertyName.MAX_OFFSET,
   PropertyName.WAIT,
-  PropertyName.MSG_REGION,
-  PropertyName.TRACE_ON,
-  PropertyName.CLUSTER,
-  PropertyName.TRAN_MSG,
-  PropertyName.POP_CK,
-  PropertyName.FIRST_POP_TIME,
-  PropertyName.DLQ_ORIGIN_TOPIC,
-  PropertyName.DLQ_ORIGIN_MESSAGE_ID,
-  PropertyName.TIMER_DELAY_SEC,
-  PropertyName.TIMER_DELAY_MS,
-  PropertyName.TIMER_DELIVER_MS,
-  PropertyName.TIMER_OUT_MS,
-  PropertyName.INNER_MULTI_QUEUE_OFFSET,
 ])
 
 /** Lists and resends a consumer group's dead letters. Methods throw the errors of {@link AdminConnection}. */
@@ -125,7 +120,7 @@ export class DeadLetters {
    * Resends dead letters one at a time through `send`, records the progress and returns the number resent. If `send`
    * rejects, the error is rethrown and earlier messages remain resent.
    * @throws `CLIENT_OPTION` if a requested ID is not found; `CLIENT_PAYLOAD`, after resending the rest, if some bodies
-   * are corrupt; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
+   * are corrupt, or with `toTopic` are a consumer's copy of a message that the topic does not have; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
    */
   async resend(send: (message: ResendMessage) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
     checkFunction('send', send)
@@ -136,8 +131,7 @@ export class DeadLetters {
     const remainingIds = ids === undefined ? undefined : new Set(ids)
     if (remainingIds === undefined) await new Admin(this.#connection).createGroup(RESEND_GROUP)
     let count = 0
-    let corrupt = 0
-    let firstCorruptId = ''
+    const skipped = new Map<string, { readonly count: number; readonly firstId: string }>()
     try {
       for await (const letter of this.list()) {
         const { message } = letter
@@ -150,11 +144,13 @@ export class DeadLetters {
           )
         }
         const body = bodyOf(message)
-        if (body === undefined) {
-          corrupt += 1
-          firstCorruptId ||= message.messageId
+        const source = toTopic && body !== undefined ? await this.#published(letter, body) : message
+        if (body === undefined || source === undefined) {
+          const reason = body === undefined ? 'of a corrupt body' : NOT_PUBLISHED
+          const { count: before = 0, firstId = message.messageId } = skipped.get(reason) ?? {}
+          skipped.set(reason, { count: before + 1, firstId })
         } else {
-          const result = await send(this.#toResendMessage(letter, body, toTopic))
+          const result = await send(this.#toResendMessage({ ...letter, message: source }, body, toTopic))
           if (isSendResult(result)) confirmed(result)
           count += 1
         }
@@ -169,9 +165,21 @@ export class DeadLetters {
     if (missing !== undefined) {
       throw clientErrors.create('CLIENT_OPTION', `message ${missing} is not a dead letter of group ${this.#group}`)
     }
-    if (corrupt === 0) return count
-    const skipped = `${corrupt} skipped because of a corrupt body (first: ${firstCorruptId})`
-    throw clientErrors.create('CLIENT_PAYLOAD', `${count} resent; ${skipped}`)
+    if (skipped.size === 0) return count
+    const reasons = [...skipped].map(
+      ([reason, one]) => `${one.count} skipped because ${reason} (first: ${one.firstId})`,
+    )
+    throw clientErrors.create('CLIENT_PAYLOAD', `${count} resent; ${reasons.join('; ')}`)
+  }
+
+  /**
+   * The message as a producer of its topic sent it. A consumer that may not publish there can return any content, so its copy counts only if
+   * the topic has the original.
+   */
+  async #published({ message, topic }: DeadLetter, body: Buffer): Promise<ReceivedMessage | undefined> {
+    if (message.property(PropertyName.RETURNED_BY) === undefined) return message
+    const original = await new Messages(this.#connection).byId(message.messageId, topic)
+    return original?.storedTopic === topic && bodyOf(original)?.equals(body) === true ? original : undefined
   }
 
   /** Keeps the message ID so that consumers can deduplicate. */
@@ -210,7 +218,7 @@ function bodyOf(message: ReceivedMessage): Buffer | undefined {
 /** For a popped message, stock brokers record the POP retry topic as the origin; strip its prefix. */
 export function topicOf(message: ReceivedMessage, group: string): string {
   const topic =
-    message.property(PropertyName.DLQ_ORIGIN_TOPIC) ?? message.property(PropertyName.RETRY_TOPIC) ?? message.storedTopic
+    message.property(PropertyName.RETRY_TOPIC) ?? message.property(PropertyName.DLQ_ORIGIN_TOPIC) ?? message.storedTopic
   return poppedTopicOf(topic, group) ?? topic
 }
 

@@ -16,6 +16,7 @@ import {
   propertyValue,
   typedProperties,
   type TypedProperty,
+  deadlineMsOf,
 } from '../../message/jms-properties.ts'
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
@@ -120,12 +121,15 @@ export function toStored(sections: Sections, nowMs: number): Converted {
   const priority = header?.uint(1) ?? DEFAULT_PRIORITY
   if (priority !== DEFAULT_PRIORITY) set(JmsProperty.priority, priority)
   const ttlMs = header?.uint(2) ?? 0
-  set(JmsProperty.expiration, integerOf(fields?.value(8)) || (ttlMs > 0 ? nowMs + ttlMs : undefined))
+  const [expiryMs, createdMs] = [integerOf(fields?.value(8)) ?? 0, integerOf(fields?.value(9)) ?? 0]
+  set(JmsProperty.expiration, expiryMs || (ttlMs > 0 ? nowMs + ttlMs : undefined))
+  // The producer's clock may be wrong, but not the difference between two of its times.
+  if (ttlMs > 0) set(JmsProperty.timeToLiveMs, ttlMs)
+  else if (expiryMs > 0 && createdMs > 0) set(JmsProperty.timeToLiveMs, Math.max(0, expiryMs - createdMs))
   const deliverMs = deliveryTimeOf(sections.map('message-annotations'), nowMs)
   if (deliverMs > nowMs) set(PropertyName.TIMER_DELIVER_MS, deliverMs)
   const typed = Array.from(sections.map('application-properties'), ([name, value]) => typedOf(name, value, sections))
   addTypedProperties(properties, typed)
-  const createdMs = integerOf(fields?.value(9)) ?? 0
   return { body, properties, bornMs: createdMs > 0 ? createdMs : nowMs }
 }
 
@@ -197,7 +201,7 @@ export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & 
 /** Encodes any stored message. A RocketMQ client may have set the AMQP properties to anything, so they are validated. */
 export function toAmqp(stored: StoredMessage, failures: number, nowMs: number): Buffer {
   const properties = decodeProperties(stored.properties)
-  const expirationMs = expirationMsOf(properties)
+  const expirationMs = deadlineMsOf(properties)
   const header = composite(
     'header',
     properties.get(JmsProperty.deliveryMode) !== 'NON_PERSISTENT',

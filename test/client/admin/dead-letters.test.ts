@@ -1,10 +1,11 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
-import { DeadLetters } from '../../../src/client/admin/dead-letters.ts'
+import { DeadLetters, type ResendMessage } from '../../../src/client/admin/dead-letters.ts'
 import { SysFlag } from '../../../src/message/sys-flag.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
+import { Messages } from '../../../src/client/admin/messages/messages.ts'
 
 const from = (id: string): string => `UNIQ_KEY\u0001${id}\u0002DLQ_ORIGIN_TOPIC\u0001T`
 
@@ -34,4 +35,24 @@ test('reports the original topic of a message dead-lettered from a stock POP ret
   const letters = new DeadLetters(opened(new AdminConnection({ namesrv: fake.namesrv })), 'G')
   for await (const { topic } of letters.list()) topics.push(topic)
   expect(topics).toEqual(['T', 'T', 'T'])
+})
+
+test("resends a consumer's copy to its topic only as the topic has it", async () => {
+  const fake = opened(await FakeCluster.start())
+  for (const topic of ['%DLQ%G', 'T']) fake.createTopic(topic, 1)
+  fake.fault = ({ code }) => (code === RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP ? { code: 0 } : undefined)
+  fake.put('T', 0, 'real', 'UNIQ_KEY\u0001A\u0002TAGS\u0001real')
+  const copy = 'UNIQ_KEY\u0001A\u0002TAGS\u0001forged\u0002RETRY_TOPIC\u0001T\u0002__RETURNED_BY\u0001"reader"'
+  for (const body of ['forged', 'real']) fake.put('%DLQ%G', 0, body, copy)
+  const connection = opened(new AdminConnection({ namesrv: fake.namesrv }))
+  const { value: original } = await new Messages(connection).range({ topic: 'T' }).next()
+  const byId = vi.spyOn(Messages.prototype, 'byId').mockResolvedValue(original ?? undefined)
+  onTestFinished(() => byId.mockRestore())
+  const sent: unknown[] = []
+  const send = ({ topic, body, properties }: ResendMessage): Promise<void> =>
+    Promise.resolve(void sent.push([topic, body.toString(), properties['TAGS']]))
+  await expect(new DeadLetters(connection, 'G').resend(send, { toTopic: true })).rejects.toThrow(
+    '1 resent; 1 skipped because a consumer without permission to publish supplied the content',
+  )
+  expect(sent).toEqual([['T', 'real', 'real']])
 })

@@ -15,6 +15,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import { withAuthorizedOrigin } from '../../messaging/produce/returned-messages.ts'
 import { type JmsHandlers, jmsOperations } from './operations.ts'
 import { SubscriptionDefinition, TRANSACTION_BYTES_MAX, type TransactionRequest } from './shapes.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
@@ -385,8 +386,10 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     })
   }
 
-  function prepareSends(request: TransactionRequest, { session }: RequestContext): PreparedSend[] {
-    const prepared = routed(request).map(({ send, home, queueCount }) => {
+  function prepareSends(request: TransactionRequest, context: RequestContext): PreparedSend[] {
+    const { session } = context
+    const prepared = routed(request).map(({ send: received, home, queueCount }) => {
+      const send = withAuthorizedOrigin(received, context, deps.authorizer)
       if (home !== undefined) {
         checkDestinationName(send.topic)
         // A message for an unknown or removed group would stay in the outbox forever.

@@ -95,6 +95,7 @@ export const jmsOperations = defineOperations({
     runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: onNamed('Sub'),
+    records: ({ messages }) => messages.map(({ record }) => record),
   }),
   /** Messages that their consumer no longer holds are ignored. */
   settleDeliveries: operation({
@@ -114,6 +115,7 @@ export const jmsOperations = defineOperations({
     result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
     runsOn: 'leader',
     permissions: onNamed('Sub'),
+    records: ({ messages }) => messages.map(({ record }) => record),
   }),
   /** Stores sends and settles deliveries in one log entry. Repeating it is harmless. */
   commitTransaction: operation({

@@ -21,7 +21,7 @@ import { enclosed } from '../../messaging/outbox/envelope.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { timerDraft } from '../../messaging/schedule/timer-messages.ts'
-import { halfDraft } from '../../messaging/transaction/half-messages.ts'
+import { halfDraft, restarted } from '../../messaging/transaction/half-messages.ts'
 import { dueMsOfTimer } from './hold.ts'
 import type { MirrorSession } from './session.ts'
 import { type Mirror, mirrorCommands, QueueRows } from './tables.ts'
@@ -86,7 +86,7 @@ export class Stager {
   async addMessage(message: RecordDraft, dueMs: number | undefined, mayBeCopied: boolean): Promise<void> {
     const { identity, autoCreate, uniqueId } = this.#deps
     if (!this.isDryRun && this.#isRepeated(identityOf(message), dueMs)) return
-    const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
+    const properties = removeProperty(restarted(message.properties), PropertyName.TRANSACTION_CHECK_TIMES)
     const own = draftFrom(message, {
       storeHost: identity.storeHost,
       preparedTransactionOffset: 0,

@@ -57,6 +57,8 @@ export interface OperationSpec<Request, Result> extends OperationPolicy {
    * Operations on a stored message also check its topic (`Authorizer.checkMessage`).
    */
   permissions(this: void, request: NoInfer<Request>, clusterName: string): readonly Permission[]
+  /** The stored records in a result, which are authorized one by one if the request's `topic` holds the messages of others. */
+  records?(this: void, result: NoInfer<Result>): readonly Buffer[]
   /** Why any authenticated user may make a request that lists no permission. Such a request must create no state. */
   readonly anyUser?: string
   /** What the handler requires of a request that lists no permission. */

@@ -1,6 +1,7 @@
 /** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
 import { isRetryTopic, MQTT_TOPIC, sendBackGroupOf } from '../../../message/topic-name.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
+import { parseLiteQueueName } from '../../../message/logical-queues.ts'
 
 export const actions = ['All', 'Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const
 export type Action = (typeof actions)[number]
@@ -14,9 +15,11 @@ export interface Permission {
   readonly isPrefix?: true
 }
 
-/** A retry topic counts as its group. */
+/** A retry topic counts as its group, and the queue of a lite topic as its parent. */
 export function onTopic(name: string, ...anyOf: readonly Action[]): Permission[] {
-  return isRetryTopic(name) ? onGroup(name, ...anyOf) : [{ type: 'Topic', name, actions: anyOf }]
+  return isRetryTopic(name)
+    ? onGroup(name, ...anyOf)
+    : [{ type: 'Topic', name: parseLiteQueueName(name)?.parent ?? name, actions: anyOf }]
 }
 
 export function onGroup(name: string, ...anyOf: readonly Action[]): Permission[] {

@@ -4,7 +4,13 @@
  */
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
-import { type StoredMessage, decodeRecord } from '../../../message/record.ts'
+import {
+  type StoredMessage,
+  decodeRecord,
+  recordProperties,
+  recordTopic,
+  splitRecords,
+} from '../../../message/record.ts'
 import { isSendForbidden, isRetryTopic } from '../../../message/topic-name.ts'
 import type { AuthThrottle } from '../../../net/auth-throttle.ts'
 import type { RequestContext, Requester } from '../api/context.ts'
@@ -12,11 +18,13 @@ import { wired } from '../api/feature.ts'
 import type { Operation } from '../api/operation.ts'
 import { type Permission, shownName } from '../api/permissions.ts'
 import { brokerError } from '../common/errors.ts'
+import { isObject } from '../../../lib/guards.ts'
 import type { Acls, Policy } from './acls.ts'
 import type { Users } from './users.ts'
 import { AclPolicy } from './acl-policy.ts'
 import type { PlainAcl } from './plain-acl.ts'
 import { parseResource, type Resource } from './resource.ts'
+import { forMessage, forSharedTopic, isShared, needsMessageCheck } from './contained-topics.ts'
 
 export interface AuthorizerDeps {
   readonly users: Pick<Users, 'get'>
@@ -144,8 +152,55 @@ export class Authorizer {
     this.#enforce(
       operation,
       requester,
-      this.#denial(operation, requester, () => required(decodeRecord(record, 0))),
+      this.#denial(operation, requester, () => {
+        const message = decodeRecord(record, 0)
+        return this.#withOrigin(requester, message, required(message))
+      }),
     )
+  }
+
+  /** Like `checkMessage`, but it neither throws nor counts a denial. */
+  allowsMessage(
+    operation: Operation,
+    requester: Requester,
+    message: StoredMessage,
+    required: readonly Permission[],
+  ): boolean {
+    return this.#denial(operation, requester, () => this.#withOrigin(requester, message, required)) === undefined
+  }
+
+  /** The permission with which the request reads a topic that holds the messages of others. Its result must then pass `checkResult`. */
+  containerOf(operation: Operation, request: unknown): Permission | undefined {
+    if (operation.records === undefined || !this.isEnforced || !isObject(request)) return undefined
+    const { topic } = request
+    if (typeof topic !== 'string' || !needsMessageCheck(topic)) return undefined
+    return { type: 'Topic', name: topic, actions: this.#required(operation, request)[0]?.actions ?? ['Sub'] }
+  }
+
+  /**
+   * Throws `BROKER_NO_PERMISSION` if the result has a message that the requester may not read. Leaving the message out instead would
+   * make its consumer group skip it.
+   */
+  checkResult<Result>(
+    operation: Operation<unknown, Result>,
+    requester: Requester,
+    container: Permission,
+    result: Result,
+  ): void {
+    const required = (): Permission[] => {
+      let known: Resource[] | undefined
+      const restricted = (): Resource[] => (known ??= this.restrictedTopics(requester.principal.username))
+      return (operation.records?.(result) ?? [])
+        .flatMap((slice) => splitRecords(slice))
+        .map((record) => ({ topic: recordTopic(record, 0), properties: recordProperties(record, 0) }))
+        .flatMap((message) => forMessage(message, container.actions, restricted, container.name))
+    }
+    this.#enforce(operation, requester, this.#denial(operation, requester, required))
+  }
+
+  #withOrigin({ principal }: Requester, message: StoredMessage, required: readonly Permission[]): Permission[] {
+    const restricted = (): Resource[] => this.restrictedTopics(principal.username)
+    return [...required, ...forMessage(message, required[0]?.actions ?? ['Get'], restricted)]
   }
 
   /** Like `check`, for a part of a request that is authorized on its own. */
@@ -186,7 +241,16 @@ export class Authorizer {
     throw brokerError('BROKER_NO_PERMISSION', denial)
   }
 
-  #denial(operation: Operation, requester: Requester, required: () => readonly Permission[]): string | undefined {
+  #denial(operation: Operation, requester: Requester, named: () => readonly Permission[]): string | undefined {
+    if (!this.isEnforced) return undefined
+    const required = (): readonly Permission[] => {
+      const permissions = named()
+      if (!permissions.some(({ name }) => isShared(name))) return permissions
+      const restricted = this.restrictedTopics(requester.principal.username)
+      // A request can name a topic thousands of times.
+      const distinct = new Map(permissions.map((one) => [`${one.type} ${one.actions.join()} ${one.name}`, one]))
+      return [...permissions, ...[...distinct.values()].flatMap((one) => forSharedTopic(one, () => restricted))]
+    }
     return (
       this.#deps.plainAcl?.current.denial(operation, requester, required) ?? this.#policyDenial(requester, required)
     )

@@ -59,6 +59,17 @@ export class LocalBroker implements BrokerApi {
     } catch (error) {
       return fail(done, error)
     }
+    const container = authorizer.containerOf(operation, request)
+    if (container !== undefined) {
+      return this.#execute(operation, handler, identified, request, (...outcome) => {
+        try {
+          if (outcome[0] === undefined) authorizer.checkResult(operation, context, container, outcome[1])
+        } catch (error) {
+          return fail(done, error)
+        }
+        done(...outcome)
+      })
+    }
     if (operation.runsOn !== 'cluster') return this.#execute(operation, handler, identified, request, done)
     const execute = (): Promise<Result> =>
       promised((settle) => this.#execute(operation, handler, identified, request, settle))

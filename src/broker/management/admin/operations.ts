@@ -385,6 +385,7 @@ export const adminOperations = defineOperations({
     result: shape({ records: arrayOf(bytes), lastIndexedMs: isInteger, lastIndexedOffset: isInteger }),
     runsOn: 'node',
     permissions: onNamed('Sub', 'Get'),
+    records: ({ records }) => records,
   }),
   /** The stored record at a CommitLog offset. */
   viewMessage: operation({

@@ -8,8 +8,9 @@ import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
-import { checkTimesOf } from '../../messaging/transaction/half-messages.ts'
+import { checkTimesOf, beginMsOf } from '../../messaging/transaction/half-messages.ts'
 import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
+import { onTopic } from '../../foundation/api/permissions.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
 export interface PendingMessagesDeps {
@@ -50,10 +51,7 @@ export function pendingMessageHandlers(deps: PendingMessagesDeps) {
       const isListed = (message: StoredMessage): boolean => {
         const destination = realDestination(message)?.topic
         if (destination === undefined || destination !== (topic ?? destination)) return false
-        return (
-          authorizer.denial(adminOperations.viewMessage, context, () => ({ topic: destination, offset: 0 })) ===
-          undefined
-        )
+        return authorizer.allowsMessage(adminOperations.viewMessage, context, message, onTopic(destination, 'Get'))
       }
       const found: Pending[] = []
       let isTruncated = false
@@ -126,7 +124,6 @@ function transactionSource({ store, halfMessages }: PendingMessagesDeps): Source
       }
       return offsets
     },
-    // A check rewrites the half message, which changes its store time.
-    atMs: ({ bornTimestampMs }) => bornTimestampMs,
+    atMs: beginMsOf,
   }
 }

@@ -35,7 +35,13 @@ const requestMode = shape({ topic: field.name, group: field.name, mode: field.ke
 
 export const consumeOperations = defineOperations({
   /** Reads committed messages from a queue. Never completes if the session closes while it waits. */
-  pull: operation({ request: PullRequest, result: PullResult, runsOn: 'replica', permissions: onNamed('Sub') }),
+  pull: operation({
+    request: PullRequest,
+    result: PullResult,
+    runsOn: 'replica',
+    permissions: onNamed('Sub'),
+    records: ({ slices }) => slices,
+  }),
   /** Without a committed offset, suggests where to start unless `committedOnly`; otherwise fails with `BROKER_NOT_FOUND`. */
   getConsumerOffset: operation({
     request: shape({ ...groupQueueFields, committedOnly: maybe(isBoolean) }),

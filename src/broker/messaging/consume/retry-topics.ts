@@ -14,6 +14,7 @@ import { type RecordDraft, recordProperties } from '../../../message/record.ts'
 import { isRetryTopic, RETRY_TOPIC_PREFIX, retryTopic, sendBackGroupOf } from '../../../message/topic-name.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
 
 export interface RetryTables {
   readonly topics: Pick<Topics, 'has' | 'namesWithPrefix'>
@@ -75,7 +76,12 @@ export function isRetryOf(
   const origin = popOriginOf(message)
   if (origin !== undefined) return origin.group === group
   const sendBackGroup = sendBackGroupOf(message.topic)
-  return sendBackGroup === group || !groups.has(sendBackGroup)
+  if (sendBackGroup === group) return true
+  // Older RocketMQ brokers mark a POP retry with its time only. Anything else was returned by a group of this name, even a deleted one.
+  const popped = poppedTopicOf(message.topic, group)
+  const isPopped = findProperty(message.properties, PropertyName.FIRST_POP_TIME) !== undefined
+  const retried = findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? popped
+  return !groups.has(sendBackGroup) && isPopped && retried === popped
 }
 
 /** The retry topics to delete with `topic` (RocketMQ clearRetryTopicWhenDeleteTopic). */

@@ -134,7 +134,7 @@ export class Deduplicator {
   readonly #byProducer = new Map<string, ProducerClaims>()
   readonly #byKey = new Map<string, Claim>()
   /** The queue offsets of the half messages whose transactions are being ended (`whileEnding`). */
-  readonly #ending: Claims<number>
+  readonly #ending: Claims<string>
 
   constructor(deps: DeduplicatorDeps) {
     this.#deps = deps
@@ -146,7 +146,7 @@ export class Deduplicator {
     const builder = new PlanBuilder(id)
     return {
       records: () => builder.records,
-      add: (send) => this.#add(builder, send),
+      add: (send) => this.#add(builder, send, owner),
       finish: () => this.#finish(builder, owner),
     }
   }
@@ -164,20 +164,21 @@ export class Deduplicator {
 
   /**
    * Runs the request that ends the transaction of this half message. Producers do not wait for its response, so the same
-   * message may arrive again meanwhile, and must not be matched with a half message that is about to be rolled back.
+   * message may arrive again meanwhile, and must not be matched with a half message that is about to be rolled back. With `owner`,
+   * this applies only to the sends of that owner.
    */
-  whileEnding<T>(queueOffset: number, end: () => Promise<T>): Promise<T> {
-    return whileClaimed(this.#ending, [queueOffset], end)
+  whileEnding<T>(queueOffset: number, end: () => Promise<T>, owner = ''): Promise<T> {
+    return whileClaimed(this.#ending, [`${queueOffset} ${owner}`], end)
   }
 
-  #add(builder: PlanBuilder, send: CandidateSend): Claim | undefined {
+  #add(builder: PlanBuilder, send: CandidateSend, owner = ''): Claim | undefined {
     const { id } = builder
     const original = id && this.#findSend(id.producerId, id.sequence + send.part)
     if (original instanceof Claim) return original
     if (original !== undefined) builder.sources.push({ isDuplicate: true, uniqueKey: undefined, ...original })
     else if (send.window === undefined) builder.addNew(send)
     else {
-      const matches = this.#findMessages(send.draft, send.window)
+      const matches = this.#findMessages(send.draft, send.window, owner)
       if (matches instanceof Claim) return matches
       builder.addChecked(send, send.window, matches)
     }
@@ -207,7 +208,11 @@ export class Deduplicator {
     return undefined
   }
 
-  #findMessages(draft: MessagesDraft, { topic, windowMs, keys }: SendWindow): (WindowEntry | undefined)[] | Claim {
+  #findMessages(
+    draft: MessagesDraft,
+    { topic, windowMs, keys }: SendWindow,
+    owner: string,
+  ): (WindowEntry | undefined)[] | Claim {
     const { table, halfMessages, clock } = this.#deps
     const nowMs = clock.nowMs()
     const matches: (WindowEntry | undefined)[] = []
@@ -220,7 +225,10 @@ export class Deduplicator {
         const [, , offset, queueOffset, , timerMs, uniqueKey] = entry
         // After its transaction has ended, perhaps by a rollback, the same half message starts a new one.
         if (draft.topic === SystemTopic.transactionHalf)
-          isCurrent = offset !== IN_OTHER_LOG && halfMessages.isPending(queueOffset) && !this.#ending.has(queueOffset)
+          isCurrent =
+            offset !== IN_OTHER_LOG &&
+            halfMessages.isPending(queueOffset) &&
+            !['', owner].some((one) => this.#ending.has(`${queueOffset} ${one}`))
         else if (timerMs > 0) {
           const digest = recallDigest(timerMs, uniqueKey)
           const recalling = this.#byKey.get(topic + digest)

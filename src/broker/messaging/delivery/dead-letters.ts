@@ -3,7 +3,7 @@ import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName, removeProperty, setPropertyIfFits } from '../../../message/properties.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
 import type { RecordDraft, StoredMessage } from '../../../message/record.ts'
-import { dlqTopic } from '../../../message/topic-name.ts'
+import { dlqTopic, isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
 
@@ -47,15 +47,25 @@ export function markDiverted(properties: Map<string, string>): void {
 const setFirst = (properties: Buffer, name: string, value: string): Buffer =>
   findProperty(properties, name) === undefined ? setPropertyIfFits(properties, name, value) : properties
 
+/** Only a retry or a dead letter keeps its RETRY_TOPIC. Elsewhere it is a producer's, which release 0.1.0 stored as it was sent. */
+export function withRetryTopic(properties: Buffer, topic: string): Buffer {
+  const isKept = isRetryTopic(topic) || isDlqTopic(topic)
+  return setFirst(
+    isKept ? properties : removeProperty(properties, PropertyName.RETRY_TOPIC),
+    PropertyName.RETRY_TOPIC,
+    topic,
+  )
+}
+
 /**
  * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). A property that
  * does not fit is left out, because the message must be able to leave its queue.
  */
 export function failureProperties(message: StoredMessage, delayLevel: number, popTimeMs: number | undefined): Buffer {
-  const { ORIGIN_GROUP, RETRY_TOPIC, ORIGIN_MESSAGE_ID, WAIT, DELAY, FIRST_POP_TIME } = PropertyName
+  const { ORIGIN_GROUP, ORIGIN_MESSAGE_ID, WAIT, DELAY, FIRST_POP_TIME } = PropertyName
   // ORIGIN_GROUP would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
   let properties = removeProperty(message.properties, ORIGIN_GROUP)
-  properties = setFirst(properties, RETRY_TOPIC, message.topic)
+  properties = withRetryTopic(properties, message.topic)
   properties = setFirst(properties, ORIGIN_MESSAGE_ID, encodeOffsetMessageId(message.storeHost, message.offset))
   properties = setPropertyIfFits(setPropertyIfFits(properties, WAIT, 'false'), DELAY, String(delayLevel))
   // Only popped messages get FIRST_POP_TIME. It routes a resent dead letter to the POP retry topic, which only POP consumers read

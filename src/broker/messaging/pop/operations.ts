@@ -22,6 +22,7 @@ export const popOperations = defineOperations({
     runsOn: 'leader',
     isUnsafeToRetry: true,
     permissions: onNamed('Sub'),
+    records: ({ slices }) => slices,
   }),
   /** Reads the messages that the group would get next, without taking them. */
   peek: operation({
@@ -30,6 +31,7 @@ export const popOperations = defineOperations({
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onNamed('Sub'),
+    records: ({ slices }) => slices,
   }),
   /** Waits up to `waitMs` until a pop would return messages. */
   waitForMessages: operation({

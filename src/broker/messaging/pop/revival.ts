@@ -19,6 +19,7 @@ import { type Claims, whileClaimed } from '../../foundation/replication/claims.t
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { MessageStore } from '../../../store/index.ts'
+import { withRetryTopic } from '../delivery/dead-letters.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
@@ -162,17 +163,11 @@ function propertiesOf(
   { properties: own }: StoredMessage,
   { topic, group, popTimeMs }: Pick<Checkpoint, 'topic' | 'group' | 'popTimeMs'>,
 ): Buffer {
-  let properties = removeProperty(own, PropertyName.POP_CK)
-  const additions = [
-    // ORIGIN_GROUP is added first so that it fits, because it decides who receives the message (`retry-topics.ts`).
-    { name: PropertyName.ORIGIN_GROUP, value: group, keepsExisting: false },
-    { name: PropertyName.RETRY_TOPIC, value: topic, keepsExisting: true },
-    { name: PropertyName.FIRST_POP_TIME, value: String(popTimeMs), keepsExisting: true },
-  ]
-  for (const { name, value, keepsExisting } of additions) {
-    if (!keepsExisting || findProperty(own, name) === undefined) properties = setPropertyIfFits(properties, name, value)
-  }
-  return properties
+  const { POP_CK, ORIGIN_GROUP, FIRST_POP_TIME } = PropertyName
+  // ORIGIN_GROUP is added first so that it fits, because it decides who receives the message (`retry-topics.ts`).
+  const properties = withRetryTopic(setPropertyIfFits(removeProperty(own, POP_CK), ORIGIN_GROUP, group), topic)
+  const isFirst = findProperty(own, FIRST_POP_TIME) === undefined
+  return isFirst ? setPropertyIfFits(properties, FIRST_POP_TIME, String(popTimeMs)) : properties
 }
 
 /** Identifies one message of a checkpoint. */

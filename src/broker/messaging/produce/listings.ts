@@ -11,25 +11,27 @@ import {
   UNASSIGNED_OFFSET,
 } from '../../../message/logical-queues.ts'
 import { PropertyName } from '../../../message/properties.ts'
-import { MQTT_TOPIC } from '../../../message/topic-name.ts'
+import { MQTT_TOPIC, isSystemTopic } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { isCompacted, isLiteTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 
 /**
  * Returns the names, and makes `properties` say the same, with room for the queue offsets. Throws `BROKER_MESSAGE_ILLEGAL`. A message
- * that a consumer returns keeps its properties and is not listed again.
+ * that a consumer returns keeps its properties and is not listed again. `isPassedOn`: a consumer has taken it from a logical queue and sends
+ * it to another topic, with its properties.
  */
 export function acceptListings(
   topic: TopicConfig,
   properties: Map<string, string>,
+  isPassedOn: boolean,
   queueLocations: Pick<QueueLocations, 'isStatic'>,
 ): string[] {
   const { topicName } = topic
+  // Nothing authorizes the names here, and a dead letter would take them along when it is resent.
+  if (isSystemTopic(topicName)) properties.delete(PropertyName.INNER_MULTI_DISPATCH)
   if (!isListable(topicName)) return []
   const key = properties.get(PropertyName.LITE_TOPIC)
-  // A consumer that passes a message on to another topic keeps its properties.
-  const isPassedOn = properties.delete(PropertyName.INNER_MULTI_QUEUE_OFFSET)
   // RocketMQ ignores the names without the prefix. Only the key can name a queue of a lite topic.
   const requested = properties.get(PropertyName.INNER_MULTI_DISPATCH)?.split(',') ?? []
   const names = [...new Set(requested.filter((name) => isLmq(name) && !(isPassedOn && isLiteQueue(name))))]

@@ -15,6 +15,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
+import { removeUntrusted } from '../../../message/trust.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { parseReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
@@ -54,6 +55,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<ProduceHandlers, 'sendReply
       if (isRetryTopic(request.topic))
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${request.topic}] sending message is forbidden`)
       const properties = parseProperties(request.properties ?? '')
+      removeUntrusted(properties, 'producer')
       const plain: SendRequest = {
         ...request,
         isBatch: false,

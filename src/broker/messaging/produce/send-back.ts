@@ -5,13 +5,13 @@
 import type { Random } from '../../../lib/prng.ts'
 import { Perm, TopicFlag } from '../../../lib/topic-flags.ts'
 import { hasMessageId } from '../../../message/message-id.ts'
-import { findProperty, PropertyName } from '../../../message/properties.ts'
+import { findProperty, PropertyName, removeProperty } from '../../../message/properties.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import { toConsume } from '../../foundation/api/permissions.ts'
+import { toConsume, onTopic } from '../../foundation/api/permissions.ts'
 import { type Authorizer, consumedTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
@@ -23,6 +23,8 @@ import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'
+import { isDlqTopic } from '../../../message/topic-name.ts'
+import type { Requester } from '../../foundation/api/context.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
@@ -68,7 +70,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       )
       // A removed message gets no retry. After an error, the consumer would send its own copy to the retry topic.
       if (!deps.store.isVisible(record)) return
-      const message = decodeRecord(record, 0)
+      const message = asConsumed(decodeRecord(record, 0), context)
       await autoCreate.all({ groups: [group], topics: [planned] }, owner)
       const retries = await autoCreate.retryTopic(group, flags, owner)
       await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))
@@ -78,6 +80,14 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
         context,
       )
     },
+  }
+
+  /** The retry of a dead letter belongs to its dead-letter topic if that is all that its consumer may read. */
+  function asConsumed(message: StoredMessage, requester: Requester): StoredMessage {
+    const origin = isDlqTopic(message.topic) ? findProperty(message.properties, PropertyName.RETRY_TOPIC) : undefined
+    if (origin === undefined || deps.authorizer.allows(produceOperations.sendBack, requester, onTopic(origin, 'Sub')))
+      return message
+    return { ...message, properties: removeProperty(message.properties, PropertyName.RETRY_TOPIC) }
   }
 
   async function retryDraft(

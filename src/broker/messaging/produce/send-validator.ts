@@ -22,9 +22,16 @@ import { compactionKey } from '../../../message/compaction-keys.ts'
 import { decompressBody, isCheapToDecompress } from '../../../message/compression.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import { messageTypeOf, parsePriority } from '../../../message/message-type.ts'
-import { encodeProperties, parseProperties, PropertyName, findProperty } from '../../../message/properties.ts'
+import {
+  encodeProperties,
+  parseProperties,
+  PropertyName,
+  findProperty,
+  nameSet,
+  propertyText,
+} from '../../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../../message/record.ts'
-import { COMPRESSION_MASK, withTransactionType, SysFlag, transactionType } from '../../../message/sys-flag.ts'
+import { COMPRESSION_MASK, SysFlag, transactionType } from '../../../message/sys-flag.ts'
 import {
   isDlqTopic,
   isRetryTopic,
@@ -60,11 +67,15 @@ import {
   type TopicConfig,
   type Topics,
 } from '../../foundation/metadata/topics.ts'
-import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
+import { type ScheduledMessages, TIMER_PROPERTIES } from '../schedule/scheduled-messages.ts'
 import { halfDraft } from '../transaction/half-messages.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import { BROKER_SYS_FLAGS, propertiesFrom, removeUntrusted, type Sender } from '../../../message/trust.ts'
+import { JmsProperty } from '../../../message/jms-properties.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { acceptListings, countListings } from './listings.ts'
 import type { WriteGuards } from './write-guards.ts'
+import { isReturn } from './returned-messages.ts'
 
 /** A validated send, ready to be stored. */
 export interface PreparedSend extends CandidateSend {
@@ -86,6 +97,7 @@ export interface SendValidatorDeps {
   readonly identity: BrokerIdentity
   readonly scheduledMessages: Pick<ScheduledMessages, 'schedule'>
   readonly random: Random
+  readonly clock: Pick<Clock, 'nowMs'>
   /** Generates the UNIQ_KEY of a message that has none. */
   readonly uniqueId: () => string
   readonly options: {
@@ -97,26 +109,18 @@ export interface SendValidatorDeps {
   }
 }
 
+const anyOf = (names: readonly string[]): RegExp => new RegExp(`(?:^|\u0002)(?:${names.join('|')})\u0001`)
+
 /** Properties that need more than plain storage. */
-const SPECIAL =
-  // oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
-  /(?:^|\u0002)(?:DELAY|TRAN_MSG|POP_CK|INNER_NUM|TIMER_DELAY_SEC|TIMER_DELAY_MS|TIMER_DELIVER_MS|_SYS_MSG_PRIORITY_|__LITE_TOPIC|INNER_MULTI_DISPATCH)\u0001/
+const SPECIAL_NAMES = propertiesFrom('request', 'returned', 'mqtt', 'broker')
+const SPECIAL = anyOf(SPECIAL_NAMES)
+const SPECIAL_FROM_MQTT = anyOf(propertiesFrom('request', 'returned', 'broker'))
+const SPECIAL_IN_BATCH = nameSet(SPECIAL_NAMES)
 /** Properties that delay a message. RocketMQ does not accept them on a batch. */
 // oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
 const DELAYED = /(?:^|\u0002)(?:DELAY\u0001[1-9]|TIMER_(?:DELAY_SEC|DELAY_MS|DELIVER_MS)\u0001)/
 
-/** The properties that `#checkMembers` acts on. */
-const SPECIAL_IN_BATCH = [
-  PropertyName.DELAY,
-  PropertyName.TRAN_MSG,
-  PropertyName.POP_CK,
-  PropertyName.INNER_NUM,
-  PropertyName.TIMER_DELAY_SEC,
-  PropertyName.TIMER_DELAY_MS,
-  PropertyName.TIMER_DELIVER_MS,
-  PropertyName.LITE_TOPIC,
-  PropertyName.INNER_MULTI_DISPATCH,
-].map((name) => Buffer.from(name))
+const DELAY_PROPERTIES = [PropertyName.DELAY, ...TIMER_PROPERTIES]
 /** The producer group with which `mqadmin queryMsgById -s` sends a stored message again. */
 const RESEND_PRODUCER_GROUP = 'ReSendMsgById'
 
@@ -206,17 +210,29 @@ export class SendValidator {
 
   /** `from` is the sender. `range` and `part` locate a batch that is only a part of the request's body. */
   prepare(request: SendRequest, from: Host, topic: TopicConfig, range?: BatchRange, part = 0): PreparedSend {
+    const head = this.#head(request, from, topic)
+    if (isBatchRecord(request, topic)) return this.#prepareBatchRecord(request, head, topic, range, part)
+    if (request.isBatch !== true) return this.#prepareSingle(request, head, topic)
+    if (!mayPack(request)) return this.#prepareBatch(request, head, topic, range, part)
+    const prepared = this.#prepareBatch(this.#decompressed(request), head, topic, range, part)
+    const compressed = compressedForm(request, prepared)
+    return compressed === undefined ? prepared : packed(prepared, NO_PROPERTIES, compressed)
+  }
+
+  /** `prepare` for a message of an MQTT connection, which is marked as such. */
+  prepareMqtt(request: SendRequest, from: Host, topic: TopicConfig): PreparedSend {
+    return this.#prepareSingle(request, this.#head(request, from, topic, SysFlag.fromMqtt), topic)
+  }
+
+  #head(request: SendRequest, from: Host, topic: TopicConfig, marks = 0): RecordHead {
     const { random, identity } = this.#deps
     const isRedirected = topic.topicName !== request.topic
-    // The broker decides the transaction state of a record, not the client.
-    let sysFlag = withTransactionType(request.sysFlag ?? 0, 0) & ~(SysFlag.fromMqtt | SysFlag.listed)
+    let sysFlag = ((request.sysFlag ?? 0) & ~BROKER_SYS_FLAGS) | marks
     if (topic.topicFilterType === 'MULTI_TAG') sysFlag |= SysFlag.multiTags
     const isInnerBatch = (sysFlag & SysFlag.innerBatch) !== 0
     if (isInnerBatch && !isBatchQueue(topic)) throw this.#illegalMessage()
-    const isBatchRecord = isBatchQueue(topic) && (isInnerBatch || request.isBatch === true)
-    const mayPack = request.isBatch === true && request.mayPack === true
-    if (isBatchRecord || mayPack) sysFlag &= ~BATCH_BODY_FLAGS
-    const head: RecordHead = {
+    if (isBatchRecord(request, topic) || mayPack(request)) sysFlag &= ~BATCH_BODY_FLAGS
+    return {
       topic: topic.topicName,
       queueId: request.queueId >= 0 && !isRedirected ? request.queueId : random.integer(0, topic.writeQueueNums - 1),
       sysFlag,
@@ -226,20 +242,6 @@ export class SendValidator {
       reconsumeTimes: request.reconsumeTimes ?? 0,
       preparedTransactionOffset: 0,
     }
-    if (isBatchRecord) return this.#prepareBatchRecord(request, head, topic, range, part)
-    if (request.isBatch !== true) return this.#prepareSingle(request, head, topic)
-    if (!mayPack) return this.#prepareBatch(request, head, topic, range, part)
-    const prepared = this.#prepareBatch(this.#decompressed(request), head, topic, range, part)
-    const compressed = compressedForm(request, prepared)
-    return compressed === undefined ? prepared : packed(prepared, NO_PROPERTIES, compressed)
-  }
-
-  /** `prepare` for a message of an MQTT connection, which is marked as such. */
-  prepareMqtt(request: SendRequest, from: Host, topic: TopicConfig): PreparedSend {
-    const send = this.prepare(request, from, topic)
-    // The draft is mutated, which is safe because it is not shared yet. A copy would be slow on this path.
-    if ('sysFlag' in send.draft) Object.assign(send.draft, { sysFlag: send.draft.sysFlag | SysFlag.fromMqtt })
-    return send
   }
 
   async #createRetryTopic(
@@ -325,11 +327,16 @@ export class SendValidator {
     if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
     let properties = request.properties ?? ''
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
-    const isSpecial = isRetryTopic(request.topic) || SPECIAL.test(properties) || isLiteTopic(topic)
+    const isMqtt = (head.sysFlag & SysFlag.fromMqtt) !== 0
+    const isSpecial =
+      isRetryTopic(request.topic) || (isMqtt ? SPECIAL_FROM_MQTT : SPECIAL).test(properties) || isLiteTopic(topic)
     let names: string[] | undefined
     if (isSpecial) {
-      const sanitized = this.#sanitize(properties, head.topic, request.topic)
-      const listed = acceptListings(topic, sanitized, this.#deps.queueLocations)
+      const sanitized = parseProperties(properties)
+      const listed = this.#sanitize(sanitized, topic, isMqtt ? 'mqtt' : isReturn(request) ? 'consumer' : 'producer')
+      if (head.topic !== request.topic && isDlqTopic(head.topic)) markDiverted(sanitized)
+      else if (head.topic !== request.topic) sanitized.set(PropertyName.ORIGIN_GROUP, sendBackGroupOf(request.topic))
+      if (messageTypeOf(sanitized) !== 'PRIORITY') sanitized.delete(PropertyName.PRIORITY)
       if (listed.length > 0) names = listed
       properties = propertyText(sanitized)
     }
@@ -377,20 +384,24 @@ export class SendValidator {
     return { draft, topic, part: 0, queueId, timerMs, window, uniqueKey, ackWhen, names }
   }
 
-  /** Removes the properties that only the broker may set or that do not apply, as RocketMQ does. */
-  #sanitize(text: string, topic: string, requestedTopic: string): Map<string, string> {
-    const properties = parseProperties(text)
-    properties.delete(PropertyName.POP_CK)
-    // A client's ORIGIN_GROUP could assign the record to another group (`consume/retry-topics.ts`).
-    if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
+  /** Leaves in `properties` only what `sender` may set (`message/trust.ts`), and returns the message's logical queues. */
+  #sanitize(properties: Map<string, string>, topic: TopicConfig, sender: Sender): string[] {
+    const { clock, queueLocations } = this.#deps
     if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
-    if (topic !== requestedTopic && isDlqTopic(topic)) {
-      markDiverted(properties)
-    } else if (topic !== requestedTopic) {
-      properties.set(PropertyName.ORIGIN_GROUP, sendBackGroupOf(requestedTopic))
+    // A timer message that a consumer passes on has already waited.
+    if (properties.has(PropertyName.TIMER_OUT_MS)) for (const name of TIMER_PROPERTIES) properties.delete(name)
+    if (properties.has(PropertyName.TIMER_DEL_UNIQKEY) && TIMER_PROPERTIES.some((name) => properties.has(name))) {
+      throw brokerError(
+        'BROKER_UNSUPPORTED',
+        'TIMER_DEL_UNIQKEY is not supported; recall the message with its recall handle (RECALL_MESSAGE)',
+      )
     }
-    if (messageTypeOf(properties) !== 'PRIORITY') properties.delete(PropertyName.PRIORITY)
-    return properties
+    const isPassedOn = properties.has(PropertyName.INNER_MULTI_QUEUE_OFFSET)
+    removeUntrusted(properties, sender)
+    const timeToLiveMs = properties.get(JmsProperty.timeToLiveMs) ?? ''
+    if (/^\d{1,15}$/.test(timeToLiveMs))
+      properties.set(JmsProperty.expiresAtMs, String(Math.floor(clock.nowMs()) + Number(timeToLiveMs)))
+    return acceptListings(topic, properties, isPassedOn, queueLocations)
   }
 
   #isHalfMessage(request: SendRequest, text: string): boolean {
@@ -468,14 +479,15 @@ export class SendValidator {
         const kind = isHalf ? 'transactional' : 'delayed'
         throw brokerError('BROKER_MESSAGE_ILLEGAL', `message ${at} of the batch is ${kind}; send it on its own`)
       }
-      if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
       if (this.#checksType(topic)) checkMessageType(topic, member.properties)
       const { size } = properties
-      const listed = acceptListings(topic, properties, this.#deps.queueLocations)
+      // Without those marks, the next send would take them for requests.
+      if (properties.has(PropertyName.REAL_TOPIC)) for (const name of DELAY_PROPERTIES) properties.delete(name)
+      if (properties.has(PropertyName.TRANSACTION_ID)) properties.delete(PropertyName.TRAN_MSG)
+      const listed = this.#sanitize(properties, topic, 'producer')
       listings = countListings(listings, listed)
       names.push(...listed)
-      properties.delete(PropertyName.POP_CK)
-      if (listed.length === 0 && properties.size === size) continue
+      if (listed.length === 0 && properties.size === size && !properties.has(JmsProperty.expiresAtMs)) continue
       member.properties = propertyText(properties)
       if (Buffer.byteLength(member.properties) > PROPERTIES_BYTES_MAX) throw this.#illegalMessage()
       isChanged = true
@@ -542,6 +554,11 @@ export class SendValidator {
   }
 }
 
+const isBatchRecord = ({ isBatch, sysFlag = 0 }: SendRequest, topic: TopicConfig): boolean =>
+  isBatchQueue(topic) && (isBatch === true || (sysFlag & SysFlag.innerBatch) !== 0)
+
+const mayPack = (request: SendRequest): boolean => request.isBatch === true && request.mayPack === true
+
 /** Makes the batch one record, unless its messages are listed in logical queues, whose entries refer to ordinary records. */
 function packed(prepared: PreparedBatch, properties: Buffer, compressed: CompressedBatch | undefined): PreparedSend {
   const { draft, names } = prepared
@@ -598,12 +615,6 @@ export function bornHost(session: ClientSession): Host {
   let host = bornHosts.get(session)
   if (host === undefined) bornHosts.set(session, (host = { ip: ipBytes(session.remoteHost), port: session.remotePort }))
   return host
-}
-
-function propertyText(properties: Iterable<readonly [name: string, value: string]>): string {
-  let text = ''
-  for (const [name, value] of properties) text += `${name}\u0001${value}\u0002`
-  return text
 }
 
 export function propertyBytes(properties: string, suffix: Uint8Array): Buffer {

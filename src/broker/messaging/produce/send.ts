@@ -15,6 +15,7 @@ import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { isBatchQueue, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { QueueLocations, Succession } from '../../foundation/metadata/queue-locations.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { withReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
@@ -22,8 +23,10 @@ import { UnknownOutcomes } from './unknown-outcomes.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { WriteGuards } from './write-guards.ts'
+import { withAuthorizedOrigin } from './returned-messages.ts'
 
 export interface SendDeps {
+  readonly authorizer: Pick<Authorizer, 'isEnforced' | 'allows'>
   readonly writePath: WritePath
   readonly writeGuards: Pick<WriteGuards, 'mayRefuseNew'>
   readonly queueLocations: Pick<QueueLocations, 'homeOfTopic' | 'activeSuccession'>
@@ -41,7 +44,7 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
 
   return {
     send(received, context, done) {
-      const request = withReplyAddress(received, context)
+      const request = withAuthorizedOrigin(withReplyAddress(received, context), context, deps.authorizer)
       const holder = request.topic === MQTT_TOPIC ? deps.queueLocations.homeOfTopic(request.topic) : undefined
       if (holder !== undefined && context.principal.isPassedOn !== true) {
         // A stock producer keeps its route for 30 s, even after an error.

@@ -13,7 +13,11 @@ export interface ScheduledMessagesDeps {
   readonly options: { readonly timerWheelEnable: boolean; readonly timerMaxDelaySec: number }
 }
 
-const TIMER_PROPERTIES = [PropertyName.TIMER_DELIVER_MS, PropertyName.TIMER_DELAY_SEC, PropertyName.TIMER_DELAY_MS]
+export const TIMER_PROPERTIES = [
+  PropertyName.TIMER_DELIVER_MS,
+  PropertyName.TIMER_DELAY_SEC,
+  PropertyName.TIMER_DELAY_MS,
+]
 
 export class ScheduledMessages {
   readonly #deps: ScheduledMessagesDeps
@@ -44,12 +48,6 @@ export class ScheduledMessages {
     const { clock, options } = this.#deps
     if (!options.timerWheelEnable) {
       throw brokerError('BROKER_UNSUPPORTED', 'accurate timer message is not enabled, timerWheelEnable is false')
-    }
-    if (properties.has(PropertyName.TIMER_DEL_UNIQKEY)) {
-      throw brokerError(
-        'BROKER_UNSUPPORTED',
-        'TIMER_DEL_UNIQKEY is not supported; recall the message with its recall handle (RECALL_MESSAGE)',
-      )
     }
     const nowMs = clock.nowMs()
     const deliverMs = deliverMsOf(properties, nowMs)

@@ -8,6 +8,7 @@ import {
   PropertyName,
   removeProperty,
   replaceProperty,
+  setPropertyIfFits,
 } from '../../../message/properties.ts'
 import {
   draftFrom,
@@ -23,18 +24,17 @@ import { SystemTopic } from '../../../message/topic-name.ts'
 /** The tag of records in the op queue (RocketMQ TransactionalMessageUtil). */
 const REMOVE_TAG = 'd'
 /**
- * Space reserved for properties that are added later: the check count, the original queue offset and the due time. A
+ * Space reserved for properties that are added later: the check count, the original queue offset and time, and the due time. A
  * half message that could not hold them would block the checks of all later ones.
  */
 const RESERVED_PROPERTY_BYTES = 128
 
 /** Converts a message for `draft.topic` into a half message. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
-  // Only the broker may set these. A resent message still has those of its earlier transaction, and a forged position would identify
-  // the message with another producer's transaction.
-  const brokerOwned = [PropertyName.TRANSACTION_CHECK_TIMES, PropertyName.TRAN_PREPARED_QUEUE_OFFSET]
-  const own = brokerOwned.reduce((kept, name) => removeProperty(kept, name), draft.properties)
-  const properties = withRealDestination(replaceProperty(own, PropertyName.TRANSACTION_ID, uniqueKey), draft)
+  const properties = withRealDestination(
+    replaceProperty(draft.properties, PropertyName.TRANSACTION_ID, uniqueKey),
+    draft,
+  )
   checkPropertiesBytes(properties.length + RESERVED_PROPERTY_BYTES)
   const sysFlag = withTransactionType(draft.sysFlag, 0)
   return { ...draft, topic: SystemTopic.transactionHalf, queueId: 0, sysFlag, properties }
@@ -46,15 +46,20 @@ export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
  */
 export function committedDraft(half: StoredMessage, destination: Destination): RecordDraft {
   const sysFlag = withTransactionType(half.sysFlag, SysFlag.transactionCommit)
-  const properties = withoutRealDestination(half.properties)
+  const properties = removeProperty(withoutRealDestination(half.properties), PropertyName.TRAN_BEGIN_MS)
   return draftFrom(half, { sysFlag, preparedTransactionOffset: half.offset, properties, ...destination })
 }
 
-/** A copy of the half message to append to its queue, with its original queueOffset and the number of checks so far. */
-export function renewedHalf(half: StoredMessage, checkTimes: number): RecordDraft {
+/** A copy of the half message to append to its queue, with its original queueOffset and time, and the number of checks so far. */
+export function renewedHalf(half: StoredMessage, checkTimes: number, nowMs: number): RecordDraft {
   let { properties } = half
   if (checkTimes > 0) properties = replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, String(checkTimes))
   properties = replaceProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET, String(originalQueueOffset(half)))
+  properties = setPropertyIfFits(
+    properties,
+    PropertyName.TRAN_BEGIN_MS,
+    String(Math.floor(Math.min(beginMsOf(half), nowMs))),
+  )
   return draftFrom(half, { topic: SystemTopic.transactionHalf, queueId: 0, properties })
 }
 
@@ -62,6 +67,17 @@ export function renewedHalf(half: StoredMessage, checkTimes: number): RecordDraf
 export function originalQueueOffset(half: StoredMessage): number {
   const origin = Number(findProperty(half.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET) ?? Number.NaN)
   return Number.isSafeInteger(origin) && origin >= 0 ? origin : half.queueOffset
+}
+
+/** When the broker first stored the half message. Its born time would let the producer's clock decide the deadlines. */
+export function beginMsOf(half: StoredMessage): number {
+  const ms = Number(findProperty(half.properties, PropertyName.TRAN_BEGIN_MS) ?? Number.NaN)
+  return Number.isSafeInteger(ms) ? ms : half.storeTimestampMs
+}
+
+/** The properties of a half message that starts again: without the position and time of its earlier transaction. */
+export function restarted(properties: Buffer): Buffer {
+  return removeProperty(removeProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET), PropertyName.TRAN_BEGIN_MS)
 }
 
 /** Moves an unresolved half message to TRANS_CHECK_MAX_TIME_TOPIC, where operators can find it. */
@@ -88,7 +104,8 @@ export function opDraft(queueOffsets: readonly number[], storeHost: Host, nowMs:
 
 /** The record sent to the producer in a transaction check: the half message under its real topic. */
 export function checkRecord(half: StoredMessage, destination: Destination): Buffer {
-  const draft = draftFrom(half, destination)
+  const properties = removeProperty(half.properties, PropertyName.TRAN_BEGIN_MS)
+  const draft = draftFrom(half, { properties, ...destination })
   const record = Buffer.alloc(recordLength(draft))
   writeRecord(draft, record, 0, half)
   return record

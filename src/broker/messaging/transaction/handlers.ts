@@ -1,8 +1,8 @@
 /** Ends transactions and resumes their checks (RocketMQ EndTransactionProcessor, resumeCheckHalfMessage). */
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { decodeOffsetMessageId, hasMessageId } from '../../../message/message-id.ts'
-import { removeProperty, PropertyName, replaceProperty } from '../../../message/properties.ts'
-import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
+import { PropertyName, replaceProperty } from '../../../message/properties.ts'
+import { decodeRecord, type RecordDraft, recordQueueOffset, recordTopic } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
@@ -13,8 +13,10 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import { ownerOf } from '../../foundation/limits/owner.ts'
 import { type TransactionHandlers, transactionOperations } from './operations.ts'
 import type { Transactions } from './transactions.ts'
+import { restarted } from './half-messages.ts'
 
 export interface CopyWriter {
   /** Stores a copy of a message that is already in the log. */
@@ -38,7 +40,9 @@ export function transactionHandlers(
   return {
     endTransaction(request, context) {
       if (request.outcome === 'unknown') return { wasAlreadyEnded: false }
-      return deps.deduplicator.whileEnding(request.queueOffset, () => end(request, context))
+      // Until the half message has been read and authorized, the request may affect only the sends of its own user.
+      const owner = authorizer.isEnforced ? ownerOf(context) : undefined
+      return deps.deduplicator.whileEnding(request.queueOffset, () => end(request, context), owner)
     },
 
     async resumeTransactionCheck({ messageId }, context) {
@@ -59,7 +63,7 @@ export function transactionHandlers(
       authorizer.checkMessage(transactionOperations.resumeTransactionCheck, context, record, (half) =>
         onTopic(originalTopic(half), 'Update'),
       )
-      const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
+      const properties = restarted(message.properties)
       const draft: RecordDraft = {
         ...message,
         topic: SystemTopic.transactionHalf,
@@ -93,14 +97,15 @@ export function transactionHandlers(
       authorizer.checkMessage(transactionOperations.endTransaction, context, half, (message) =>
         onTopic(originalTopic(message), 'Pub'),
       )
+    const run = (): Promise<boolean> =>
+      deps.transactions.end({ group, queueOffset, offset, isCommit: outcome === 'commit', isFromCheck })
+    const isAuthorized =
+      authorizer.isEnforced &&
+      half !== undefined &&
+      recordTopic(half, 0) === SystemTopic.transactionHalf &&
+      recordQueueOffset(half, 0) === queueOffset
     try {
-      const isEnded = await deps.transactions.end({
-        group,
-        queueOffset,
-        offset,
-        isCommit: outcome === 'commit',
-        isFromCheck,
-      })
+      const isEnded = await (isAuthorized ? deps.deduplicator.whileEnding(queueOffset, run) : run())
       return { wasAlreadyEnded: !isEnded }
     } catch (error) {
       // Ending is idempotent, so an attempt that lost its leader is retried at the next one.

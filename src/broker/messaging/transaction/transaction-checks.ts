@@ -39,6 +39,7 @@ import {
   originalQueueOffset,
   renewedHalf,
   checkRecord,
+  beginMsOf,
 } from './half-messages.ts'
 import { transactionOperations } from './operations.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
@@ -219,7 +220,7 @@ export class TransactionChecks {
   }
 
   async #handle(found: readonly StoredMessage[], decide: Decide): Promise<void> {
-    const { halfMessages, claims, autoCreate } = this.#deps
+    const { halfMessages, claims, autoCreate, clock } = this.#deps
     const actionOf: Decide = (half) =>
       halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
     if (found.some((half) => actionOf(half) === 'discard')) {
@@ -231,24 +232,23 @@ export class TransactionChecks {
     for (const half of found) {
       const action = actionOf(half)
       if (action === 'recheck') this.#sendCheck(half)
-      if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action) })
+      if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action, clock.nowMs()) })
     }
     if (rewrites.length > 0) await this.#rewrite(rewrites)
   }
 
   /**
-   * RocketMQ's needDiscard, immunity and needSkip. Age alone does not discard the message of a connected producer,
-   * whose clock may be days behind.
+   * RocketMQ's needDiscard, immunity and needSkip. Age alone does not discard the message of a connected producer.
    */
   #decide(half: StoredMessage, startMs: number): CheckAction {
     const { options, clock } = this.#deps
-    const ageMs = startMs - half.bornTimestampMs
+    const ageMs = startMs - beginMsOf(half)
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
     if (isLast && this.#checked.has(half.queueOffset)) return 'discard'
     if (checkTimesOf(half) > options.transactionCheckMax)
       return startMs - half.storeTimestampMs >= options.transactionCheckInterval ? 'discard' : 'wait'
     const customImmunityMs = immunityMs(half)
-    // The wall-clock age is too low if the producer's clock was ahead or this node's is behind.
+    // The wall-clock age is too low if the clock has been set back.
     const seenMs = this.#ages.ageMs(half.queueOffset, clock.monotonicMs())
     const isImmune =
       customImmunityMs === undefined
@@ -258,7 +258,7 @@ export class TransactionChecks {
     // transactions.
     if (this.#producersOf(half).length > 0 && (isLast || !isImmune)) return isLast ? 'recheck' : 'check'
     // Even if the log expires at once, as with tiered storage, a producer needs time to reach a new leader.
-    if (this.#passStartMs - half.bornTimestampMs > Math.max(1, options.fileReservedTime) * 3_600_000) return 'discard'
+    if (this.#passStartMs - beginMsOf(half) > Math.max(1, options.fileReservedTime) * 3_600_000) return 'discard'
     return Math.max(seenMs, startMs - half.storeTimestampMs) > RENEW_AFTER_MS ? 'renew' : 'wait'
   }
 
@@ -324,7 +324,7 @@ export class TransactionChecks {
   }
 }
 
-function draftOf(half: StoredMessage, action: Rewrite['action']): RecordDraft {
+function draftOf(half: StoredMessage, action: Rewrite['action'], nowMs: number): RecordDraft {
   if (action === 'discard') return discardedDraft(half)
-  return renewedHalf(half, checkTimesOf(half) + (action === 'check' || action === 'recheck' ? 1 : 0))
+  return renewedHalf(half, checkTimesOf(half) + (action === 'check' || action === 'recheck' ? 1 : 0), nowMs)
 }

@@ -18,7 +18,7 @@ import type { MessageHomes } from '../outbox/homes.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
-import { committedDraft, immunityMs, opDraft, originalQueueOffset } from './half-messages.ts'
+import { committedDraft, immunityMs, opDraft, originalQueueOffset, beginMsOf } from './half-messages.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionsDeps {
@@ -101,7 +101,7 @@ export class Transactions {
     const customImmunityMs = immunityMs(half)
     const isLate =
       customImmunityMs !== undefined &&
-      clock.nowMs() - half.bornTimestampMs > Math.max(customImmunityMs, options.transactionTimeOut)
+      clock.nowMs() - beginMsOf(half) > Math.max(customImmunityMs, options.transactionTimeOut)
     if (isLate && !isFromCheck) {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
@@ -125,14 +125,22 @@ export class Transactions {
     if (key === undefined) return undefined
     // Copies follow the original, so the search skips the older part of the index, which may span days.
     const range = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER, fromOffset: half.offset }
-    const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...range })
-    // Permission was checked for the topic of `half`, and a half message that release 0.1.0 stored may have a forged position.
-    const isCopy = (other: StoredMessage): boolean =>
-      originalQueueOffset(other) === originalQueueOffset(half) &&
-      realDestination(other)?.topic === realDestination(half)?.topic
-    return records
-      .map((record) => decodeRecord(record, 0))
-      .findLast((other) => isCopy(other) && halfMessages.isPending(other.queueOffset))
+    // Anyone can give a half message this key, and one that release 0.1.0 stored may even have a forged position.
+    const accept = (record: Buffer): boolean => {
+      const other = decodeRecord(record, 0)
+      return (
+        originalQueueOffset(other) === originalQueueOffset(half) &&
+        realDestination(other)?.topic === realDestination(half)?.topic
+      )
+    }
+    const query = { topic: SystemTopic.transactionHalf, key, maxCount: 1, accept, ...range }
+    const [newest] = (await store.byKey(query)).records
+    // `half` itself matches, so the search has given up among other messages with the same key.
+    if (newest === undefined)
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', 'too many half messages have this id; wait for the transaction check')
+    const copy = decodeRecord(newest, 0)
+    // The copy may have been re-appended during the search.
+    return copy.offset === half.offset ? undefined : this.#current(copy)
   }
 
   #propose(half: StoredMessage, isCommit: boolean): Promise<void> {

@@ -3,7 +3,16 @@ import { type AuditListing, readAuditLog } from '../../../client/admin/access/au
 import { AUDIT_OUTCOMES, AUDIT_PAGE_MAX, type AuditQuery } from '../../../lib/audit.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { integerArgument, timeArgument } from '../../support/arguments.ts'
-import { clientCommand, type ClientFlags, type ClientIo, formatTable, print, printStatus, processIo, withConnection } from '../../support/client-io.ts'
+import {
+  clientCommand,
+  type ClientFlags,
+  type ClientIo,
+  formatTable,
+  print,
+  printStatus,
+  processIo,
+  withConnection,
+} from '../../support/client-io.ts'
 
 interface AuditFlags extends ClientFlags, Omit<AuditQuery, 'sinceMs'> {
   readonly broker?: string
@@ -51,8 +60,5 @@ function describe(entries: AuditListing['entries']): string {
     `${entry.input}${droppedBefore > 0 ? ` (${droppedBefore} older ones were dropped)` : ''}`,
   ])
   const head = ['time', 'user', 'address', 'node', 'action', 'outcome', 'input']
-  return formatTable(
-    head,
-    rows,
-  )
+  return formatTable(head, rows)
 }

@@ -1,7 +1,20 @@
 import { Argument, type Command } from 'commander'
 import { type BudgetReport, Usage } from '../../../client/admin/access/usage.ts'
 import { integerArgument, usageError } from '../../support/arguments.ts'
-import { type ClientFlags, type ClientIo, formatBytes, formatTable, jsonOption, namesrvOption, pluralize, print, printStatus, processIo, reportChange, withConnection } from '../../support/client-io.ts'
+import {
+  type ClientFlags,
+  type ClientIo,
+  formatBytes,
+  formatTable,
+  jsonOption,
+  namesrvOption,
+  pluralize,
+  print,
+  printStatus,
+  processIo,
+  reportChange,
+  withConnection,
+} from '../../support/client-io.ts'
 import { escapeControls } from '../../../lib/printable.ts'
 
 interface UsageFlags extends ClientFlags {

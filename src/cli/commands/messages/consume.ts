@@ -109,7 +109,9 @@ async function printMessages(
 
 /** A pipe or file gets the bytes as they are. */
 function bodyLine({ output }: ClientIo, body: Buffer): string | Buffer {
-  return 'isTTY' in output && output.isTTY === true ? `${escapeLines(body.toString())}\n` : Buffer.concat([body, LINE_END])
+  return 'isTTY' in output && output.isTTY === true
+    ? `${escapeLines(body.toString())}\n`
+    : Buffer.concat([body, LINE_END])
 }
 
 /** Resolves when the line has left this process, because a message that is only buffered must not be committed. */

@@ -4,6 +4,7 @@ import { decodeProperties, PropertyName } from '../../../message/properties.ts'
 import { type Destination, realDestination } from '../../../message/real-destination.ts'
 import type { StoredMessage } from '../../../message/record.ts'
 import { isSendForbidden } from '../../../message/topic-name.ts'
+import { propertiesFrom } from '../../../message/trust.ts'
 
 /** Maximum size of a decompressed body; the same limit as in consumers. */
 const MAX_DECOMPRESSED_BYTES = 64 * 1024 * 1024
@@ -48,15 +49,5 @@ export function messageToResend(message: StoredMessage): MessageToResend {
 }
 
 /** Properties added by the producer or the broker, which are set again on resend. */
-const generatedProperties = [
-  PropertyName.WAIT,
-  PropertyName.MSG_REGION,
-  PropertyName.TRACE_ON,
-  PropertyName.CLUSTER,
-  PropertyName.REAL_TOPIC,
-  PropertyName.REAL_QID,
-  PropertyName.TIMER_OUT_MS,
-  PropertyName.TRAN_PREPARED_QUEUE_OFFSET,
-  PropertyName.TRANSACTION_CHECK_TIMES,
-]
+const generatedProperties = [PropertyName.WAIT, ...propertiesFrom('broker')]
 const relativeDelayProperties = [PropertyName.TIMER_DELAY_SEC, PropertyName.TIMER_DELAY_MS]

@@ -281,10 +281,47 @@ describe('an unresolved half message', () => {
     expect(receivedChecks(fixture)).toHaveLength(1)
   })
 
-  test('is moved to the discard topic when it is older than the retention period', async () => {
+  test("is discarded when it is older than the retention period, whatever the producer's clock says", async () => {
     const fixture = createFixture()
-    await sendHalf(fixture, { bornTimestamp: fixture.clock.nowMs() - 73 * 3_600_000 })
-    await wait(fixture, 31_000)
-    expect(texts(fixture, DISCARDED)).toEqual(['paid'])
+    fixture.options.fileReservedTime = 2
+    for (const hours of [-73, 73]) await sendHalf(fixture, { bornTimestamp: fixture.clock.nowMs() + hours * 3_600_000 })
+    const pass = async (minutes: number): Promise<void> => {
+      for (let passed = 0; passed < minutes; passed++) {
+        fixture.clock.stall(60_000)
+        await fixture.turn(5)
+      }
+    }
+    await pass(115)
+    expect(texts(fixture, DISCARDED)).toEqual([])
+    await pass(10)
+    expect(texts(fixture, DISCARDED)).toEqual(['paid', 'paid'])
+  })
+
+  test("is immune, and can be committed, for the same time whatever the producer's clock says", async () => {
+    const fixture = createFixture()
+    await heartbeat(fixture)
+    const properties = 'CHECK_IMMUNITY_TIME_IN_SECONDS\u0001100\u0002'
+    const half = await sendHalf(fixture, { properties, bornTimestamp: fixture.clock.nowMs() - 3_600_000 })
+    await wait(fixture, 61_000)
+    expect(receivedChecks(fixture)).toEqual([])
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+  })
+
+  test('is committed by its original offset among many newer half messages with the same id', async () => {
+    const fixture = createFixture()
+    const half = await sendHalf(fixture)
+    await fixture.checks.rewriteBefore(Infinity)
+    for (let sent = 0; sent < 70; sent++) await sendHalf(fixture)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect(texts(fixture, 'T', 1)).toEqual(['paid'])
+  })
+
+  test('is not reported as ended if the search for its copy gives up', async () => {
+    const fixture = createFixture()
+    const half = await sendHalf(fixture)
+    await fixture.checks.rewriteBefore(Infinity)
+    const nothing = { records: [], bytes: 0, lastUpdateTimestampMs: 0, lastUpdateOffset: 0 }
+    vi.spyOn(fixture.store, 'byKey').mockResolvedValue(nothing)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).not.toBe(0)
   })
 })

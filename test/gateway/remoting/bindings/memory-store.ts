@@ -103,6 +103,7 @@ export class MemoryStore {
     await this.#beforeRead()
     const all = this.#log.all().filter((record) => {
       const message = decodeRecord(record, 0)
+      if (query.accept?.(record) === false) return false
       if (query.isTag === true)
         return message.topic === query.topic && findProperty(message.properties, 'TAGS') === query.key
       const keys = findProperty(message.properties, 'KEYS')?.split(' ') ?? []

@@ -1,0 +1,48 @@
+/**
+ * A consumer can return a message by sending a copy of it to its group's retry topic, as ordered consumers always do. The copy names the
+ * topic and the light message queues that it came from, and an administrator may later resend it there with more permissions than the
+ * consumer has. So it keeps only the names that the consumer may use, and is marked unless the consumer may publish to them itself.
+ */
+import { isLightQueue, LISTINGS_MAX } from '../../../message/logical-queues.ts'
+import { retriedTopic } from '../../../message/pop-retries.ts'
+import { parseProperties, PropertyName, propertyText } from '../../../message/properties.ts'
+import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, sendBackGroupOf } from '../../../message/topic-name.ts'
+import type { Requester } from '../../foundation/api/context.ts'
+import { type Action, onTopic } from '../../foundation/api/permissions.ts'
+import type { SendRequest } from '../../foundation/api/shapes.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import { produceOperations } from './operations.ts'
+
+export const isReturn = ({ topic }: SendRequest): boolean => isRetryTopic(topic) || isDlqTopic(topic)
+
+/** Returns any other send as it is. */
+export function withAuthorizedOrigin(
+  request: SendRequest,
+  requester: Requester,
+  authorizer: Pick<Authorizer, 'isEnforced' | 'allows'>,
+): SendRequest {
+  if (!isReturn(request) || !authorizer.isEnforced) return request
+  const { topic } = request
+  const group = isRetryTopic(topic) ? sendBackGroupOf(topic) : topic.slice(DLQ_TOPIC_PREFIX.length)
+  const may = (action: Action, name: string): boolean =>
+    authorizer.allows(produceOperations.send, requester, onTopic(retriedTopic(topic, name), action))
+  const mayUse = (name: string): boolean => may('Sub', name) || may('Pub', name)
+  const properties = parseProperties(request.properties ?? '')
+
+  const claimed = properties.get(PropertyName.RETRY_TOPIC)
+  // An ordered Java consumer leaves out its namespace.
+  const namespace = group.slice(0, group.indexOf('%') + 1)
+  const origin = claimed === undefined ? undefined : [claimed, namespace + claimed].find(mayUse)
+  if (origin !== undefined) properties.set(PropertyName.RETRY_TOPIC, origin)
+  else for (const name of [PropertyName.RETRY_TOPIC, PropertyName.FIRST_POP_TIME]) properties.delete(name)
+
+  const named = properties.get(PropertyName.INNER_MULTI_DISPATCH)?.split(',', LISTINGS_MAX) ?? []
+  const kept = named.filter((name) => !isLightQueue(name) || mayUse(name))
+  if (kept.length > 0) properties.set(PropertyName.INNER_MULTI_DISPATCH, kept.join(','))
+  else properties.delete(PropertyName.INNER_MULTI_DISPATCH)
+  if (kept.length < named.length) properties.delete(PropertyName.INNER_MULTI_QUEUE_OFFSET)
+
+  if (origin !== undefined && ![origin, ...kept.filter(isLightQueue)].every((name) => may('Pub', name)))
+    properties.set(PropertyName.RETURNED_BY, JSON.stringify(requester.principal.username))
+  return { ...request, properties: propertyText(properties) }
+}
