@@ -49,6 +49,11 @@ const systemTests = [
 const timedTests = [
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke', '--seed', '1') },
   { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
+  {
+    name: 'fuzz-cost',
+    minutes: 10,
+    command: () => script('fuzz-cost', '--brief', '--seed', '1', '--seconds', '45', '--turn-ms', '400'),
+  },
   { name: 'abuse', minutes: 20, command: () => script('abuse', '--brief', '--seed', '1') },
 ]
 

@@ -55,6 +55,8 @@ const fuzz = [
   { name: 'fuzz', args: ['--seconds', '1800'] },
   { name: 'fuzz', args: ['--seconds', '600', '--tls'] },
   { name: 'fuzz', args: ['--seconds', '600', '--open'] },
+  { name: 'fuzz-cost', args: ['--seconds', '3600', '--turn-ms', '250'] },
+  { name: 'fuzz-cost', args: ['--seconds', '600', '--nodes', '3', '--turn-ms', '500'] },
   { name: 'abuse', args: [] },
 ]
 

@@ -47,7 +47,7 @@ jobs:
           - console
           - interop deploy
           - chaos failover
-          - fuzz abuse
+          - fuzz fuzz-cost abuse
           - sim-core sim-node sim-cluster sim-mirror sim-deletion mutants
     steps:
       - uses: actions/checkout@v6

@@ -133,7 +133,7 @@ const tlsHandshakes: Run = (attack) =>
 const { END_HEADERS } = Frame
 const EMPTY_REQUEST = grpcFrame(EMPTY)
 
-function grpcHeaders({ credentials }: Attack, method: string): Record<string, string> {
+export function grpcHeaders({ credentials }: Pick<Attack, 'credentials'>, method: string): Record<string, string> {
   const time = new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '')
   const signature = createHmac('sha1', credentials?.password ?? '')
     .update(time)
@@ -277,7 +277,7 @@ const webSocketFlood: Run = (attack) =>
 
 // AMQP
 
-function amqpFrame(body: Value | Buffer, payload: Buffer = EMPTY, type = 0): Buffer {
+export function amqpFrame(body: Value | Buffer, payload: Buffer = EMPTY, type = 0): Buffer {
   const bytes = Buffer.concat([
     Buffer.of(0, 0, 0, 0, 2, type, 0, 0),
     Buffer.isBuffer(body) ? body : encode(body),
@@ -300,7 +300,7 @@ const saslInit = ({ username, password }: Credentials): Buffer =>
   amqpFrame(composite('sasl-init', symbol('PLAIN'), Buffer.from(`\0${username}\0${password}`)), EMPTY, 1)
 
 /** With a session and the sending link 0. */
-function amqpOpening({ credentials, topic }: Attack): Buffer {
+export function amqpOpening({ credentials, topic }: Pick<Attack, 'credentials' | 'topic'>): Buffer {
   const sasl = credentials === undefined ? [] : [SASL_HEADER, saslInit(credentials)]
   return Buffer.concat([...sasl, AMQP_HEADER, amqpOpen(), AMQP_BEGIN, amqpAttach(0, topic)])
 }

@@ -28,14 +28,15 @@ const resources = new Map([
   [visitor, allOf(visitor)],
 ])
 
-export async function createUsers(namesrv: string): Promise<void> {
+/** `shop` may also use the resources in `granted`. */
+export async function createUsers(namesrv: string, granted: readonly string[] = []): Promise<void> {
   const connection = new AdminConnection({ namesrv, log: silentLog, ...admin })
   const access = new Access(connection)
   try {
     await retrying(() => access.users())
     for (const [{ accessKey, secretKey }, allowed] of resources) {
       await access.createUser(accessKey, { password: secretKey, userType: 'Normal' })
-      const rules = allowed.map((resource) => ({
+      const rules = [...allowed, ...(accessKey === shop.accessKey ? granted : [])].map((resource) => ({
         resource,
         actions: ['All'],
         sourceIps: [],

@@ -270,9 +270,10 @@ function bodyFor(random: Random, code: number): Buffer {
 }
 
 /** `[4 size][4 queueId][8 born][2 topic length][topic][batch]`: see `send-parts.ts`. */
-export function sendPart(topic: string, batch: Buffer): Buffer {
+export function sendPart(topic: string, batch: Buffer, queueId = 0): Buffer {
   const part = Buffer.concat([Buffer.alloc(18), Buffer.from(topic), batch])
   part.writeInt32BE(part.length)
+  part.writeInt32BE(queueId, 4)
   part.writeUInt16BE(topic.length, 16)
   return part
 }
