@@ -1,4 +1,4 @@
-// Runs `raftmq compare` and writes its results into the documentation. Takes about five minutes; keep the machine idle.
+// Runs `raftmq compare` and writes its results into the documentation. Takes about eight minutes; keep the machine idle.
 // Arguments are passed on to the command.
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'

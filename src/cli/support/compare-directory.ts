@@ -36,17 +36,19 @@ export function readComparison(
   return saved
 }
 
+const REPORTS = {
+  'compare.json': (comparison: Comparison) => `${JSON.stringify(comparison)}\n`,
+  'compare.html': page,
+  'compare.md': markdown,
+}
+export const COMPARISON_FILES = Object.keys(REPORTS)
+
 /** Returns a function that atomically replaces the results and each report in `dir`. */
 export function comparisonWriter(dir: string): (comparison: Comparison) => void {
   return (comparison) => {
-    const files = {
-      'compare.json': `${JSON.stringify(comparison)}\n`,
-      'compare.html': page(comparison),
-      'compare.md': markdown(comparison),
-    }
-    for (const [name, text] of Object.entries(files)) {
+    for (const [name, render] of Object.entries(REPORTS)) {
       const path = join(dir, name)
-      writeFileSync(`${path}.new`, text, { flush: true })
+      writeFileSync(`${path}.new`, render(comparison), { flush: true })
       renameSync(`${path}.new`, path)
     }
   }

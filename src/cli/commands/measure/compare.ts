@@ -16,16 +16,20 @@ import {
 } from '../../../tools/compare/tables.ts'
 import type { Rows } from '../../../tools/report/text.ts'
 import { decimal } from '../../../lib/value-types.ts'
-import { argument, directoryArgument, integerArgument, positiveArgument } from '../../support/arguments.ts'
+import { argument, directoryArgument, integerArgument, positiveArgument, usageError } from '../../support/arguments.ts'
 import { MAX_NODES } from '../../../local-cluster/cluster-plan.ts'
-import { comparisonWriter, readComparison } from '../../support/compare-directory.ts'
+import { comparisonWriter, readComparison, COMPARISON_FILES } from '../../support/compare-directory.ts'
 import { ComparedGroups } from '../../../tools/compare/compared-groups.ts'
 import { nodeFileSystem } from '../../../store/index.ts'
 import { machineFacts } from '../../../tools/compare/machine-facts.ts'
-import { printStatus, print, processIo, formatTable } from '../../support/client-io.ts'
+import { printStatus, print, formatTable, namesrvOption } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
+import { addTargetOptions, faultIo, type FaultSession, withFaultSession } from '../../support/fault-session.ts'
+import { inspectGroup, RunningGroups } from '../../../tools/compare/running-group.ts'
 
 interface CompareFlags {
+  readonly broker?: string
+  readonly force?: boolean
   readonly quick?: boolean
   readonly profile: keyof typeof PROFILES
   readonly rttMs?: number
@@ -41,18 +45,24 @@ interface CompareFlags {
 }
 
 const INTERRUPTED_EXIT_CODE = 130
+/** Any of these on the command line selects a running group. */
+const RUNNING_GROUP_OPTIONS = ['namesrv', 'broker', 'target']
+const LOCAL_ONLY_OPTIONS = ['profile', 'rttMs', 'fsyncMs', 'nodes', 'fresh']
+const RUNNING_ONLY_OPTIONS = ['force', 'dryRun', 'yes']
 
-export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+export function register(program: Command, io: ClientIo = faultIo()): void {
+  const command = program
     .command('compare')
     .description(
       'Benchmark every combination of flush and replication mode, and a single node, as local processes on ' +
         '127.0.0.1 with injected network and disk delays. Measures throughput and latency, then counts the acknowledged messages lost by a ' +
         'leader kill, by a leader kill while the followers lag, and by a simulated power loss. Prints ' +
         'a recommendation and writes compare.html, compare.json and compare.md to --out. An interrupted run resumes when you repeat the command. ' +
-        'Takes about 15 minutes; keep the machine otherwise idle.',
+        'Takes about 20 minutes; keep the machine otherwise idle.\n\n' +
+        'With --namesrv, --broker or --target, measure a running group instead, by switching it through the modes temporarily. With ' +
+        '--target, its leader is also killed in each mode. This weakens durability for a while, so the command asks first.',
     )
-    .option('--quick', 'run one short round (about two minutes, less accurate)')
+    .option('--quick', 'run one short round (about four minutes, less accurate)')
     .addOption(
       new Option('--profile <name>', 'network and disk delays to inject')
         .choices(Object.keys(PROFILES))
@@ -77,11 +87,30 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('--fresh', 'discard previous results in the output directory')
     .option('--json', 'print the results as JSON')
+    .addOption(namesrvOption())
+    .option('--broker <name>', 'running broker group to measure (default: the only one)')
+    .option('--force', 'measure a running group although it has other producers, whose messages can then be lost')
+  addTargetOptions(command)
     .addHelpText(
       'after',
       `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}\n\nProfiles:${profilesText()}`,
     )
-    .action(async (flags: CompareFlags) => compare(flags, io, program.version() ?? ''))
+    .action(async (flags: CompareFlags) => {
+      const version = program.version() ?? ''
+      const isGiven = (name: string): boolean => command.getOptionValueSource(name) === 'cli'
+      const isRunning = RUNNING_GROUP_OPTIONS.some(isGiven)
+      const misplaced = (isRunning ? LOCAL_ONLY_OPTIONS : RUNNING_ONLY_OPTIONS).find(isGiven)
+      if (misplaced !== undefined) {
+        const long = command.options.find((option) => option.attributeName() === misplaced)?.long
+        usageError(command, `${long} ${isRunning ? 'cannot be used with' : 'needs'} --namesrv, --broker or --target`)
+      }
+      if (!isRunning) return compareLocally(flags, io, version)
+      if (!isGiven('target') && (flags.kills ?? 0) > 0) usageError(command, '--kills needs --target')
+      const parameters = { ...parametersOf(flags), ...PROFILES.local, ...(!isGiven('target') && { kills: 0 }) }
+      return withFaultSession(command, io, COMPARISON_FILES, (session) =>
+        compareRunning(session, flags, { parameters, version }),
+      )
+    })
 }
 
 const profilesText = (): string =>
@@ -89,7 +118,43 @@ const profilesText = (): string =>
     .map(([name, { rttMs, fsyncMs }]) => `\n  ${name.padEnd(14)}--rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`)
     .join('')
 
-async function compare(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
+/** Never resumes, because the group may have changed since an earlier run. */
+async function compareRunning(
+  { io, access, target, out, outName, consent }: FaultSession,
+  flags: CompareFlags,
+  requested: Pick<Comparison, 'parameters' | 'version'>,
+): Promise<void> {
+  const { clock } = io
+  const shared = { clock, access, target, isForced: flags.force === true }
+  const inspection = await inspectGroup({ ...shared, broker: flags.broker, kills: requested.parameters.kills })
+  const { broker, bounds, nodes, lines } = inspection
+  if (!(await consent(lines, { alwaysAsk: true }))) return
+  const parameters = { ...requested.parameters, nodes, running: { broker, bounds } }
+  const initial = newComparison(out, { ...requested, parameters, clock })
+  const signal = io.interrupted()
+  const progress = progressDisplay(io)
+  const warn = (line: string): void => {
+    progress.end()
+    printStatus(io, `warning: ${line}`)
+  }
+  const groups = new RunningGroups({ ...shared, inspection, run: `${clock.nowMs()}-${process.pid}`, signal, warn })
+  const deps = { clock, groups, signal, save: comparisonWriter(out), onProgress: progress.update }
+  const comparison = await runComparison(initial, deps)
+    .catch((error: unknown) => {
+      throw signal.aborted ? new Error(`interrupted; the results of the completed steps are in ${outName}`) : error
+    })
+    .finally(progress.end)
+  await printResults(comparison, { ...flags, out: outName }, io)
+}
+
+/** @throws if a mode has broken its guarantee. */
+async function printResults(comparison: Comparison, { json, out }: CompareFlags, io: ClientIo): Promise<void> {
+  await print(io, json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
+  printStatus(io, `report: ${join(out, 'compare.html')}`)
+  if (findViolations(summaries(comparison)).length > 0) throw new Error('a durability guarantee was violated')
+}
+
+async function compareLocally(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
   const parameters = parametersOf(flags)
   const dir = resolve(flags.out)
   const lock = await nodeFileSystem.lock(dir)
@@ -102,10 +167,7 @@ async function compare(flags: CompareFlags, io: ClientIo, version: string): Prom
     write(initial)
     const comparison = await run(initial, dir, write, io)
     if (comparison.results.length < total) return exitInterrupted(comparison, flags.out, io)
-    const hasNoViolations = findViolations(summaries(comparison)).length === 0
-    await print(io, flags.json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
-    printStatus(io, `report: ${join(flags.out, 'compare.html')}`)
-    if (!hasNoViolations) process.exitCode = 1
+    await printResults(comparison, flags, io)
   } finally {
     await lock.release()
   }
