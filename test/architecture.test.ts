@@ -202,7 +202,7 @@ describe('src', () => {
     const { services } = createHarness()
     onTestFinished(() => services.close())
     // These are narrowed field by field, or a dependency of that name is not the one in the context.
-    const structural = new Set(['options', 'replica', 'store', 'log', 'group', 'arrivals'])
+    const structural = new Set(['options', 'replica', 'store', 'state', 'log', 'group', 'arrivals'])
     const inline = sources
       .filter((path) => moduleOf(path) === 'broker')
       .flatMap((path) =>

@@ -24,7 +24,7 @@ import { checkMemory, Trial, withstand } from '../fuzz/trial.ts'
 import { Caller } from './caller.ts'
 import { type Expectation, tryEveryField } from './fields.ts'
 import { type FloodTarget, floods } from './floods.ts'
-import { sendSeries, series } from './reported.ts'
+import { expandingBodies, receiveExpanding, sendSeries, series } from './reported.ts'
 import {
   abandonLeases,
   COMPACTED_BYTES_MAX,
@@ -74,6 +74,7 @@ function propertiesOf(id: string): Record<string, string> {
     enableMqtt: 'true',
     enableAmqp: 'true',
     enableScriptFilter: 'true',
+    enablePropertyFilter: 'true',
     maxLogicalQueueBytes: `${LOGICAL_QUEUE_BYTES_MAX}`,
     maxCompactedBytes: `${COMPACTED_BYTES_MAX}`,
     // The default alone is most of the memory that this suite allows.
@@ -152,6 +153,9 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
       return summary
     })
   }
+  await attack(expandingBodies.name, () =>
+    sendSeries(target, expandingBodies, () => receiveExpanding(`${HOST}:${portOf(target.leader?.id ?? '', 0)}`)),
+  )
   await attack('nobody owns nothing', () =>
     asTenant(nobody, async (tenant) => {
       const budgets = [...(await usageOf(tenant)).keys()]

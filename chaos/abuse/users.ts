@@ -18,11 +18,15 @@ export const honest = userNamed(HONEST_NAME)
 /** Another honest user, who creates and deletes a little of everything. */
 export const visitor = userNamed('visitor')
 
+/** Hostile, and may send to the topic `MQTT` as a RocketMQ producer. */
+export const bridge = userNamed('bridge')
+
 const allOf = ({ accessKey }: Credentials): string[] =>
   ['Topic:', 'Group:', 'Topic:MQTT/', 'Topic:JMS_TEMP_'].map((prefix) => `${prefix}${accessKey}*`)
 
 const resources = new Map([
   [nobody, []],
+  [bridge, ['Topic:MQTT']],
   [shop, [...allOf(shop), `Topic:${FUZZ_NAME}`, `Group:${FUZZ_NAME}`]],
   [honest, [...allOf(honest), 'Topic:large']],
   [visitor, allOf(visitor)],

@@ -222,8 +222,9 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'a POP acknowledgement succeeds before it is committed',
     file: 'broker/messaging/pop/ack',
-    find: 'await change(key, left, popChanges.ack(key, left))',
-    replace: 'change(key, left, popChanges.ack(key, left)).catch(() => undefined)',
+    find: 'await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))',
+    replace:
+      'deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left))).catch(() => undefined)',
     scope: 'node',
     reference: 'RocketMQ 7914, 7724: acknowledged messages are redelivered after a failover',
   },

@@ -1,9 +1,13 @@
 /** Evaluates a filter with three-valued logic (true, false, null for unknown), as RocketMQ does. */
-import type { Expression } from './expression.ts'
+import type { Comparison, Expression } from './expression.ts'
 import { compare, compareOrder, negated, type Value } from './value.ts'
 
-/** Returns the value of the property in `slot`, or null if the message lacks it. */
-export type Lookup = (slot: number) => string | null
+export interface Lookup {
+  /** Returns the value of the property in `slot`, or null if the message lacks it. */
+  (slot: number): string | null
+  /** The result of a CONTAINS, if the caller has searched a long value beforehand. */
+  readonly contains?: (value: string, search: string) => boolean | undefined
+}
 
 /** Throws `Incomparable` where Java would throw; the whole filter then evaluates to false. */
 export function evaluate(expression: Expression, lookup: Lookup): Value {
@@ -26,7 +30,15 @@ export function evaluate(expression: Expression, lookup: Lookup): Value {
     case 'or':
       return evaluateLogical(expression.parts, expression.kind === 'or', lookup)
     case 'compare':
-      return evaluateComparison(expression, lookup)
+      return evaluateComparison(evaluate(expression.left, lookup), expression.operator, expression.right, lookup)
+    case 'between': {
+      const { negated: isOutside } = expression
+      const value = evaluate(expression.of, lookup)
+      const low = evaluateComparison(value, isOutside ? '<' : '>=', expression.low, lookup)
+      if (low === isOutside) return low
+      const high = evaluateComparison(value, isOutside ? '>' : '<=', expression.high, lookup)
+      return high === isOutside || low !== null ? high : null
+    }
     case 'isNull':
       return evaluate(expression.of, lookup) === null
     case 'in': {
@@ -50,17 +62,13 @@ function evaluateLogical(parts: readonly Expression[], decisive: boolean, lookup
   return isKnown ? !decisive : null
 }
 
-function evaluateComparison(
-  { operator, left, right }: Extract<Expression, { kind: 'compare' }>,
-  lookup: Lookup,
-): boolean | null {
-  const a = evaluate(left, lookup)
+function evaluateComparison(a: Value, operator: Comparison, right: Expression, lookup: Lookup): boolean | null {
   if (operator !== '=' && a === null) return null
   const b = evaluate(right, lookup)
   if (a === null) return b === null ? true : null
   // Comparing a value with an absent property is false for `=` and unknown for ordering operators.
   if (b === null) return operator === '=' ? false : null
-  if (operator === '=') return compare(a, b) === 0
+  if (operator === '=') return typeof a === 'string' && typeof b === 'string' ? a === b : compare(a, b) === 0
   const sign = compareOrder(a, b)
   if (operator === '<') return sign < 0
   if (operator === '<=') return sign <= 0
@@ -75,7 +83,8 @@ function evaluateStringPredicate(
   if (search === '') return false
   const value = evaluate(of, lookup)
   if (typeof value !== 'string') return false
-  return stringPredicates[test](value, search) !== isNegated
+  const known = test === 'CONTAINS' ? lookup.contains?.(value, search) : undefined
+  return (known ?? stringPredicates[test](value, search)) !== isNegated
 }
 
 const stringPredicates = {

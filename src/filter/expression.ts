@@ -19,6 +19,14 @@ export type Expression =
       readonly left: Expression
       readonly right: Expression
     }
+  /** Not two comparisons, which would evaluate `of` twice and take exponential time if they are nested. */
+  | {
+      readonly kind: 'between'
+      readonly of: Expression
+      readonly low: Expression
+      readonly high: Expression
+      readonly negated: boolean
+    }
   | { readonly kind: 'isNull'; readonly of: Expression }
   | { readonly kind: 'in'; readonly of: Expression; readonly values: ReadonlySet<string>; readonly negated: boolean }
   | {

@@ -52,8 +52,12 @@ export function compileSelector(text: string): Selector {
   const evaluate = new Parser(text).parse()
   return (message) => {
     let values: Map<string, Value> | undefined
-    const lookup = (name: string): Value =>
-      headerValue(name, message) ?? (values ??= applicationValues(message.properties)).get(name) ?? null
+    // A selector can name a header hundreds of times, and its text may be long.
+    const headers = new Map<string, Value | undefined>()
+    const lookup = (name: string): Value => {
+      if (!headers.has(name)) headers.set(name, headerValue(name, message))
+      return headers.get(name) ?? (values ??= applicationValues(message.properties)).get(name) ?? null
+    }
     return truth(evaluate(lookup)) === true
   }
 }

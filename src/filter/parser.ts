@@ -4,7 +4,7 @@
  *
  * Like RocketMQ's parser, it ignores tokens after a complete expression, so `a = 1)` is a valid filter.
  */
-import { isBoolean, type Comparison, type Expression, type StringPredicate } from './expression.ts'
+import { isBoolean, type Expression, type StringPredicate } from './expression.ts'
 import { quote, syntaxError, tokenize, type Token, type TokenKind } from './lexer.ts'
 import { compare, parseDouble, integerLiteral, type Value } from './value.ts'
 
@@ -12,11 +12,19 @@ import { compare, parseDouble, integerLiteral, type Value } from './value.ts'
 export const EXPRESSION_LENGTH_MAX = 16_384
 /** Limits nested parentheses, unary operators and chained comparisons. */
 export const EXPRESSION_DEPTH_MAX = 128
+/** Each CONTAINS reads a whole value, and a message is examined without a pause. */
+const SEARCHES_MAX = 64
+/** V8 searches for a longer string in quadratic time. */
+const SEARCH_LENGTH_MAX = 250
 
 export interface ParsedFilter {
   readonly root: Expression
   /** Names of the referenced properties, indexed by `slot`. */
   readonly names: readonly string[]
+  /** The right operand of each CONTAINS. */
+  readonly searches: readonly string[]
+  /** The number of operators other than AND and OR. */
+  readonly operators: number
 }
 
 /** Throws FILTER_SYNTAX with line and column. `isStrict` also rejects tokens after the expression. */
@@ -31,6 +39,8 @@ class Parser {
   readonly #text: string
   readonly #tokens: readonly Token[]
   readonly #slots = new Map<string, number>()
+  readonly #searches: string[] = []
+  #operators = 0
   #next = 0
   #depth = 0
 
@@ -43,7 +53,7 @@ class Parser {
     const start = this.#token
     const root = this.#asBoolean(this.#or(), start)
     if (isStrict) this.#expect('end', 'an operator or the end of the expression')
-    return { root, names: [...this.#slots.keys()] }
+    return { root, names: [...this.#slots.keys()], searches: this.#searches, operators: this.#operators }
   }
 
   get #token(): Token {
@@ -79,6 +89,7 @@ class Parser {
         this.#expect('NULL', isNegated ? 'NULL' : 'NULL or NOT NULL')
         left = isNegated ? { kind: 'not', of: { kind: 'isNull', of: left } } : { kind: 'isNull', of: left }
       } else return left
+      this.#operators++
       leftToken = token
     }
   }
@@ -103,6 +114,7 @@ class Parser {
       if (chainLength > EXPRESSION_DEPTH_MAX) throw this.#tooDeep(token)
       const extended = this.#relationalSuffix(left, leftToken)
       if (extended === undefined) return left
+      this.#operators++
       left = extended
       leftToken = token
     }
@@ -113,7 +125,7 @@ class Parser {
     const { kind } = this.#token
     if (kind === '>' || kind === '>=' || kind === '<' || kind === '<=') {
       this.#next++
-      return this.#comparison(kind, this.#orderable(left, leftToken), this.#operand())
+      return { kind: 'compare', operator: kind, left: this.#orderable(left, leftToken), right: this.#operand() }
     }
     const isNegated = kind === 'NOT'
     const word = isNegated ? this.#tokens[this.#next + 1]?.kind : kind
@@ -121,11 +133,12 @@ class Parser {
     this.#next += isNegated ? 2 : 1
     if (word === 'IN') return this.#in(left, leftToken, isNegated)
     if (word === 'BETWEEN') return this.#between(this.#orderable(left, leftToken), isNegated)
-    return { kind: 'text', test: word, of: left, search: this.#expect('string', 'a string').text, negated: isNegated }
-  }
-
-  #comparison(operator: Comparison, left: Expression, right: Expression): Expression {
-    return { kind: 'compare', operator, left, right }
+    const token = this.#expect('string', 'a string')
+    if (word === 'CONTAINS' && token.text.length > SEARCH_LENGTH_MAX)
+      throw this.#error(token, `CONTAINS takes at most ${SEARCH_LENGTH_MAX} characters`)
+    if (word === 'CONTAINS' && this.#searches.push(token.text) > SEARCHES_MAX)
+      throw this.#error(token, `CONTAINS may be used at most ${SEARCHES_MAX} times`)
+    return { kind: 'text', test: word, of: left, search: token.text, negated: isNegated }
   }
 
   #between(value: Expression, isNegated: boolean): Expression {
@@ -133,13 +146,10 @@ class Parser {
     const low = this.#operand()
     this.#expect('AND', 'AND')
     const high = this.#operand()
-    if (isNegated) {
-      return { kind: 'or', parts: [this.#comparison('<', value, low), this.#comparison('>', value, high)] }
-    }
-    if (low.kind === 'constant' && high.kind === 'constant' && isBelow(high.value, low.value)) {
+    if (!isNegated && low.kind === 'constant' && high.kind === 'constant' && isBelow(high.value, low.value)) {
       throw this.#error(lowToken, 'BETWEEN requires the lower bound first')
     }
-    return { kind: 'and', parts: [this.#comparison('>=', value, low), this.#comparison('<=', value, high)] }
+    return { kind: 'between', of: value, low, high, negated: isNegated }
   }
 
   #in(left: Expression, leftToken: Token, isNegated: boolean): Expression {
@@ -169,6 +179,7 @@ class Parser {
     const sign = token.kind
     if (sign !== '+' && sign !== '-' && sign !== 'NOT') return this.#primary()
     this.#next++
+    this.#operators++
     const of = this.#nested(token, () => this.#unary())
     if (sign === '+') return of
     return sign === '-' ? { kind: 'negate', of } : { kind: 'not', of: this.#asBoolean(of, token) }
@@ -215,8 +226,9 @@ class Parser {
   /** RocketMQ asBooleanExpression. */
   #asBoolean(expression: Expression, token: Token): Expression {
     if (isBoolean(expression)) return expression
-    if (expression.kind === 'property') return { kind: 'cast', of: expression }
-    throw this.#error(token, 'expected a boolean expression')
+    if (expression.kind !== 'property') throw this.#error(token, 'expected a boolean expression')
+    this.#operators++
+    return { kind: 'cast', of: expression }
   }
 
   #nested(token: Token, parse: () => Expression): Expression {

@@ -6,18 +6,24 @@ import { eachProperty, sameBytes } from '../message/properties.ts'
 import { recordPropertiesStart } from '../message/record.ts'
 import { evaluate, type Lookup } from './evaluate.ts'
 import { parseFilter, type ParsedFilter } from './parser.ts'
-import { Incomparable } from './value.ts'
+import { forgetParsed, Incomparable } from './value.ts'
+
+/** With more names, decoding a name to look it up costs less than comparing it with each. */
+const COMPARED_NAMES_MAX = 8
 
 export class SqlFilter {
   readonly #parsed: ParsedFilter
   readonly #names: readonly Buffer[]
+  readonly #slots: ReadonlyMap<string, number> | undefined
   readonly #decoded: readonly DecodedValue[]
   readonly #values: (string | null)[]
   readonly #lookup: Lookup
 
   private constructor(parsed: ParsedFilter) {
     this.#parsed = parsed
-    this.#names = parsed.names.map((name) => Buffer.from(name))
+    const isMany = parsed.names.length > COMPARED_NAMES_MAX
+    this.#names = isMany ? [] : parsed.names.map((name) => Buffer.from(name))
+    this.#slots = isMany ? new Map(parsed.names.map((name, slot) => [name, slot])) : undefined
     this.#decoded = parsed.names.map(() => new DecodedValue())
     this.#values = parsed.names.map(() => null)
     this.#lookup = (slot) => this.#values[slot] ?? null
@@ -33,6 +39,10 @@ export class SqlFilter {
     return this.matches(record, recordPropertiesStart(record, 0), record.length)
   }
 
+  /** The most work that `accepts` takes for a record with this many bytes of properties (`pacing.ts`). */
+  readonly units = (propertiesBytes: number): number =>
+    propertiesBytes / (this.#slots === undefined ? 64 : 16) + evaluationUnits(this.#parsed, propertiesBytes)
+
   /** Whether the encoded properties in `bytes[start, end)` match. */
   matches(bytes: Buffer, start: number, end: number): boolean {
     const values = this.#values.fill(null)
@@ -44,6 +54,8 @@ export class SqlFilter {
   }
 
   #slotAt(bytes: Buffer, start: number, end: number): number {
+    // Names are ASCII.
+    if (this.#slots !== undefined) return this.#slots.get(bytes.toString('latin1', start, end)) ?? -1
     for (let slot = 0; slot < this.#names.length; slot++) {
       const name = this.#names[slot]
       if (name !== undefined && sameBytes(bytes, start, end, name)) return slot
@@ -59,8 +71,14 @@ export function isMatch({ root }: ParsedFilter, lookup: Lookup): boolean {
   } catch (error) {
     if (error instanceof Incomparable) return false
     throw error
+  } finally {
+    forgetParsed()
   }
 }
+
+/** The most work that `isMatch` takes for values of this total length (`pacing.ts`). */
+export const evaluationUnits = ({ operators, searches }: ParsedFilter, length: number): number =>
+  1 + operators * (1 / 4 + length / 4_096) + (searches.length * length) / 128
 
 const CACHED_BYTES_MAX = 32
 

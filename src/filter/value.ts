@@ -18,14 +18,14 @@ const incomparable = new Incomparable()
 const INT_MAX = 2_147_483_647n
 const LONG_MAX = 9_223_372_036_854_775_807n
 
-/** Java Long.valueOf, limited to [-max - 1, max]. Returns undefined for invalid input. */
-function parseInteger(text: string, max: bigint): bigint | undefined {
+/** Java Long.valueOf. Returns undefined for invalid input. */
+function parseLong(text: string): bigint | undefined {
   if (!/^[+-]?\d+$/.test(text)) return undefined
   // Reject long inputs first: BigInt parsing is slow for them.
   const digits = text.replace(/^[+-]/, '').replace(/^0+(?=\d)/, '')
   if (digits.length > 19) return undefined
   const value = text.startsWith('-') ? -BigInt(digits) : BigInt(digits)
-  return value > max || value < -max - 1n ? undefined : value
+  return value > LONG_MAX || value < -LONG_MAX - 1n ? undefined : value
 }
 
 /** Fast path for up to nine digits without a sign. */
@@ -45,7 +45,7 @@ function parseDigits(text: string): number | undefined {
  * createFromDecimal).
  */
 export function integerLiteral(image: string): NumberValue | undefined {
-  const value = parseInteger(image.replace(/[lL]$/, ''), LONG_MAX)
+  const value = parseLong(image.replace(/[lL]$/, ''))
   if (value === undefined) return undefined
   return value <= INT_MAX ? { type: 'int', value: Number(value) } : { type: 'long', value }
 }
@@ -75,6 +75,25 @@ export function parseDouble(text: string): number | undefined {
   return sign === '-' ? -value : value
 }
 
+/** A filter can compare one property thousands of times, so a longer text is parsed only once. */
+const SHORT_LENGTH_MAX = 64
+const doubles = new Map<string, number | undefined>()
+const longs = new Map<string, bigint | undefined>()
+
+function parsedOnce<T>(parsed: Map<string, T | undefined>, text: string, parse: (text: string) => T): T | undefined {
+  if (text.length <= SHORT_LENGTH_MAX) return parse(text)
+  if (!parsed.has(text)) parsed.set(text, parse(text))
+  return parsed.get(text)
+}
+
+const doubleOf = (text: string): number | undefined => parsedOnce(doubles, text, parseDouble)
+
+/** Call it after each message. */
+export function forgetParsed(): void {
+  if (doubles.size > 0) doubles.clear()
+  if (longs.size > 0) longs.clear()
+}
+
 /** The sign of Java's `left.compareTo(right)` after conversion to a common type. Throws `Incomparable`. */
 export function compare(left: Exclude<Value, null>, right: Exclude<Value, null>): number {
   if (typeof left === 'string') {
@@ -93,23 +112,22 @@ export function compare(left: Exclude<Value, null>, right: Exclude<Value, null>)
 /** Like `compare`, but for `<`, `<=`, `>` and `>=`, where two strings are compared as numbers. */
 export function compareOrder(left: Exclude<Value, null>, right: Exclude<Value, null>): number {
   if (typeof left !== 'string' || typeof right !== 'string') return compare(left, right)
-  const [a, b] = [parseDouble(left), parseDouble(right)]
+  const [a, b] = [doubleOf(left), doubleOf(right)]
   if (a === undefined || b === undefined) throw incomparable
   return compareDoubles(a, b)
 }
 
 function asTypeOf(text: string, other: boolean | NumberValue): boolean | NumberValue {
-  if (typeof other === 'boolean') return text.toLowerCase() === 'true'
+  if (typeof other === 'boolean') return text.length === 4 && text.toLowerCase() === 'true'
   if (other.type === 'double') {
-    const value = parseDouble(text)
+    const value = doubleOf(text)
     if (value !== undefined) return { type: 'double', value }
   } else {
     const digits = other.type === 'int' ? parseDigits(text) : undefined
     if (digits !== undefined) return { type: 'int', value: digits }
-    const value = parseInteger(text, other.type === 'int' ? INT_MAX : LONG_MAX)
-    if (value !== undefined) {
-      return other.type === 'int' ? { type: 'int', value: Number(value) } : { type: 'long', value }
-    }
+    const value = parsedOnce(longs, text, parseLong)
+    if (value !== undefined && other.type === 'long') return { type: 'long', value }
+    if (value !== undefined && BigInt.asIntN(32, value) === value) return { type: 'int', value: Number(value) }
   }
   throw incomparable
 }

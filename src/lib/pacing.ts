@@ -1,11 +1,12 @@
 /**
- * Spreads work that is proportional to a table over event loop turns. Everything that shares a clock shares one budget
- * per turn, so a hundred concurrent scans delay timers no more than one does.
+ * Spreads work over event loop turns if it is proportional to a table, or to what a request expands to. Everything that shares a clock
+ * shares one budget per turn, so a hundred concurrent scans delay timers no more than one does. Owners that wait for it take turns.
  *
  * Work is counted in units of about a microsecond rather than measured, which keeps the simulator deterministic.
  */
 import { type Clock, oncePerTurn } from './clock.ts'
 import { defineErrors } from './errors.ts'
+import { RoundRobin } from './round-robin.ts'
 
 export const pacingErrors = defineErrors({
   RMQ_TOO_MANY_LISTINGS: { doc: 'The server is already building several large listings. Try again.', retriable: true },
@@ -15,14 +16,16 @@ type TurnClock = Pick<Clock, 'endOfTurn'>
 
 export const UNITS_PER_TURN = 5_000
 /** A scan asks for a turn after this much work, so small tables are scanned synchronously. */
-const UNITS_PER_SLICE = 1_000
+export const UNITS_PER_SLICE = 1_000
+/** Work beyond the budget counts against the next turns, because `endOfTurn` may run two more before timers are served. */
+const DEBT_MAX = 2 * UNITS_PER_TURN
 
 /** The maximum number of concurrent large listings, each of which may hold a copy of a table. */
 const LISTINGS_MAX = 8
 
 class Pacer {
   listings = 0
-  readonly #waiting = new Set<{ readonly units: number; readonly resume: () => void }>()
+  readonly #waiting = new RoundRobin<{ readonly units: number; readonly resume: () => void }>()
   readonly #scheduleTurn: () => void
   #spent = 0
 
@@ -30,23 +33,24 @@ class Pacer {
     this.#scheduleTurn = oncePerTurn(clock, () => this.#startTurn())
   }
 
-  take(units: number): Promise<void> | undefined {
+  tryTake(units: number): boolean {
     this.#scheduleTurn()
-    if (this.#waiting.size > 0 || this.#spent >= UNITS_PER_TURN)
-      return new Promise((resume) => this.#waiting.add({ units, resume }))
+    if (this.#waiting.size > 0 || this.#spent >= UNITS_PER_TURN) return false
     this.#spent += units
-    return undefined
+    return true
+  }
+
+  take(units: number, owner: string): Promise<void> | undefined {
+    return this.tryTake(units) ? undefined : new Promise((resume) => this.#waiting.push(owner, { units, resume }))
   }
 
   #startTurn(): void {
-    this.#spent = 0
-    for (const waiter of this.#waiting) {
-      if (this.#spent >= UNITS_PER_TURN) break
-      this.#waiting.delete(waiter)
+    this.#spent = Math.max(0, Math.min(this.#spent - UNITS_PER_TURN, DEBT_MAX))
+    for (let waiter; this.#spent < UNITS_PER_TURN && (waiter = this.#waiting.shift()) !== undefined; ) {
       this.#spent += waiter.units
-      this.#scheduleTurn()
       waiter.resume()
     }
+    if (this.#spent > 0 || this.#waiting.size > 0) this.#scheduleTurn()
   }
 }
 
@@ -59,16 +63,20 @@ function pacerOf(clock: TurnClock): Pacer {
 }
 
 /** Reserves `units` of work. If this turn has no budget left, the promise resolves in one that has, in order of arrival. */
-export const pace = (clock: TurnClock, units: number): Promise<void> | undefined => pacerOf(clock).take(units)
+export const pace = (clock: TurnClock, units: number, owner = ''): Promise<void> | undefined =>
+  pacerOf(clock).take(units, owner)
+
+/** Like `pace`, for code that cannot wait. Returns false, and reserves nothing, if this turn has no budget left. */
+export const tryPace = (clock: TurnClock, units: number): boolean => pacerOf(clock).tryTake(units)
 
 /** Counts the work of one loop. After each step, await what the returned function returns. */
-export function workMeter(clock: TurnClock): (units?: number) => Promise<void> | undefined {
+export function workMeter(clock: TurnClock, owner?: string): (units?: number) => Promise<void> | undefined {
   let spent = 0
   return (units = 1) => {
     if ((spent += units) < UNITS_PER_SLICE) return undefined
     const slice = spent
     spent = 0
-    return pace(clock, slice)
+    return pace(clock, slice, owner)
   }
 }
 

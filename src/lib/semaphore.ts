@@ -1,7 +1,9 @@
-/** Runs at most a fixed number of tasks at a time. The others wait in order of arrival. */
+import { RoundRobin } from './round-robin.ts'
+
+/** Runs at most a fixed number of tasks at a time. The others wait in order of arrival, and their owners take turns. */
 export class Semaphore {
   readonly #permits: number
-  readonly #waiting: (() => void)[] = []
+  readonly #waiting = new RoundRobin<() => void>()
   #running = 0
 
   constructor(permits: number) {
@@ -9,7 +11,7 @@ export class Semaphore {
   }
 
   get waiting(): number {
-    return this.#waiting.length
+    return this.#waiting.size
   }
 
   get isIdle(): boolean {
@@ -17,9 +19,9 @@ export class Semaphore {
   }
 
   /** Calls `task` synchronously if a permit is free. */
-  async run<T>(task: () => T | Promise<T>): Promise<T> {
+  async run<T>(task: () => T | Promise<T>, owner = ''): Promise<T> {
     if (this.#running < this.#permits) this.#running++
-    else await new Promise<void>((resume) => this.#waiting.push(resume))
+    else await new Promise<void>((resume) => this.#waiting.push(owner, resume))
     try {
       return await task()
     } finally {

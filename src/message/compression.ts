@@ -83,8 +83,21 @@ export function decompressBody(body: Buffer, sysFlag: number, maxBytes: number):
  * sets up buffers of up to 4 MiB for each frame.
  */
 export function isCheapToDecompress(body: Buffer, sysFlag: number): boolean {
+  if (isZlib(sysFlag)) return body.length <= ZLIB_CHEAP_BYTES_MAX
   return (sysFlag & COMPRESSION_MASK) !== SysFlag.compressionLz4 || lz4Frames(body).frames.length === 1
 }
+
+/** A stream of empty blocks, for each of which zlib builds its tables, takes 80 ms per megabyte whatever it expands to. */
+const ZLIB_CHEAP_BYTES_MAX = 64 * 1024
+/** The largest zlib stream that a broker accepts if it must decompress it on the event loop. */
+export const ZLIB_BLOCKING_BYTES_MAX = 1024 * 1024
+
+export const isZlib = (sysFlag: number): boolean =>
+  (sysFlag & SysFlag.compressed) !== 0 && compressionTypeOf(sysFlag) === 'zlib'
+
+/** The algorithm of a compressed body; undefined for an unknown one. */
+export const compressionTypeOf = (sysFlag: number): CompressionType | undefined =>
+  typeOfBits[(sysFlag & COMPRESSION_MASK) >> 8]
 
 let isCodecMissing = false
 
@@ -147,6 +160,3 @@ function unsupported(reason: string): Error {
 function badCompression(reason: string, cause?: unknown): Error {
   return messageErrors.create('MESSAGE_BAD_COMPRESSION', reason, cause)
 }
-
-/** The largest body that a gateway decompresses for a client whose protocol lacks the algorithm. */
-export const INFLATED_BYTES_MAX = 32 * 1024 * 1024

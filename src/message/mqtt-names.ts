@@ -23,7 +23,20 @@ const LISTED_LEVELS = 12
 const NAME_LENGTH_MAX = 256
 const isFields = recordOf(isString)
 
-export function parseJson(text: string): unknown {
+/** A header has a dozen fields. */
+const HEADER_VALUES_MAX = 32
+const [QUOTE, BACKSLASH] = [0x22, 0x5c]
+const VALUE_STARTS: ReadonlySet<number> = new Set(Buffer.from(',[{'))
+
+/** Undefined if `text` is invalid or has more than `valuesMax` values. Parsing megabytes of small ones would take a second. */
+export function parseJson(text: string, valuesMax: number): unknown {
+  let isInString = false
+  for (let at = 0, values = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at)
+    if (code === QUOTE) isInString = !isInString
+    else if (code === BACKSLASH) at++
+    else if (!isInString && code > QUOTE && VALUE_STARTS.has(code) && ++values > valuesMax) return undefined
+  }
   try {
     return JSON.parse(text)
   } catch {
@@ -43,7 +56,7 @@ export function mqttContentOf(record: Buffer): {
   let body = recordBody(record, 0)
   const headerBytes = Number(fields.get(MQTT_HEADER_PROPERTY) ?? 0)
   if (headerBytes > 0) {
-    const header = parseJson(body.subarray(0, headerBytes).toString())
+    const header = parseJson(body.subarray(0, headerBytes).toString(), HEADER_VALUES_MAX)
     fields = new Map(isFields(header) ? Object.entries(header) : [])
     body = body.subarray(headerBytes)
   }

@@ -143,7 +143,8 @@ export class NodeNetwork {
     }
     const forwarder = new Forwarder({ ...deps, ownId, locator, peers, featureLevel, clock, timeoutMs, limits })
     const onFailure = (error: Error): void => this.#forwardFailed(error)
-    const retrier = new Retrier({ holdMs: timeoutMs, limits, onFailure, clock, random: deps.parts.random })
+    const leaderTerm = (): number | undefined => locator.current()?.term
+    const retrier = new Retrier({ holdMs: timeoutMs, limits, leaderTerm, onFailure, clock, random: deps.parts.random })
     locator.onChange(oncePerTurn(clock, () => retrier.retry()))
     this.forwarder = forwarder
     this.retrier = retrier

@@ -8,7 +8,6 @@
 import { assert } from '../lib/assert.ts'
 import { type Clock, nextTurn, type Timer } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
-import { pace } from '../lib/pacing.ts'
 import {
   frameIndex,
   frameLength,
@@ -360,7 +359,7 @@ export class MessageStore {
     const found = await findByKey({ accept, ...query }, this.#writer.keys, this.#timeline(query.beginMs), {
       frameAt: (offset) => this.frameAt(offset),
       batches: this.#batches,
-      pace: (units) => pace(this.#clock, units),
+      clock: this.#clock,
     })
     const older = this.#olderOf(query.topic)
     return older === undefined ? found : withOlderRecords(found, { accept, ...query }, older, this.logStart)

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tokenize } from '../../src/filter/lexer.ts'
-import { EXPRESSION_DEPTH_MAX, EXPRESSION_LENGTH_MAX } from '../../src/filter/parser.ts'
-import { SqlFilter } from '../../src/filter/sql-filter.ts'
+import { EXPRESSION_DEPTH_MAX, EXPRESSION_LENGTH_MAX, parseFilter } from '../../src/filter/parser.ts'
+import { isMatch, SqlFilter } from '../../src/filter/sql-filter.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { encodeProperties } from '../../src/message/properties.ts'
 import { naive, type Tree, treeOf, toSql } from './naive.ts'
@@ -25,6 +25,34 @@ function errorOf(text: string): string {
 test('tokenizes repetitive input in linear time', () => {
   // A quadratic tokenizer would take about a minute for each.
   for (const sign of ['-', '0']) expect(tokenize(sign.repeat(300_000))).toHaveLength(300_001)
+})
+
+test('evaluates the operand of nested BETWEENs once', () => {
+  let [text, lookups] = ['a BETWEEN 1 AND 2', 0]
+  for (let depth = 0; depth < 20; depth++) text = `-(${text}) BETWEEN 1 AND 2`
+  isMatch(parseFilter(text), () => String(++lookups))
+  expect(lookups).toBe(1)
+})
+
+test('parses a long number once for each message, however often it is compared', () => {
+  const filter = SqlFilter.compile(`${'a = 2 OR '.repeat(1_000)}a = 1`)
+  const bytes = encodeProperties([['a', '1'.padStart(1_000, '0')]])
+  const parses = vi.spyOn(String.prototype, 'startsWith')
+  onTestFinished(() => parses.mockRestore())
+  const verdict = filter.matches(bytes, 0, bytes.length)
+  expect([parses.mock.calls.length, verdict]).toEqual([1, true])
+})
+
+test('finds each of many property names', () => {
+  const names = Array.from({ length: 50 }, (_, at) => `n${at}`)
+  const text = names.map((name) => `${name} = '${name}'`).join(' AND ')
+  expect(matches(text, Object.fromEntries(names.map((name) => [name, name])))).toBe(true)
+  expect(matches(text, { n0: 'n0' })).toBe(false)
+})
+
+test('limits the number and the length of searches', () => {
+  expect(errorOf(`${"a CONTAINS 'b' OR ".repeat(64)}a CONTAINS 'b'`)).toContain('at most 64 times')
+  expect(errorOf(`a CONTAINS '${'b'.repeat(251)}'`)).toContain('at most 250 characters')
 })
 
 describe('SqlFilter', () => {
@@ -141,7 +169,7 @@ describe('syntax errors', () => {
     expect(errorOf(`${'NOT '.repeat(deep)}a`)).toContain('deep')
     expect(errorOf(`a = ${'- '.repeat(deep)}1`)).toContain('deep')
     expect(errorOf(`a${' = a'.repeat(deep + 1)}`)).toContain('deep')
-    expect(errorOf(`a${" CONTAINS 'a'".repeat(deep + 1)}`)).toContain('deep')
+    expect(errorOf(`a${" ENDSWITH 'a'".repeat(deep + 1)}`)).toContain('deep')
     expect(errorOf(Array.from({ length: 1_000 }, () => 'a = 1').join(' OR '))).toBe('none')
   })
 })

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { collectPaced, forEachPaced, UNITS_PER_TURN } from '../../src/lib/pacing.ts'
+import { collectPaced, forEachPaced, pace, UNITS_PER_TURN } from '../../src/lib/pacing.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 test('scans a small collection without waiting for a turn', async () => {
@@ -22,4 +22,13 @@ test('concurrent scans share one budget per turn, and all complete', async () =>
   }
   await Promise.all(scans)
   expect(visits).toBe(400_000)
+})
+
+test('owners take turns, however much one of them has queued', async () => {
+  const [clock, order] = [new ManualClock(), [] as string[]]
+  expect(pace(clock, UNITS_PER_TURN)).toBeUndefined()
+  for (const owner of ['a', 'a', 'a', 'b']) void pace(clock, UNITS_PER_TURN, owner)?.then(() => order.push(owner))
+  clock.turn()
+  await setImmediate()
+  expect(order).toEqual(['a', 'b', 'a', 'a'])
 })

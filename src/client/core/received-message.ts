@@ -107,8 +107,7 @@ export class ReceivedMessage {
     const cached = this.#body instanceof WeakRef ? this.#body.deref() : this.#body
     if (cached !== undefined) return cached
     if (this.#corruption !== undefined) throw this.#corruption
-    const stored =
-      this.#batch === undefined ? recordBody(this.#record, this.#at) : bodyInBatch(this.#batch, this.#member)
+    const stored = this.storedBody
     try {
       const body = decompressBody(stored, this.sysFlag, DECOMPRESSED_BYTES_MAX)
       this.#body = body === stored || body.length <= PINNED_BYTES_MAX ? body : new WeakRef(body)
@@ -122,6 +121,11 @@ export class ReceivedMessage {
   /** Whether reading `body` has failed with `MESSAGE_BAD_COMPRESSION`, as it will on every delivery. */
   get isBodyCorrupt(): boolean {
     return this.#corruption !== undefined
+  }
+
+  /** The body as it is stored, which is compressed if `sysFlag` says so. It may be a view into the whole pull response. */
+  get storedBody(): Buffer {
+    return this.#batch === undefined ? recordBody(this.#record, this.#at) : bodyInBatch(this.#batch, this.#member)
   }
 
   /** Size of the stored (possibly compressed) body, in bytes. */

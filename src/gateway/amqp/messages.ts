@@ -3,7 +3,6 @@
  * read them unchanged. What has no RocketMQ equivalent is kept in its AMQP encoding, in two properties.
  */
 import { isUtf8 } from 'node:buffer'
-import { decompressBody, INFLATED_BYTES_MAX } from '../../message/compression.ts'
 import {
   addTypedProperties,
   AMQP_SECTIONS,
@@ -39,6 +38,8 @@ import {
   type Value,
 } from './codec.ts'
 import { AmqpError } from './errors.ts'
+import { compressionTypeOf } from '../../message/compression.ts'
+import { COMPRESSION_PROPERTY } from '../../message/paced-compression.ts'
 
 /** `text`, `data`, `binary` (a binary value) or `sections` (the encoded body sections). A RocketMQ client may set it too. */
 const BODY_KIND = 'AMQP_BODY'
@@ -198,9 +199,14 @@ function typedOf(name: string, item: Value, sections: Sections): TypedProperty {
 
 export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & SysFlag.compressed) !== 0
 
-/** Encodes any stored message. A RocketMQ client may have set the AMQP properties to anything, so they are validated. */
-export function toAmqp(stored: StoredMessage, failures: number, nowMs: number): Buffer {
+/**
+ * Encodes any stored message. A RocketMQ client may have set the AMQP properties to anything, so they are validated. Without `plain`,
+ * the decompressed body, a compressed one is delivered as it is stored.
+ */
+export function toAmqp(stored: StoredMessage, failures: number, nowMs: number, plain?: Buffer): Buffer {
   const properties = decodeProperties(stored.properties)
+  if (plain === undefined && isCompressed(stored))
+    properties.set(COMPRESSION_PROPERTY, compressionTypeOf(stored.sysFlag) ?? 'unknown')
   const expirationMs = deadlineMsOf(properties)
   const header = composite(
     'header',
@@ -210,10 +216,7 @@ export function toAmqp(stored: StoredMessage, failures: number, nowMs: number): 
     undefined,
     failures,
   )
-  const plain = isCompressed(stored)
-    ? (attempt(() => decompressBody(stored.body, stored.sysFlag, INFLATED_BYTES_MAX)) ?? stored.body)
-    : stored.body
-  const [body, isText] = bodySections(plain, properties.get(BODY_KIND))
+  const [body, isText] = bodySections(plain ?? stored.body, properties.get(BODY_KIND))
   const kept = properties.has(JmsProperty.types)
     ? attempt(() => new Sections(Buffer.from(properties.get(AMQP_SECTIONS) ?? '', 'base64')))
     : undefined

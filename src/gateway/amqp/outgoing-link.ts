@@ -3,6 +3,7 @@ import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
 import { compileSelector } from '../../filter/jms-selector.ts'
 import { nextTurn, sleep } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
+import { pacedDecompress } from '../../message/paced-compression.ts'
 import type { Reader } from './addresses.ts'
 import { type Composite, entriesOf } from './codec.ts'
 import { AmqpError, isTransient } from './errors.ts'
@@ -145,6 +146,7 @@ export class OutgoingLink implements Link {
 
   async #pump(): Promise<void> {
     const port = this.#port
+    let decompressed: { readonly of: Fetched; readonly body: Buffer | undefined } | undefined
     try {
       while (!this.#isClosed) {
         if (this.#credit === 0) this.#releaseFetched()
@@ -152,12 +154,19 @@ export class OutgoingLink implements Link {
         // A client that drains is waiting for more, and would take a withheld message for the end of the queue.
         const isIsolated = this.#fetched.at(-1)?.isSuspect === true && !this.#isDraining && !this.#isPresettled
         if (isIsolated && !port.peer.isolation.admits(this)) break
-        const next = this.#credit === 0 ? undefined : this.#fetched.pop()
+        const next = this.#credit === 0 ? undefined : this.#fetched.at(-1)
         if (next !== undefined) {
-          this.#send(next)
-          if (isCompressed(next.stored)) await nextTurn(port.peer.clock)
+          // The credit may be gone after the decompression, so the loop checks everything again.
+          if (isCompressed(next.stored) && decompressed?.of !== next)
+            decompressed = { of: next, body: await this.#decompress(next) }
+          else {
+            this.#fetched.pop()
+            this.#send(next, decompressed?.body)
+            decompressed = undefined
+          }
           continue
         }
+        decompressed = undefined
         const ready = this.#credit === 0 ? undefined : this.#nextSupply()
         if (ready !== undefined) await port.peer.inTurn(() => this.#fetch(...ready))
         else {
@@ -224,10 +233,18 @@ export class OutgoingLink implements Link {
     this.resume()
   }
 
-  #send({ stored, failures, isSuspect, delivery }: Fetched): void {
+  /** A body may expand only to what the client could have been sent anyway, so that it does not cost the client its link. */
+  #decompress({ stored }: Fetched): Promise<Buffer | undefined> {
+    const { clock, username, maxMessageBytes } = this.#port.peer
+    const maxBytes = Math.min(maxMessageBytes, this.#maxMessageBytes || Infinity)
+    const converter = { clock, owner: username, isWanted: () => !this.#isClosed }
+    return pacedDecompress(stored.body, stored.sysFlag, maxBytes, converter)
+  }
+
+  #send({ stored, failures, isSuspect, delivery }: Fetched, plain: Buffer | undefined): void {
     const { peer } = this.#port
     peer.hold(-stored.size)
-    const payload = toAmqp(stored, failures, peer.clock.nowMs())
+    const payload = toAmqp(stored, failures, peer.clock.nowMs(), plain)
     if (this.#maxMessageBytes > 0 && payload.length > this.#maxMessageBytes) {
       void delivery?.settle('release')
       throw new AmqpError('link:message-size-exceeded', `the next message has ${payload.length} bytes`)

@@ -16,7 +16,7 @@ import { decodeRecord } from '../../message/record.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import { type CallContext, callBroker, type HandlerDeps, header } from './context.ts'
 import { encodeTransactionId } from './handles.ts'
-import { toMessage } from './messages.ts'
+import { isCompressed, toMessage, transcoded } from './messages.ts'
 import { brokersOf } from './metadata.ts'
 import { Code, type Message, type Status } from './protocol.ts'
 import { Session } from './session.ts'
@@ -38,12 +38,6 @@ const SCAN_MS = 1_000
 const CLIENT_BYTES = 1_024
 const LANGUAGES: Readonly<Record<string, string>> = { GOLANG: 'GO', DOT_NET: 'DOTNET' }
 
-function messageOf(record: Buffer): Message {
-  const stored = decodeRecord(record, 0)
-  const properties = decodeProperties(stored.properties)
-  return toMessage(stored, properties, { topic: properties.get(PropertyName.RETRY_TOPIC) ?? stored.topic })
-}
-
 const reply = (body: object): ClientReply => ({ status: 0, fields: {}, body: Buffer.from(JSON.stringify(body)) })
 
 export class Client extends Session {
@@ -59,19 +53,23 @@ export class Client extends Session {
   bytes = 0
   readonly owner: string
   readonly #clock: Clock
+  readonly #options: HandlerDeps['options']
   /** By nonce. */
   readonly #queries = new Map<string, (status: Status | null, text: string) => void>()
 
-  constructor(context: CallContext, clock: Clock) {
+  constructor(context: CallContext, { clock, options }: HandlerDeps) {
     super(context.session)
     this.owner = ownerOf(context)
     this.#clock = clock
+    this.#options = options
   }
 
   override notify(event: ClientEvent): void {
     if (event.kind !== 'transactionCheck') return
-    const command = { message: messageOf(event.record), transactionId: encodeTransactionId(event) }
-    this.telemetry?.write({ recoverOrphanedTransactionCommand: command })
+    const transactionId = encodeTransactionId(event)
+    void this.#messageOf(event.record).then((message) =>
+      this.telemetry?.write({ recoverOrphanedTransactionCommand: { message, transactionId } }),
+    )
   }
 
   /** The replies have the bodies that `mqadmin` expects (RocketMQ ClientActivity). */
@@ -83,7 +81,7 @@ export class Client extends Session {
       return reply({ subscriptionSet, jstack })
     }
     if (query.kind !== 'consumeMessage') return super.query(query, timeoutMs)
-    const message = messageOf(query.body)
+    const message = await this.#messageOf(query.body)
     const [status] = await this.#ask((nonce) => ({ verifyMessageCommand: { nonce, message } }), timeoutMs)
     const failure = status?.code === Code.MESSAGE_CORRUPTED ? 'CR_RETURN_NULL' : 'CR_LATER'
     return reply({ consumeResult: status?.code === Code.OK ? 'CR_SUCCESS' : failure, remark: 'from gRPC client' })
@@ -91,6 +89,14 @@ export class Client extends Session {
 
   onReply(nonce: string, status: Status | null, text = ''): void {
     this.#queries.get(nonce)?.(status, text)
+  }
+
+  async #messageOf(record: Buffer): Promise<Message> {
+    const stored = decodeRecord(record, 0)
+    const properties = decodeProperties(stored.properties)
+    const converter = { clock: this.#clock, owner: this.owner, isWanted: () => !this.closed }
+    const body = isCompressed(stored) ? await transcoded(stored, this.#options.maxMessageSize, converter) : undefined
+    return toMessage(stored, properties, { topic: properties.get(PropertyName.RETRY_TOPIC) ?? stored.topic }, body)
   }
 
   #ask(command: (nonce: string) => object, timeoutMs: number): Promise<[Status | null, string]> {
@@ -136,9 +142,8 @@ export class Clients {
 
   /** Finds or adds the client, and postpones its expiry. Throws `TOO_MANY_REQUESTS`. */
   touch(context: CallContext): Client {
-    const { clock } = this.#deps
     const key = keyOf(context)
-    const client = this.#clients.get(key) ?? this.#add(key, new Client(context, clock))
+    const client = this.#clients.get(key) ?? this.#add(key, new Client(context, this.#deps))
     this.#keep(client, IDLE_MS)
     return client
   }

@@ -34,7 +34,7 @@ import {
   type Popped,
 } from './handles.ts'
 import { bindTopicOf, popLite } from './lite.ts'
-import { isCompressed, toMessage } from './messages.ts'
+import { responseBodies, toMessage } from './messages.ts'
 import { isUnavailable, type Metadata } from './metadata.ts'
 import { longPoll, pollInTurn, tagMatcher } from './polls.ts'
 import { Code, fromMs, type OfMessage, type Requests, type Time, toMs } from './protocol.ts'
@@ -131,24 +131,28 @@ export function consumeHandlers(deps: ConsumeDeps) {
           const isSettled = (): boolean => renewed.length > 0 && !renewed.some((isRenewed) => isRenewed())
           void recipients.follow(context, homeOf(deps, brokerName, pop), holder, isSettled)
         }
-        for (const message of popped) {
+        const bodyOf = responseBodies(deps, context)
+        for (const [at, message] of popped.entries()) {
           const { stored, handle, deliveries } = message
           const properties = decodeProperties(stored.properties)
           // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
           if (!matches(properties)) ack(background(context), message).catch(statusOf)
           else if (deliveries > settings.retryMaxTimes) deadLetter(background(context), message).catch(statusOf)
           else {
+            const converted = bodyOf(stored)
+            const body = converted instanceof Promise ? await converted : converted
+            if (body === undefined) {
+              releaseAll(popped.slice(at))
+              break
+            }
             const receiptHandle = encodeReceipt(handle)
             if (client !== undefined)
               renewed.push(renewals.add(context, client, { topic, group, handle }, receiptHandle))
-            const convert = () => toMessage(stored, properties, { topic, receiptHandle, deliveries })
-            responses.push({
-              message: isCompressed(stored) ? await context.call.inTimeSlice(async () => convert()) : convert(),
-            })
+            responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }, body) })
           }
         }
         if (popped.length > 0) emptyStatus = NO_MATCHES
-        if (popped.length === 0 || ordered) break
+        if (popped.length === 0 || ordered || context.call.closed) break
       }
       const status = responses.length === 0 ? emptyStatus : OK
       return [{ status }, ...responses, { deliveryTimestamp: fromMs(clock.nowMs()) }]

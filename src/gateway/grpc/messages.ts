@@ -1,13 +1,20 @@
 /** Converts between gRPC messages and stored records (RocketMQ SendMessageActivity, GrpcConverter). */
 import { hash } from 'node:crypto'
-import { gunzipSync, gzipSync } from 'node:zlib'
-import { decompressBody, INFLATED_BYTES_MAX } from '../../message/compression.ts'
+import { compressionTypeOf } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { type MessageTypeName, messageTypeOf, parsePriority } from '../../message/message-type.ts'
 import { KEY_SEPARATOR, type Properties, PropertyName } from '../../message/properties.ts'
 import type { Host, StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
-import { type GrpcOptions, liteTopicOf } from './context.ts'
+import {
+  COMPRESSION_PROPERTY,
+  type Converter,
+  pacedDecompress,
+  pacedGunzip,
+  pacedGzip,
+} from '../../message/paced-compression.ts'
+import { ownerOf } from '../../broker/foundation/limits/owner.ts'
+import { type CallContext, type GrpcOptions, type HandlerDeps, liteTopicOf } from './context.ts'
 import { DigestType, Encoding, fromMs, type Message, MessageType, type SystemProperties, toMs } from './protocol.ts'
 import { StatusError } from './status.ts'
 
@@ -58,6 +65,7 @@ interface SendContext {
   readonly options: GrpcOptions
 }
 
+/** `message` must have passed through `gunzipAll`. */
 export function toOutgoing(message: Message, context: SendContext): Outgoing {
   const { topic, nowMs, options } = context
   const system: Partial<SystemProperties> = message.systemProperties ?? {}
@@ -122,20 +130,47 @@ function priorityText({ priority }: Partial<SystemProperties>): string {
   return String(priority ?? '')
 }
 
-/** A gzip body is stored uncompressed, because remoting consumers cannot read gzip. */
-function bodyOf({ body, systemProperties }: Message, maxBytes: number): Buffer {
+const tooLarge = (maxBytes: number): Error =>
+  new StatusError('MESSAGE_BODY_TOO_LARGE', `message body cannot exceed the max ${maxBytes}`)
+
+function bodyOf({ body }: Message, maxBytes: number): Buffer {
   if (!Buffer.isBuffer(body) || body.length === 0) {
     throw new StatusError('MESSAGE_BODY_EMPTY', 'message body cannot be empty')
   }
-  const tooLarge = (): Error =>
-    new StatusError('MESSAGE_BODY_TOO_LARGE', `message body cannot exceed the max ${maxBytes}`)
-  if (body.length > maxBytes) throw tooLarge()
-  if (systemProperties?.bodyEncoding !== Encoding.GZIP) return body
-  try {
-    return gunzipSync(body, { maxOutputLength: maxBytes })
-  } catch (error) {
-    throw error instanceof RangeError ? tooLarge() : new StatusError('MESSAGE_CORRUPTED', 'the body is not valid gzip')
+  if (body.length > maxBytes) throw tooLarge(maxBytes)
+  return body
+}
+
+export const isGzip = ({ systemProperties }: Message): boolean => systemProperties?.bodyEncoding === Encoding.GZIP
+
+/**
+ * A gzip body is stored uncompressed, because remoting consumers cannot read gzip. All bodies together may expand to `maxBytes`.
+ * `charge` is called with the size of each.
+ */
+export async function gunzipAll(
+  messages: readonly Message[],
+  maxBytes: number,
+  converter: Converter,
+  charge: (bytes: number) => void,
+): Promise<Message[]> {
+  const plain: Message[] = []
+  let left = maxBytes
+  for (const message of messages) {
+    if (!isGzip(message)) {
+      plain.push(message)
+      continue
+    }
+    const body = await pacedGunzip(bodyOf(message, maxBytes), Math.max(1, left), converter).catch((error: unknown) => {
+      throw error instanceof RangeError
+        ? tooLarge(maxBytes)
+        : new StatusError('MESSAGE_CORRUPTED', 'the body is not valid gzip')
+    })
+    if (body === undefined) throw new StatusError('BAD_REQUEST', 'the call has ended')
+    left -= body.length
+    charge(body.length)
+    plain.push({ ...message, body })
   }
+  return plain
 }
 
 function userProperties(user: Message['userProperties'], { tag, keys = [] }: Partial<SystemProperties>): string {
@@ -178,11 +213,24 @@ export interface Delivery {
 
 export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & SysFlag.compressed) !== 0
 
-export function toMessage(stored: StoredMessage, properties: Properties, delivery: Delivery): Message {
+/** A body as an SDK can read it. */
+export interface Body {
+  readonly bytes: Buffer
+  readonly encoding: number
+  /** The algorithm, if `bytes` are still as a remoting producer has compressed them. */
+  readonly compression?: string
+}
+
+export function toMessage(
+  stored: StoredMessage,
+  properties: Properties,
+  delivery: Delivery,
+  { bytes: body, encoding: bodyEncoding, compression }: Body = { bytes: stored.body, encoding: Encoding.IDENTITY },
+): Message {
   const { topic, receiptHandle, deliveries = stored.reconsumeTimes } = delivery
   const user: Record<string, string> = {}
   for (const [name, value] of properties) if (!SYSTEM_PROPERTIES.has(name)) user[name] = value
-  const [body, bodyEncoding] = isCompressed(stored) ? transcoded(stored) : [stored.body, Encoding.IDENTITY]
+  if (compression !== undefined) user[COMPRESSION_PROPERTY] = compression
   const deliverMs = Number(properties.get(PropertyName.TIMER_DELIVER_MS))
   const originTopic = properties.get(PropertyName.DLQ_ORIGIN_TOPIC)
   const originId = properties.get(PropertyName.DLQ_ORIGIN_MESSAGE_ID)
@@ -219,15 +267,63 @@ export function toMessage(stored: StoredMessage, properties: Properties, deliver
 
 /** A larger body is compressed again, so that a batch of them stays small. */
 const PLAIN_BYTES_MAX = 1024 * 1024
+/** No `maxMessageSize` is larger. */
+const INFLATED_BYTES_MAX = 16 * 1024 * 1024
+/** The bodies of one response, unless the first is larger. It is what a pop returns at most. */
+const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
+/** A response is sent after this time of converting its bodies, well before the deadline of its call. */
+const CONVERSION_MS = 1_000
 
-/** Remoting producers compress with zlib, LZ4 or Zstandard, but gRPC consumers know only gzip. */
-function transcoded({ body, sysFlag }: StoredMessage): [body: Buffer, encoding: number] {
-  try {
-    const plain = decompressBody(body, sysFlag, INFLATED_BYTES_MAX)
-    return plain.length > PLAIN_BYTES_MAX ? [gzipSync(plain, { level: 1 }), Encoding.GZIP] : [plain, Encoding.IDENTITY]
-  } catch {
-    // RocketMQ's proxy stores gzip bodies with the compressed flag. Anything else is delivered as it is stored.
-    return [body, body[0] === 0x1f && body[1] === 0x8b ? Encoding.GZIP : Encoding.IDENTITY]
+/**
+ * Remoting producers compress with zlib, LZ4 or Zstandard, but gRPC consumers know only gzip. The result is no larger than a message
+ * that could have been sent uncompressed, so that it cannot exhaust the memory that its consumer may use.
+ */
+export async function transcoded(
+  { body, sysFlag }: StoredMessage,
+  maxMessageSize: number,
+  converter: Converter,
+  plainBytesMax = PLAIN_BYTES_MAX,
+): Promise<Body> {
+  const plain = await pacedDecompress(body, sysFlag, INFLATED_BYTES_MAX, converter)
+  if (plain !== undefined && plain.length <= plainBytesMax) return { bytes: plain, encoding: Encoding.IDENTITY }
+  const zipped = plain && (await pacedGzip(plain, maxMessageSize, converter).catch(() => undefined))
+  if (zipped !== undefined) return { bytes: zipped, encoding: Encoding.GZIP }
+  if (plain !== undefined && plain.length <= maxMessageSize) return { bytes: plain, encoding: Encoding.IDENTITY }
+  // RocketMQ's proxy stores gzip bodies with the compressed flag.
+  if (body[0] === 0x1f && body[1] === 0x8b) return { bytes: body, encoding: Encoding.GZIP }
+  return { bytes: body, encoding: Encoding.IDENTITY, compression: compressionTypeOf(sysFlag) ?? 'unknown' }
+}
+
+export function converterOf({ clock }: Pick<HandlerDeps, 'clock'>, context: CallContext): Converter {
+  return { clock, owner: ownerOf(context), isWanted: () => !context.call.closed }
+}
+
+/**
+ * Transcodes the compressed bodies of one response, in order. The broker has limited the response by their stored size, so the
+ * returned function resolves with undefined for a message that does not fit any more, and for all that follow.
+ */
+export function responseBodies(
+  deps: Pick<HandlerDeps, 'clock' | 'options'>,
+  context: CallContext,
+): (stored: StoredMessage) => Body | Promise<Body | undefined> | undefined {
+  const { clock, options } = deps
+  let [bytes, grownBytes, endMs, isFull] = [0, 0, Infinity, false]
+  const convert = async (stored: StoredMessage): Promise<Body | undefined> => {
+    endMs = Math.min(endMs, clock.monotonicMs() + Math.min(CONVERSION_MS, context.call.remainingMs / 2))
+    // The second half of a response is compressed, so that the messages of an ordinary pop all fit.
+    const plainBytesMax = Math.min(PLAIN_BYTES_MAX, RESPONSE_BYTES_MAX / 2 - bytes)
+    const body = await transcoded(stored, options.maxMessageSize, converterOf(deps, context), plainBytesMax)
+    grownBytes += body.bytes.length - stored.body.length
+    isFull = context.call.closed || (bytes > 0 && grownBytes > 0 && bytes + body.bytes.length > RESPONSE_BYTES_MAX)
+    bytes += body.bytes.length
+    return isFull ? undefined : body
+  }
+  return (stored) => {
+    isFull ||= isCompressed(stored) && bytes > 0 && clock.monotonicMs() > endMs
+    if (isFull) return undefined
+    if (isCompressed(stored)) return convert(stored)
+    bytes += stored.body.length
+    return { bytes: stored.body, encoding: Encoding.IDENTITY }
   }
 }
 

@@ -105,5 +105,6 @@ export function parseFilter(source: Parameters<typeof parseSubscription>[0], pro
 export function tagMatcher({ type, expression }: MessageFilter): (properties: Properties) => boolean {
   if (expression === '*' || !isTagExpression(type)) return () => true
   const { tagsSet } = parseFilter({ topic: '', type, expression, version: 0 }, 'subString split error')
-  return (properties) => tagsSet.length === 0 || tagsSet.includes(properties.get(PropertyName.TAGS) ?? '')
+  const tags = new Set(tagsSet)
+  return (properties) => tags.size === 0 || tags.has(properties.get(PropertyName.TAGS) ?? '')
 }

@@ -18,7 +18,7 @@ import { staticRouteOf } from '../../remoting/static-routes.ts'
 import type { Clients } from './clients.ts'
 import { type CallContext, callBroker, type HandlerDeps, limited, type MethodHandlers, topicOf } from './context.ts'
 import { decodeTransactionId, encodeTransactionId } from './handles.ts'
-import { type Outgoing, toOutgoing } from './messages.ts'
+import { converterOf, gunzipAll, isGzip, type Outgoing, toOutgoing } from './messages.ts'
 import type { Metadata } from './metadata.ts'
 import { Code, type Message, type Status, TransactionResolution, TransactionSource } from './protocol.ts'
 import { byBrokerName, writeCount } from './routes.ts'
@@ -52,13 +52,16 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
 
   return {
     async SendMessage(request, context) {
-      const [topic, messages] = validate(limited(request.messages, 'messages'))
-      const inflatedBytes = messages.reduce(
-        (sum, { body }, at) => sum + (body === request.messages[at]?.body ? 0 : body.length),
-        0,
+      const received = limited(request.messages, 'messages')
+      const charge = (bytes: number): void => {
+        if (!context.call.chargeDecoded(bytes))
+          throw new StatusError('TOO_MANY_REQUESTS', 'too many decompressed messages are in flight; retry later')
+      }
+      const [topic, messages] = validate(
+        received.some(isGzip)
+          ? await gunzipAll(received, options.maxMessageSize, converterOf(deps, context), charge)
+          : received,
       )
-      if (!context.call.chargeDecoded(inflatedBytes))
-        throw new StatusError('TOO_MANY_REQUESTS', 'too many decompressed messages are in flight; retry later')
       const [first] = messages
       const route = await metadata.route(topic)
       await checkTypes(topic, messages, context)

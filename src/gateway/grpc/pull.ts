@@ -4,7 +4,7 @@ import { consumeOperations } from '../../broker/messaging/consume/operations.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
 import { callBroker, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
-import { isCompressed, toMessage } from './messages.ts'
+import { responseBodies, toMessage } from './messages.ts'
 import type { Metadata } from './metadata.ts'
 import { longPoll, tagMatcher } from './polls.ts'
 import { Code, type Int64, type MessageQueue, QueryOffsetPolicy, toMs, toNumber } from './protocol.ts'
@@ -45,13 +45,14 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
         return [{ status: { code: Code.ILLEGAL_OFFSET, message } }, next]
       }
       const messages: object[] = []
+      const bodyOf = responseBodies(deps, context)
       for (const stored of result?.slices.flatMap(decodeRecords) ?? []) {
         const properties = decodeProperties(stored.properties)
         if (!matches(properties)) continue
-        const convert = () => toMessage(stored, properties, { topic: queue.topic })
-        messages.push({
-          message: isCompressed(stored) ? await context.call.inTimeSlice(async () => convert()) : convert(),
-        })
+        const converted = bodyOf(stored)
+        const body = converted instanceof Promise ? await converted : converted
+        if (body === undefined) return [{ status: OK }, ...messages, { nextOffset: stored.queueOffset }]
+        messages.push({ message: toMessage(stored, properties, { topic: queue.topic }, body) })
       }
       return [{ status: OK }, ...messages, next]
     },

@@ -109,6 +109,13 @@ export class Feed {
     this.#waiting.delete(subscriber)
   }
 
+  /** Returns whether a loop over messages that begins now may go on. */
+  timeSlice(): () => boolean {
+    const { clock } = this.#deps
+    const endMs = clock.monotonicMs() + SLICE_MS
+    return () => clock.monotonicMs() <= endMs
+  }
+
   /** Undefined if the record is not a valid MQTT message. */
   messageOf(record: MqttRecord): OutgoingMessage | undefined {
     const message = record.message(this.#deps.options.maxMessageSize)
@@ -149,7 +156,7 @@ export class Feed {
   #dispatch(slices: readonly Buffer[]): number | undefined {
     const touched = new Set<Subscriber>()
     const work = { units: 0 }
-    const endMs = this.#deps.clock.monotonicMs() + SLICE_MS
+    const hasTime = this.timeSlice()
     let stoppedAt: number | undefined
     for (const bytes of recordsIn(slices)) {
       const queueOffset = recordQueueOffset(bytes, 0)
@@ -172,12 +179,13 @@ export class Feed {
       const message = matched.size === 0 ? undefined : this.messageOf(record)
       work.units += (message?.bytes ?? 0) >> 10
       this.#position = queueOffset + 1
+      // A body that cannot be decompressed may have taken as long as any other.
+      if (!hasTime()) work.units = WORK_PER_TURN
       if (message === undefined) continue
       for (const [subscriber, subscriptions] of matched) {
         subscriber.offer(record, message, subscriptions)
         touched.add(subscriber)
       }
-      if (this.#deps.clock.monotonicMs() > endMs) work.units = WORK_PER_TURN
     }
     for (const subscriber of touched) subscriber.pump()
     return stoppedAt
@@ -230,7 +238,7 @@ export class Feed {
   #replay(subscriber: Subscriber, slices: readonly Buffer[]): number | undefined {
     if (!subscriber.hasCapacity) return subscriber.position
     const work = { units: 0 }
-    const endMs = this.#deps.clock.monotonicMs() + SLICE_MS
+    const hasTime = this.timeSlice()
     const own = new FilterTree<MqttSubscription>()
     for (const { subscription } of subscriber.routes) own.add(subscription.filter, subscription)
     for (const bytes of recordsIn(slices)) {
@@ -238,9 +246,8 @@ export class Feed {
       if (!subscriber.hasCapacity || work.units >= WORK_PER_TURN) return record.queueOffset
       const subscriptions = record.topic === undefined ? [] : own.match(record.topic, work)
       const message = subscriptions.length === 0 ? undefined : this.messageOf(record)
-      if (message === undefined) continue
-      subscriber.offer(record, message, subscriptions)
-      if (this.#deps.clock.monotonicMs() > endMs) work.units = WORK_PER_TURN
+      if (message !== undefined) subscriber.offer(record, message, subscriptions)
+      if (!hasTime()) work.units = WORK_PER_TURN
     }
     return undefined
   }

@@ -430,9 +430,10 @@ export class OutgoingMessages implements ReaderOwner {
       records: items.map(() => undefined),
     }
     let bytes = 0
+    const hasTime = feed.timeSlice()
     for (const [at, item] of items.slice(0, records.length).entries()) {
       // Check the limit again, because decompression may have made the records much larger.
-      if (bytes >= QUEUE_BYTES_MAX) return
+      if (bytes >= QUEUE_BYTES_MAX || (at > 0 && !hasTime())) return
       const record = records[at] ? new MqttRecord(records[at]) : undefined
       item.message =
         record === undefined || (item.noLocal === true && this.#isOwn(record)) ? null : (feed.messageOf(record) ?? null)

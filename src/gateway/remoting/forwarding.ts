@@ -171,6 +171,7 @@ export class CallForwarder {
         else if (isHere) dispatch(new AttemptedCall(call, current.sendId, settle))
         else forwarder.forward(forwarded, attempt, current, settle)
       },
+      failure !== undefined,
     )
   }
 

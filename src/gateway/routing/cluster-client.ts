@@ -251,8 +251,10 @@ export class ClusterClient implements ClusterApi {
   }
 
   #retrierOf(name: string): Retrier {
+    const leaderTerm = (): number | undefined => this.#remotes.get(name)?.leaderTerm
     const retrier =
-      this.#retriers.get(name) ?? new Retrier({ ...this.#deps, holdMs: this.#deps.holdMs ?? HOLD_MS, limits: HELD_MAX })
+      this.#retriers.get(name) ??
+      new Retrier({ ...this.#deps, leaderTerm, holdMs: this.#deps.holdMs ?? HOLD_MS, limits: HELD_MAX })
     this.#retriers.set(name, retrier)
     return retrier
   }

@@ -58,7 +58,7 @@ export class RemoteBroker implements BrokerApi {
    * flight can complete.
    */
   #connection: Connection | undefined
-  #hasLeader = false
+  #leaderTerm: number | undefined
   #nextSessionId = 0
 
   readonly #routes: readonly Route<unknown>[] = [
@@ -93,7 +93,11 @@ export class RemoteBroker implements BrokerApi {
   }
 
   get hasLeader(): boolean {
-    return this.#hasLeader
+    return this.#leaderTerm !== undefined
+  }
+
+  get leaderTerm(): number | undefined {
+    return this.#leaderTerm
   }
 
   /** Whether any member has accepted this proxy. */
@@ -133,7 +137,7 @@ export class RemoteBroker implements BrokerApi {
     done: Callback<Result>,
   ): void {
     const connection = this.#connection
-    if (!this.#hasLeader || connection === undefined || connection.closed) return done(this.#noLeader)
+    if (!this.hasLeader || connection === undefined || connection.closed) return done(this.#noLeader)
     const { session, principal, protocolRequest, deadlineMs } = context
     const state = this.#stateOf(session)
     const timeoutMs = deadlineMs === undefined ? TIMEOUT_MS : Math.max(0, deadlineMs - this.#deps.clock.monotonicMs())
@@ -207,8 +211,8 @@ export class RemoteBroker implements BrokerApi {
     const { brokerName, log, onLeader } = this.#deps
     let leader: MemberLink | undefined
     for (const { link } of this.#members.values()) if (termOf(link) > termOf(leader)) leader = link
-    const [previous, hadLeader] = [this.#connection, this.#hasLeader]
-    this.#hasLeader = leader !== undefined
+    const [previous, hadLeader] = [this.#connection, this.hasLeader]
+    this.#leaderTerm = leader && termOf(leader)
     if (leader === undefined || (hadLeader && leader.connection === previous)) return
     this.#connection = leader.connection
     if (previous !== this.#connection) {

@@ -9,12 +9,13 @@ import { compareText } from '../../client/core/message-queue.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import { syntaxError, tokenize } from '../../filter/lexer.ts'
 import { type ParsedFilter, parseFilter } from '../../filter/parser.ts'
-import { isMatch } from '../../filter/sql-filter.ts'
+import { evaluationUnits, isMatch } from '../../filter/sql-filter.ts'
 import { sleep } from '../../lib/clock.ts'
-import { workMeter } from '../../lib/pacing.ts'
+import { pace, workMeter } from '../../lib/pacing.ts'
 import type { Output, ParsedInput } from '../api/routes.ts'
 import type { Message } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
+import { type Converter, pacedDecompress } from '../../message/paced-compression.ts'
 import { type Context, sum } from './context.ts'
 import { messageViews } from './message-view.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
@@ -23,15 +24,13 @@ import { type QueueRange, READ_CONCURRENCY, readableRanges, storedBetween } from
 const BODY = '$body'
 /** The brokers' default limit. A compressed body can be far larger. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024
-/** A filter examines a body without a pause, so these bound how long one message blocks the console. */
+/** Bounds the work for one message. */
 const BODY_USES_MAX = 8
-/** V8 searches for a longer string in quadratic time. */
-const SEARCH_LENGTH_MAX = 250
 const SLICE_MS = 1_000
 const BATCH = 256
 const STALL_MS = 100
 /** About as many bytes of a body as a filter examines in one unit of `workMeter`. */
-const BYTES_PER_UNIT = 256
+const BYTES_PER_UNIT = 128
 
 const count = z.int().min(0)
 /** `to` is fixed when the scan enters a queue, so that it ends even if producers are faster. */
@@ -70,6 +69,7 @@ export async function scanMessages(
   const items: Message[] = []
   const [view, spend, deadlineMs] = [messageViews(), workMeter(clock), clock.monotonicMs() + SLICE_MS]
   let [scanned, unreadable] = [cursor?.scanned ?? 0, 0]
+  const converter = { clock, owner: '', isWanted: () => !signal.aborted }
   let hasAdvanced = false
   const isOver = (): boolean => items.length >= limit || signal.aborted || clock.monotonicMs() >= deadlineMs
   const result = (next?: Omit<z.infer<typeof Cursor>, 'scanned' | 'total'>): Output<'scanMessages'> => ({
@@ -111,11 +111,11 @@ export async function scanMessages(
         await sleep(clock, STALL_MS)
       } else if (messages.length === 0) advance(next)
       for (const message of messages) {
-        const { verdict, bytes } = message.queueOffset < to ? examine(filter, message) : { verdict: false, bytes: 0 }
+        await spend(5 + evaluationUnits(filter, message.bytes - message.storedBodyBytes))
+        const verdict = message.queueOffset < to && (await examine(filter, message, converter))
         if (verdict === undefined) unreadable++
         else if (verdict) items.push(view(message))
         advance(message.queueOffset + 1)
-        await spend(5 + bytes / BYTES_PER_UNIT)
         if (from === to || isOver()) break
       }
     }
@@ -127,27 +127,44 @@ function checkCost(text: string): void {
   const tokens = tokenize(text)
   const excess = tokens.filter((token) => token.kind === 'name' && token.text === BODY)[BODY_USES_MAX]
   if (excess !== undefined) throw syntaxError(text, excess.at, `${BODY} may be used at most ${BODY_USES_MAX} times`)
-  const long = tokens.find((token, at) => tokens[at - 1]?.kind === 'CONTAINS' && token.text.length > SEARCH_LENGTH_MAX)
-  if (long !== undefined) throw syntaxError(text, long.at, `CONTAINS takes at most ${SEARCH_LENGTH_MAX} characters`)
 }
 
-/** `verdict` is undefined if it depends on a body that cannot be examined. `bytes` is the work that it took. */
-function examine(filter: ParsedFilter, message: ReceivedMessage): { verdict: boolean | undefined; bytes: number } {
-  let body: string | null | undefined
-  const verdict = isMatch(filter, (slot) => {
+/** Undefined if the verdict depends on a body that cannot be examined. */
+async function examine(
+  filter: ParsedFilter,
+  message: ReceivedMessage,
+  converter: Converter,
+): Promise<boolean | undefined> {
+  const lookupWith = (body: () => string | null) => (slot: number) => {
     const name = filter.names[slot] ?? ''
-    if (name !== BODY) return message.properties.get(name) ?? null
-    if (body === undefined) body = textOf(message)
-    return body
-  })
-  return body === null ? { verdict: undefined, bytes: BODY_BYTES_MAX } : { verdict, bytes: body?.length ?? 0 }
-}
-
-function textOf(message: ReceivedMessage): string | null {
-  try {
-    const { body } = message
-    return body.length > BODY_BYTES_MAX ? null : body.toString()
-  } catch {
-    return null
+    return name === BODY ? body() : (message.properties.get(name) ?? null)
   }
+  const needed = { body: false }
+  const withoutBody = lookupWith(() => {
+    needed.body = true
+    return null
+  })
+  const verdict = isMatch(filter, withoutBody)
+  if (!needed.body) return verdict
+  const plain = await pacedDecompress(message.storedBody, message.sysFlag, BODY_BYTES_MAX, converter)
+  if (plain === undefined || plain.length > BODY_BYTES_MAX) return undefined
+  const pause = (): Promise<void> | undefined => pace(converter.clock, plain.length / BYTES_PER_UNIT)
+  await pause()
+  const body = plain.toString()
+  // Each search may take 30 ms, so they do not share a turn.
+  const found = new Map<string, boolean>()
+  for (const search of filter.searches) {
+    await pause()
+    if (!converter.isWanted()) return undefined
+    found.set(search, body.includes(search))
+  }
+  const contains = (value: string, search: string): boolean | undefined =>
+    value === body ? found.get(search) : undefined
+  return isMatch(
+    filter,
+    Object.assign(
+      lookupWith(() => body),
+      { contains },
+    ),
+  )
 }

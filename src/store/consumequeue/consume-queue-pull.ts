@@ -41,6 +41,10 @@ export interface PullRequest {
   readonly tagsCodes?: ReadonlySet<number> | undefined
   /** Filters by record content. */
   readonly accept?: ((record: Buffer) => boolean) | undefined
+  /** The work of `accept` for a record with this many bytes of properties (`pacing.ts`). Default: that of one pass over them. */
+  readonly acceptUnits?: ((propertiesBytes: number) => number) | undefined
+  /** Set by `pacedPull`, and called before `accept`. False ends the pull before this record. */
+  readonly mayExamine?: ((record: Buffer) => boolean) | undefined
   /** Without a filter, returns each batch record that fits as it is, instead of unpacking it. */
   readonly keepsBatches?: boolean
   /** Reads the log alone, ignoring floors and providers of older messages. */
@@ -227,8 +231,10 @@ export class QueuePull {
       const start = offset - this.#frameOffset
       if (!isUnitInBatch(bytes, at)) {
         if (!this.#matchesUnit(start, size)) return this.#repair()
+        const verdict = accept === undefined || this.#examine(this.#frame.subarray(start, start + size))
+        if (verdict === undefined) return undefined
         this.#next++
-        if (accept === undefined || accept(this.#frame.subarray(start, start + size))) this.#addRecord(start, size)
+        if (verdict) this.#addRecord(start, size)
         continue
       }
       const record = this.#findBatch(start, size)
@@ -240,10 +246,19 @@ export class QueuePull {
         (this.#opened === undefined && this.#workBytes >= WORK_BYTES_MAX)
       if (this.#isDone) return undefined
       const batch = (this.#opened ??= this.#open(record))
+      const verdict = accept === undefined || this.#examine(record.unpack(batch, n))
+      if (verdict === undefined) return undefined
       this.#next++
-      if (accept === undefined || accept(record.unpack(batch, n))) this.#addFromBatch(record, batch, n)
+      if (verdict) this.#addFromBatch(record, batch, n)
     }
     return undefined
+  }
+
+  /** Whether the filter accepts the record. Undefined if the pull ends before it. */
+  #examine(record: Buffer): boolean | undefined {
+    const { accept, mayExamine } = this.#request
+    this.#isDone = mayExamine?.(record) === false
+    return this.#isDone ? undefined : accept?.(record)
   }
 
   #fits(size: number): boolean {

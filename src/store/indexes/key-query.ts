@@ -1,17 +1,21 @@
 /** Finds messages by key (RocketMQ DefaultMessageStore.queryMessage) by checking each candidate from the key index. */
+import type { Clock } from '../../lib/clock.ts'
+import { workMeter } from '../../lib/pacing.ts'
+import { partitionPoint } from '../../lib/partition-point.ts'
 import {
   asInnerBatch,
   DECOMPRESSED_BYTES_PER_UNIT,
   isBatchRecord,
   messageInRecord,
 } from '../../message/batch-record.ts'
-import { frameOffset, recordContaining } from '../../message/entry-frame.ts'
+import { frameOffset, frameRecordsStart } from '../../message/entry-frame.ts'
 import { TAG_PREFIX } from '../../message/message-keys.ts'
 import { findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import {
   decodeRecord,
   recordOffset,
   recordProperties,
+  recordPropertiesStart,
   recordQueueId,
   recordQueueOffset,
   recordSize,
@@ -42,6 +46,8 @@ export interface KeyQuery {
   readonly isUnique?: boolean
   /** As in `PullRequest`. */
   readonly owner?: string
+  /** Ends the search early once it returns true. */
+  readonly isAbandoned?: () => boolean
   /** Only records for which this holds. */
   readonly accept?: (record: Buffer) => boolean
 }
@@ -53,19 +59,24 @@ export interface KeyResult {
   /** The time and offset of the newest entry in the index. */
   readonly lastUpdateTimestampMs: number
   readonly lastUpdateOffset: number
+  /** The search was abandoned or has reached its limit of work, so older records may match too. */
+  readonly isCutShort?: true
 }
 
 export interface KeySource {
   readonly frameAt: (offset: number) => Promise<Buffer | undefined>
   readonly batches: BatchCache
-  /** See `pace`. */
-  readonly pace: (units: number) => Promise<void> | undefined
+  readonly clock: Pick<Clock, 'endOfTurn'>
 }
 
-/** Maximum candidates per query, so that a very common key cannot trigger a scan of the whole log. */
-const CANDIDATES_MAX = 16_384
-/** For the same reason, the maximum decompression per query (`BatchCache.workBytes`). */
-const WORK_BYTES_MAX = 1024 * 1024 * 1024
+/**
+ * The work of one query (`pacing.ts`), so that a very common key cannot trigger a scan of the whole log. Hashes are easy to forge,
+ * even for another topic, so it allows for a few hundred thousand false candidates.
+ */
+const UNITS_MAX = 2_000_000
+/** Reading an entry, which may come from the disk. */
+const FRAME_UNITS = 20
+const FRAME_BYTES_PER_UNIT = 1_024
 /** RocketMQ's maxMsgsNumBatch. */
 const RECORDS_MAX = 64
 /** Leaves space for the header within the clients' 16 MiB frame limit. */
@@ -75,15 +86,17 @@ export async function findByKey(
   query: KeyQuery,
   index: KeyIndex,
   timeline: Timeline,
-  { frameAt, batches, pace }: KeySource,
+  { frameAt, batches, clock }: KeySource,
 ): Promise<KeyResult> {
   const { topic, key, isTag = false, beginMs, endMs, fromOffset = 0 } = query
   const maxCount = Math.min(query.maxCount, RECORDS_MAX)
   const last = index.last
   const records: Buffer[] = []
   let bytes = 0
-  let candidates = 0
-  let workBytes = 0
+  const spend = workMeter(clock, query.owner)
+  let [units, chargedUnits] = [0, 0]
+  let isCutShort = false
+  let entry: Entry | undefined
   let previous = -1
   let corruption: unknown
   // Compaction writes messages again, so a survivor can have copies, and can follow newer messages in the log.
@@ -94,22 +107,28 @@ export async function findByKey(
     maxTimestampMs >= beginMs &&
     (minTimestampMs <= endMs || maxTimestampMs > timeline.horizonMs)
   for await (const offset of index.find(javaHashCode(`${topic}#${isTag ? TAG_PREFIX : ''}${key}`), mayMatch)) {
-    if (offset < fromOffset || originals >= maxCount || survivors.size >= RECORDS_MAX || ++candidates > CANDIDATES_MAX)
-      break
-    if (workBytes >= WORK_BYTES_MAX) break
+    if (offset < fromOffset || originals >= maxCount || survivors.size >= RECORDS_MAX) break
+    const turn = spend(++units - chargedUnits)
+    chargedUnits = units
+    if (turn !== undefined) await turn
+    isCutShort = units > UNITS_MAX || query.isAbandoned?.() === true
+    if (isCutShort) break
     // A message whose key equals its unique id has two consecutive entries.
     if (offset === previous) continue
     previous = offset
-    const frame = await frameAt(offset).catch((error: unknown) => {
-      if (!isCorruption(error)) throw error
-      corruption = error
-      return undefined
-    })
+    if (entry === undefined || offset < entry.offset) {
+      const frame = await frameAt(offset).catch((error: unknown) => {
+        if (!isCorruption(error)) throw error
+        corruption = error
+        return undefined
+      })
+      entry = frame && entryOf(frame)
+      units += FRAME_UNITS + (frame?.length ?? 0) / FRAME_BYTES_PER_UNIT
+    }
+    if (entry === undefined) continue
     const workBefore = batches.workBytes
-    const record = frame && matchAt(frame, offset, query, batches)
-    const work = batches.workBytes - workBefore
-    workBytes += work
-    if (work > 0) await pace(work / DECOMPRESSED_BYTES_PER_UNIT)
+    const [record, matchUnits] = matchAt(entry, offset, query, batches)
+    units += matchUnits + (batches.workBytes - workBefore) / DECOMPRESSED_BYTES_PER_UNIT
     if (record === undefined || !isInRange(record, query, timeline) || query.accept?.(record) === false) continue
     const isSurvivor = (recordSysFlag(record, 0) & SysFlag.survivor) !== 0
     if (!isSurvivor) originals++
@@ -127,7 +146,7 @@ export async function findByKey(
     for (const { length } of records.splice(0, records.length - maxCount)) bytes -= length
   }
   const lastUpdateTimestampMs = timeline.latestMs(Infinity, last.timestampMs)
-  return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset }
+  return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset, ...(isCutShort && { isCutShort }) }
 }
 
 const identityOf = (record: Buffer): string =>
@@ -145,7 +164,13 @@ export async function withOlderRecords(
 ): Promise<KeyResult> {
   const maxCount = Math.min(query.maxCount, RECORDS_MAX) - found.records.length
   const { fromOffset = 0 } = query
-  if (maxCount <= 0 || fromOffset >= logStart || (query.isUnique === true && found.records.length > 0)) return found
+  if (
+    maxCount <= 0 ||
+    found.isCutShort === true ||
+    fromOffset >= logStart ||
+    (query.isUnique === true && found.records.length > 0)
+  )
+    return found
   // The log start may have moved since a record was found.
   const end = Math.min(logStart, ...found.records.map((record) => recordOffset(record, 0)))
   const accept = (record: Buffer): boolean =>
@@ -169,16 +194,39 @@ export async function withOlderRecords(
 export const matchesKey = (record: Buffer, { topic, key, isTag }: KeyQuery): boolean =>
   (isTag === true ? hasTag : hasKey)(record, topic, key)
 
+/** The work of unpacking a message and of `matchesKey` (`pacing.ts`). */
+export const keyMatchUnits = (record: Buffer): number =>
+  3 + record.length / 1_024 + (record.length - recordPropertiesStart(record, 0)) / 32
+
+/** A log entry with the position of each record. Walking its records for each candidate would take quadratic time. */
+interface Entry {
+  readonly frame: Buffer
+  readonly offset: number
+  readonly starts: readonly number[]
+}
+
+function entryOf(frame: Buffer): Entry {
+  const starts: number[] = []
+  for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at)) starts.push(at)
+  return { frame, offset: frameOffset(frame, 0), starts }
+}
+
 /** The message at `offset` if it has the key, or the whole batch that starts there if the key is its id. */
-function matchAt(frame: Buffer, offset: number, query: KeyQuery, batches: BatchCache): Buffer | undefined {
-  const start = offset - frameOffset(frame, 0)
-  const at = recordContaining(frame, start)
-  if (at === undefined) return undefined
+function matchAt(
+  { frame, offset: entryOffset, starts }: Entry,
+  offset: number,
+  query: KeyQuery,
+  batches: BatchCache,
+): [record: Buffer | undefined, units: number] {
+  const start = offset - entryOffset
+  const at = starts[partitionPoint(starts, (other) => other <= start) - 1]
+  if (at === undefined || start >= frame.length) return [undefined, 0]
   const message = messageInRecord(frame, at, start, batches)
-  if (message !== undefined && matchesKey(message, query)) return message
-  if (at !== start || !isBatchRecord(frame, at)) return undefined
+  const units = message === undefined ? 0 : keyMatchUnits(message)
+  if (message !== undefined && matchesKey(message, query)) return [message, units]
+  if (at !== start || !isBatchRecord(frame, at)) return [undefined, units]
   const batch = frame.subarray(at, at + recordSize(frame, at))
-  return matchesKey(batch, query) ? asInnerBatch(batch, batches) : undefined
+  return [matchesKey(batch, query) ? asInnerBatch(batch, batches) : undefined, units]
 }
 
 /**

@@ -48,6 +48,7 @@ interface ReadLimits {
   /** At least one message is returned, whatever its size. */
   readonly maxBytes: number
   readonly accept?: ((record: Buffer) => boolean) | undefined
+  readonly mayExamine?: PullRequest['mayExamine']
   /** Whether to skip a message that is corrupt (`CorruptMessages.isUnrecoverable`). Default: if the error is `STORE_LOST`. */
   readonly isLost?: ((error: unknown) => boolean) | undefined
 }
@@ -292,7 +293,7 @@ export class LogicalQueues {
     const accept = (record: Buffer): boolean => hasTag(record) && request.accept?.(record) !== false
     const isFiltered = tagsCodes !== undefined || request.accept !== undefined
     const limits = { queueOffset, maxCount, maxBytes, accept: isFiltered ? accept : undefined, isLost: () => false }
-    const { messages, nextQueueOffset } = await this.read({ name, ...limits })
+    const { messages, nextQueueOffset } = await this.read({ name, mayExamine: request.mayExamine, ...limits })
     const slices = messages.map(({ queueOffset: at, record }) => {
       // Consumers commit and acknowledge what they find in these fields.
       writeInt32(record, 12, 0)
@@ -328,6 +329,7 @@ export class LogicalQueues {
         readBytes += record?.length ?? 0
         const isQueued =
           record !== undefined && store.isQueued(recordTopic(record, 0), recordQueueId(record, 0), offset)
+        if (isQueued && limits.mayExamine?.(record) === false) return result()
         if (isQueued && store.isVisible(record) && accept?.(record) !== false) {
           if (messages.length > 0 && bytes + record.length > maxBytes) return result()
           bytes += record.length

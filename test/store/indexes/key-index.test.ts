@@ -14,6 +14,7 @@ import { draft } from '../../message/drafts.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { MemoryLog } from '../consumequeue/memory-log.ts'
 import { StoreHarness } from '../consumequeue/store-harness.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
 
 async function open(disk: FaultyFileSystem, parts?: Buffer[]): Promise<KeyIndex> {
   const files = await PageFiles.open({ fileSystem: disk, directory: '/keys', suffix: '.keys', maxOpenFiles: 2 })
@@ -113,7 +114,7 @@ describe('the key index', () => {
     const source = {
       frameAt: (offset: number) => log.frameAt(offset),
       batches: new BatchCache(),
-      pace: () => undefined,
+      clock: systemClock,
     }
     expect((await findByKey(query, index, timeline, source)).records).toHaveLength(2)
   })

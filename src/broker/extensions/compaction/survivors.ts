@@ -51,7 +51,8 @@ export class Survivors implements OlderMessages {
       let [bytes, nextQueueOffset] = [0, after]
       for (let at = start; at < frame.length; at += recordSize(frame, at)) {
         const record = frame.subarray(at, at + recordSize(frame, at))
-        if (records.length > 0 && (records.length >= maxCount || bytes + record.length > maxBytes)) {
+        const isFull = records.length > 0 && (records.length >= maxCount || bytes + record.length > maxBytes)
+        if (isFull || request.mayExamine?.(record) === false) {
           nextQueueOffset = recordQueueOffset(record, 0)
           break
         }

@@ -76,16 +76,17 @@ export function liteHandlers(deps: LiteHandlersDeps) {
       return DEFERRED
     },
 
-    async ackLite(request) {
+    async ackLite(request, context) {
       const acks = request.acks.filter(({ liteTopic }) => liteKeyError(liteTopic) === undefined)
-      await liteProposer.propose(liteChanges.ack(request, acks))
+      await liteProposer.proposeFor(ownerOf(context), liteChanges.ack(request, acks))
       consumed(request.topic)
     },
 
-    async changeLiteInvisibility(request) {
+    async changeLiteInvisibility(request, context) {
       checkInvisibleTime(request.invisibleMs, 0)
       const visibleMs = clock.nowMs() + request.invisibleMs
-      const isInFlight = (await liteProposer.propose(liteChanges.hide(request, visibleMs, request))) === true
+      const hide = liteChanges.hide(request, visibleMs, request)
+      const isInFlight = (await liteProposer.proposeFor(ownerOf(context), hide)) === true
       return { invisibleMs: visibleMs - request.popTimeMs, isInFlight }
     },
 

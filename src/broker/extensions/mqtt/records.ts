@@ -49,6 +49,8 @@ const SYSTEM_NAMES: ReadonlySet<string> = new Set(
 /** Leaves space for the properties that retries and dead letters add. */
 const PROPERTIES_BUDGET_BYTES = PROPERTIES_BYTES_MAX - 2_048
 const TAG_LENGTH_MAX = 255
+/** The JSON of the 4,096 user properties that a packet may have. */
+const USER_VALUES_MAX = 3 * 4_096
 
 const isUserName = (name: string): boolean =>
   !SYSTEM_NAMES.has(name) && !name.startsWith('MQTT_') && !name.startsWith('_')
@@ -209,7 +211,8 @@ export class MqttRecord {
     )
     const contentType = fields.get(Name.contentType)
     const json = fields.get(Name.userProperties)
-    const pairs = json === undefined ? [...fields].filter(([name]) => isUserName(name)) : parseJson(json)
+    const pairs =
+      json === undefined ? [...fields].filter(([name]) => isUserName(name)) : parseJson(json, USER_VALUES_MAX)
     return {
       topic,
       payload: payload === this.#body ? Buffer.from(payload) : payload,

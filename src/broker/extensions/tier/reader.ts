@@ -6,7 +6,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
-import { pace } from '../../../lib/pacing.ts'
+import { pace, workMeter } from '../../../lib/pacing.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
 import {
   asInnerBatch,
@@ -37,6 +37,7 @@ import {
   type PullRequest,
   type QueueRange,
   SCAN_UNITS,
+  keyMatchUnits,
 } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
@@ -101,8 +102,9 @@ interface KeySearch {
   mayMatch(ref: ObjectRef): boolean
   /** Whether a catalog of catalogs is worth descending into. */
   isRelevant(read: Read, catalog: ObjectRef): Promise<boolean>
+  readonly isAbandoned?: KeyQuery['isAbandoned']
   /** The matching messages of a stored record, oldest first. */
-  matches(record: Buffer): Buffer[]
+  matches(record: Buffer): readonly Buffer[] | Promise<readonly Buffer[]>
 }
 
 /** Below the 3 s after which stock clients give up on an administrative request. */
@@ -211,6 +213,7 @@ export class TierReader implements OlderMessages {
       const timestampMs = recordStoreTimestampMs(record, 0)
       return timestampMs >= query.beginMs && timestampMs <= query.endMs && matchesKey(record, query) && accept(record)
     }
+    const spend = workMeter(this.#deps.clock, query.owner)
     const search: KeySearch = {
       hash: keyHash(topicId, javaHashCode(query.key), query.isTag === true),
       owner: query.owner ?? BROKER_OWNER,
@@ -219,9 +222,16 @@ export class TierReader implements OlderMessages {
       isOldestFirst: query.isUnique === true && query.beginMs > 0,
       mayMatch: ({ from, minMs, maxMs }) => from < store.logStart && maxMs >= query.beginMs && minMs <= query.endMs,
       isRelevant: (read, catalog) => hasTopic(read, catalog, topicId),
-      matches: (record) => {
+      isAbandoned: query.isAbandoned,
+      matches: async (record) => {
         if (isBatchRecord(record, 0) && isMatch(record)) return [asInnerBatch(record, this.#batches)]
-        return [...unpackedRecords(record, this.#batches)].filter(isMatch)
+        const matches: Buffer[] = []
+        for (const message of unpackedRecords(record, this.#batches)) {
+          if (isMatch(message)) matches.push(message)
+          const turn = spend(keyMatchUnits(message))
+          if (turn !== undefined) await turn
+        }
+        return matches
       },
     }
     return this.#inTime(() => this.#search(search))
@@ -292,6 +302,7 @@ export class TierReader implements OlderMessages {
           return false
         }
         if (result.count > 0 && result.bytes + record.length > maxBytes) return false
+        if (request.mayExamine?.(record) === false) return false
         result.nextQueueOffset = position + 1
         if ((tagsCodes?.has(this.#tagsCodeOf(record)) ?? true) && (accept?.(record) ?? true)) {
           // A view would keep a whole run of pages in memory for the few records that a filter selects.
@@ -433,17 +444,19 @@ export class TierReader implements OlderMessages {
       for (const [pack, positions] of hits) {
         for (const position of ordered(positions)) {
           if (++candidates > CANDIDATES_MAX || candidateBytes > CANDIDATE_BYTES_MAX) return giveUp()
+          if (search.isAbandoned?.() === true) return giveUp()
           if (candidates > LONG_CANDIDATES || candidateBytes > LONG_BYTES) admitLong()
-          if (candidates % CANDIDATES_PER_TURN === 0) await pace(clock, CANDIDATES_PER_TURN * CANDIDATE_UNITS)
+          if (candidates % CANDIDATES_PER_TURN === 0) await pace(clock, CANDIDATES_PER_TURN * CANDIDATE_UNITS, owner)
           const start = bodyStart(pack) + position
           if (!cache.has(pack, start)) candidateBytes += PAGE_BYTES
           const record = await read(pack, start, recordSize(await read(pack, start, 4), 0))
           const plainSize = plainRecordSize(record, 0)
           candidateBytes += plainSize
-          if (plainSize > record.length) await pace(clock, plainSize / DECOMPRESSED_BYTES_PER_UNIT)
-          const matches = search.matches(record)
+          if (plainSize > record.length) await pace(clock, plainSize / DECOMPRESSED_BYTES_PER_UNIT, owner)
+          const matches = await search.matches(record)
           if (matches.length === 0 || !(await this.#isCurrent(read, pack, position, record))) continue
-          for (const match of ordered(matches)) bytes += found[found.push(Buffer.from(match)) - 1]?.length ?? 0
+          for (const match of ordered(matches).slice(0, maxCount))
+            bytes += found[found.push(Buffer.from(match)) - 1]?.length ?? 0
           if (found.length >= maxCount || bytes >= FOUND_BYTES_MAX) return result()
         }
       }

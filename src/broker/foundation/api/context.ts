@@ -157,6 +157,10 @@ export function pollDeadline(
   return Math.min(deadlineMs, nowMs + Math.max(0, Math.min(waitMs, maxMs)))
 }
 
+/** Whether nobody waits for the result any more. The client of a forwarded request leaves unnoticed, so its deadline counts too. */
+export const isAbandoned = ({ session, deadlineMs = Infinity }: RequestContext, nowMs: number): boolean =>
+  session.closed || nowMs > deadlineMs
+
 /** The session of a client that is connected to another node. Only its address is known here. */
 export class ForwardedSession implements ClientSession {
   readonly remoteAddress: string

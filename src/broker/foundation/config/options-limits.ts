@@ -23,6 +23,12 @@ export const limitOptions = {
     isLive: true,
     doc: "Size of the messages in all compacted topics, which never expire. It is shared between the topics' owners like maxStateBytes, and sends beyond it are rejected. 0 means a quarter of the leader's CommitLog disk.",
   }),
+  maxPendingMessageBytes: option(integer(0), {
+    default: 0,
+    scope: 'replicated',
+    isLive: true,
+    doc: "Size of all delayed and timer messages that are not due yet, plus 1 KiB each. Open transactions may take a sixteenth of it in addition. It is shared between the topics' owners like maxStateBytes, and sends beyond it are rejected. 0 means a quarter of the leader's CommitLog disk, and at least 256 MiB.",
+  }),
   maxLogicalQueueBytes: option(integer(0), {
     default: 192 * MiB,
     scope: 'replicated',

@@ -3,6 +3,7 @@
  *
  * - A call with an unknown outcome is repeated only if that is harmless. Sends get a send id for this (`message/send-id.ts`).
  * - A call with `patience` is held for longer, and through an overload too.
+ * - A call that two leaders have left unanswered is not passed to a third, because it may be what stalled them.
  * - An election never reorders a session's sends. While one is held, later ones queue behind it, and it is given up if a later one
  *   that was already in flight succeeds.
  */
@@ -24,6 +25,8 @@ export interface RetrierDeps {
   readonly holdMs: number
   /** Limits the calls that are held. */
   readonly limits: WorkLimits
+  /** The term of the leader to which an attempt would go now, if one is known. */
+  readonly leaderTerm?: () => number | undefined
   /** Called for each call that is given up. */
   readonly onFailure?: (error: Error) => void
   readonly clock: Clock
@@ -53,12 +56,19 @@ interface PendingCall {
   failure: Error
   /** The last attempt was refused for lack of capacity. */
   isRefused: boolean
+  /** The terms of the leaders that have kept an attempt for `STALL_MS` without an outcome. */
+  stalledTerms: ReadonlySet<number> | undefined
   release: (() => void) | undefined
   attempt(): void
   fail(error: Error): void
 }
 
 const RETRY_MS = 50
+/** A stall that costs a leader its term lasts longer than this. A leader that has crashed or stepped down fails a call sooner. */
+const STALL_MS = 200
+const STALLED_LEADERS_MAX = 2
+/** Stands for the term of a leader that had the call before the retrier got it. */
+const EARLIER_TERM: ReadonlySet<number> = new Set([-1])
 
 const QUEUED = brokerError('BROKER_NOT_LEADER', 'no leader accepted the request before the deadline')
 
@@ -99,15 +109,16 @@ export class Retrier {
     }
   }
 
-  /** Calls `attempt` until it has an outcome for `callback`. */
+  /** Calls `attempt` until it has an outcome for `callback`. `hasOutlivedLeader`: a leader lost its term while it had the call. */
   run<Request, Result>(
     policy: OperationPolicy & Pick<OperationSpec<Request, Result>, 'repeated'>,
     context: RequestContext,
     request: Request,
     callback: Callback<Result>,
     attempt: (context: RequestContext, request: Request, done: Callback<Result>) => void,
+    hasOutlivedLeader = false,
   ): void {
-    const { holdMs, clock } = this.#deps
+    const { holdMs, clock, leaderTerm } = this.#deps
     const { principal, session, protocolRequest, isOneway, patience } = context
     const fields = isObject(request) ? request : undefined
     const sequence =
@@ -117,6 +128,8 @@ export class Retrier {
     const line = policy.isOrdered === true ? this.#lineOf(session) : newLine()
     const startMs = clock.monotonicMs()
     const pollEndMs = startMs + (isPoll(request) ? Math.max(0, request.waitMs) : 0)
+    let attemptMs = startMs
+    let attemptTerm: number | undefined
     const done: typeof callback = (...outcome) => {
       if (sequence !== undefined) this.#sequences().end(sequence)
       callback(...outcome)
@@ -133,7 +146,11 @@ export class Retrier {
       if (!isUnknown(pending.failure) || isPoll(request)) pending.failure = error
       pending.isRefused = isOverload(error)
       const isTransient = pending.isRefused ? patience?.isWanted() === true : isRepeatable && isUnknown(error)
-      if (isTransient || errorCode(error) === 'BROKER_NOT_LEADER') return this.#hold(pending)
+      if (isTransient || errorCode(error) === 'BROKER_NOT_LEADER') {
+        if (!pending.isRefused && attemptTerm !== undefined && clock.monotonicMs() - attemptMs >= STALL_MS)
+          pending.stalledTerms = new Set(pending.stalledTerms).add(attemptTerm)
+        return this.#hold(pending)
+      }
       const isNotStored = pending.isRefused || errorCode(error) === 'BROKER_DISK_FULL'
       done(policy.storesMessages === true || isNotStored ? pending.failure : error)
     }
@@ -147,16 +164,19 @@ export class Retrier {
       needsClient: needsClient(policy, context) || isPoll(request),
       failure: QUEUED,
       isRefused: false,
+      stalledTerms: hasOutlivedLeader ? EARLIER_TERM : undefined,
       release: undefined,
       attempt: () => {
         const isRetry = pending.failure !== QUEUED
-        const nowMs = isRetry || patience !== undefined ? clock.monotonicMs() : startMs
+        const nowMs = isRetry || patience !== undefined || pending.release !== undefined ? clock.monotonicMs() : startMs
         let current = request
         if (sequence !== undefined) current = { ...request, sendId: this.#sequences().idOf(sequence) }
         else if (isRetry && isPoll(request))
           current = { ...request, waitMs: Math.max(0, Math.round(pollEndMs - nowMs)) }
         else if (isRetry) current = policy.repeated?.(request, Math.floor(nowMs - startMs)) ?? request
         const deadlineMs = patience === undefined ? pending.deadlineMs : Math.max(pending.deadlineMs, nowMs + holdMs)
+        attemptMs = nowMs
+        attemptTerm = leaderTerm?.()
         line.inFlight++
         attempt({ principal, session, protocolRequest, isOneway, deadlineMs }, current, settle)
       },
@@ -235,13 +255,19 @@ export class Retrier {
   #isOver(pending: PendingCall, nowMs: number): boolean {
     const { order, line, context, startMs, deadlineMs, isRefused } = pending
     const { session, patience, isObsolete } = context
-    if (isObsolete?.() === true) return true
+    if (isObsolete?.() === true || this.#mayStallNextLeader(pending)) return true
     const isOvertaken = order < line.storedOrder && !isRefused
     if (this.#isClosed || isOvertaken || (pending.needsClient && session.closed)) return true
     // The patience restarts whenever a send of the line is stored, so a send does not time out behind others that make progress.
     const isPatient =
       patience !== undefined && nowMs < Math.max(startMs, line.storedMs) + patience.ms && patience.isWanted()
     return nowMs >= deadlineMs && !isPatient
+  }
+
+  #mayStallNextLeader({ stalledTerms }: PendingCall): boolean {
+    if (stalledTerms === undefined || stalledTerms.size < STALLED_LEADERS_MAX) return false
+    const term = this.#deps.leaderTerm?.()
+    return term !== undefined && !stalledTerms.has(term)
   }
 
   #giveUp(pending: PendingCall, error: Error): void {

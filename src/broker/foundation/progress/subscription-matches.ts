@@ -8,7 +8,7 @@ import { errorCode } from '../../../lib/errors.ts'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { recordQueueOffset } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import { type MessageStore, pacedPull } from '../../../store/index.ts'
 import type { Lifecycle } from '../api/feature.ts'
 import type { Command } from '../common/ports.ts'
 import { restartedQueue } from '../replication/queue-restarts.ts'
@@ -113,8 +113,14 @@ export class SubscriptionMatches implements Lifecycle {
         verdicts[recordQueueOffset(record, 0) - from] = filter.accepts(record) ? MATCHED : REJECTED
         return false
       }
+      const acceptUnits = (propertiesBytes: number): number => {
+        const units = filter.units(propertiesBytes)
+        this.#budget.left -= Math.max(0, units - RECORD_COST)
+        return units
+      }
       const maxCount = verdicts.length
-      await store.pull({ topic: data.topic, queueId, queueOffset: from, maxCount, maxBytes: 1, accept, lease })
+      const request = { topic: data.topic, queueId, queueOffset: from, maxCount, maxBytes: 1, accept, lease }
+      await pacedPull(clock, { acceptUnits, ...request }, (part) => store.pull(part))
       return cost
     } catch (error) {
       // The consumers report messages that cannot be read.

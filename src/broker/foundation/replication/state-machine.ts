@@ -79,6 +79,7 @@ export interface StateMachineDeps {
 /** Bytes applied before yielding to the event loop. */
 const BATCH_BYTES = 1 << 20
 const BATCH_MS = 10
+const TIMED_RECORDS_MIN = 64
 
 interface Waiter {
   readonly index: number
@@ -179,8 +180,8 @@ export class StateMachine {
       for (const entry of entries) {
         this.#apply(entry)
         if (generation !== this.#generation) return
-        // Commands also limit the batch by time, because unlike records they can cost much more than their size suggests.
-        if (entry.command === undefined) continue
+        // Commands, and many records that are each indexed under many names, can cost much more than their size suggests.
+        if (entry.command === undefined && entry.recordCount < TIMED_RECORDS_MIN) continue
         const nowMs = this.#deps.clock.monotonicMs()
         if (nowMs > (deadlineMs ??= nowMs + BATCH_MS)) break
       }

@@ -7,6 +7,8 @@ import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
+import { isAbandoned } from '../../foundation/api/context.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
@@ -17,6 +19,7 @@ export interface MessageAdminDeps {
   readonly leadership: Pick<Leadership, 'reportBarrier'>
   /** The address that routes list as the master of this group, if it is known. */
   readonly masterHost: () => Promise<Host | undefined>
+  readonly clock: Pick<Clock, 'monotonicMs'>
   readonly options: { readonly defaultQueryMaxNum: number }
 }
 
@@ -31,6 +34,7 @@ export function messageAdminHandlers({
   store,
   leadership,
   masterHost,
+  clock,
   options,
 }: MessageAdminDeps) {
   return {
@@ -41,12 +45,15 @@ export function messageAdminHandlers({
         topic,
         key,
         owner: ownerOf(context),
+        isAbandoned: () => isAbandoned(context, clock.monotonicMs()),
         isTag: by === 'tag',
         isUnique: by === 'uniqueKey',
         maxCount: by === 'uniqueKey' ? options.defaultQueryMaxNum : maxCount,
         beginMs,
         endMs,
       })
+      if (found.records.length === 0 && found.isCutShort === true)
+        throw brokerError('BROKER_REJECTED', 'the query has too many candidates to examine; give a shorter time range')
       if (found.records.length === 0)
         throw brokerError('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
       const host = await masterHost()

@@ -9,13 +9,15 @@ import { type ConsumerOffsets, offsetCommands, type GroupQueue } from '../../fou
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
+import { FairShares } from '../../../lib/fair-shares.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 
 /** The position at which a group continues in a queue. */
 export interface GroupOffset extends GroupQueue {
   readonly queueOffset: number
 }
 
-/** `owner` is charged if the group has no offset in the queue yet. */
+/** `owner` is charged while it is pending, and afterwards if the group has no offset in the queue yet. */
 export interface OwnedOffset extends GroupOffset {
   readonly owner?: string | undefined
 }
@@ -57,7 +59,7 @@ export interface OffsetCommitsDeps {
   readonly options: {
     /** Minimum interval between commands. */
     readonly periodMs: number
-    /** Maximum number of pending offsets; further commits are rejected with `BROKER_BUSY`. */
+    /** The pending offsets, and likewise the waiting requests, which their owners share. Further ones get `BROKER_BUSY`. */
     readonly maxPending: number
   }
 }
@@ -65,9 +67,11 @@ export interface OffsetCommitsDeps {
 export class OffsetCommits {
   readonly #deps: OffsetCommitsDeps
   #pending = new Map<string, Pending>()
-  #pendingCount = 0
+  /** Each offset counts for the owner of its row. */
+  #shares = new FairShares()
   #inFlight = new Map<string, Pending>()
-  #waiting: Waiter[] = []
+  readonly #waiting: Waiter[] = []
+  #waitingShares = new FairShares()
   #timer: Timer | undefined
   #nextFlushMs = 0
   #flushing: Promise<void> | undefined
@@ -96,12 +100,12 @@ export class OffsetCommits {
     const key = `${topic}@${group}`
     let row = this.#pending.get(key)
     const isNew = row?.offsets.has(queueId) !== true
-    if (isNew && this.#pendingCount >= this.#deps.options.maxPending) {
-      throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
+    if (isNew && !this.#hasRoom(row?.owner ?? owner)) {
+      throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#shares.total}); retry later`)
     }
-    if (done !== undefined) this.#wait(done, { topic, group, queueId })
+    if (done !== undefined) this.#wait(done, { topic, group, queueId }, owner)
     if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map(), owner }))
-    if (isNew) this.#pendingCount++
+    if (isNew) this.#shares.add(row.owner ?? BROKER_OWNER, 1)
     row.offsets.set(queueId, queueOffset)
     this.#schedule()
   }
@@ -111,7 +115,7 @@ export class OffsetCommits {
     const { topic, group, queueId, queueOffset } = offset
     const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
     if (isKnown && this.pending(topic, group, queueId) === undefined) return
-    if (this.#isClosed || this.#pendingCount >= this.#deps.options.maxPending) return
+    if (this.#isClosed || !this.#hasRoom(this.#pending.get(`${topic}@${group}`)?.owner ?? offset.owner)) return
     this.commit(offset)
   }
 
@@ -140,7 +144,7 @@ export class OffsetCommits {
    */
   forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
     removeMatching(this.#inFlight, matches)
-    this.#pendingCount -= removeMatching(this.#pending, matches)
+    removeMatching(this.#pending, matches, this.#shares)
   }
 
   /**
@@ -167,9 +171,7 @@ export class OffsetCommits {
   close(): void {
     this.#isClosed = true
     this.#timer?.cancel()
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const { done } of waiting) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
+    for (const { done } of this.#takeWaiting()) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
   }
 
   #checkOpen(): void {
@@ -177,13 +179,23 @@ export class OffsetCommits {
     if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
   }
 
-  #wait(done: Done, queue?: GroupQueue): void {
-    if (this.#waiting.length >= this.#deps.options.maxPending) {
+  #hasRoom(owner = BROKER_OWNER): boolean {
+    return this.#shares.fits(owner, 1, this.#deps.options.maxPending)
+  }
+
+  #takeWaiting(): Waiter[] {
+    this.#waitingShares = new FairShares()
+    return this.#waiting.splice(0)
+  }
+
+  #wait(done: Done, queue?: GroupQueue, owner = BROKER_OWNER): void {
+    if (!this.#waitingShares.fits(owner, 1, this.#deps.options.maxPending)) {
       throw brokerError(
         'BROKER_BUSY',
         `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
       )
     }
+    this.#waitingShares.add(owner, 1)
     this.#waiting.push({ done, queue })
   }
 
@@ -201,11 +213,9 @@ export class OffsetCommits {
     if (term === this.#term) return
     this.#term = term
     this.#pending = new Map()
-    this.#pendingCount = 0
+    this.#shares = new FairShares()
     this.#inFlight = new Map()
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const { done } of waiting)
+    for (const { done } of this.#takeWaiting())
       done(brokerError('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
   }
 
@@ -228,15 +238,13 @@ export class OffsetCommits {
 
   async #flush(): Promise<void> {
     const rows = this.#pending
-    const waiting = this.#waiting
+    const waiting = this.#takeWaiting()
     if (rows.size === 0) {
       for (const { done } of waiting) done(undefined)
-      this.#waiting = []
       return
     }
     this.#pending = new Map()
-    this.#pendingCount = 0
-    this.#waiting = []
+    this.#shares = new FairShares()
     this.#inFlight = rows
     this.#nextFlushMs = this.#deps.clock.monotonicMs() + this.#deps.options.periodMs
     const term = this.#term
@@ -301,23 +309,22 @@ export class OffsetCommits {
       let pending = this.#pending.get(key)
       if (pending === undefined) this.#pending.set(key, (pending = { ...row, offsets: new Map() }))
       for (const [queueId, queueOffset] of row.offsets) {
-        if (pending.offsets.has(queueId) || this.#pendingCount >= this.#deps.options.maxPending) continue
+        if (pending.offsets.has(queueId) || !this.#hasRoom(pending.owner)) continue
         pending.offsets.set(queueId, queueOffset)
-        this.#pendingCount++
+        this.#shares.add(pending.owner ?? BROKER_OWNER, 1)
       }
     }
   }
 }
 
-/** Returns the number of offsets removed. */
 function removeMatching(
   rows: Map<string, Pending>,
   matches: (topic: string, group: string, queueId: number) => boolean,
-): number {
-  let count = 0
-  for (const [key, { topic, group, offsets }] of rows) {
-    for (const queueId of offsets.keys()) if (matches(topic, group, queueId) && offsets.delete(queueId)) count++
+  shares?: FairShares,
+): void {
+  for (const [key, { topic, group, offsets, owner = BROKER_OWNER }] of rows) {
+    for (const queueId of offsets.keys())
+      if (matches(topic, group, queueId) && offsets.delete(queueId)) shares?.add(owner, -1)
     if (offsets.size === 0) rows.delete(key)
   }
-  return count
 }

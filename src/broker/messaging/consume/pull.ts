@@ -103,6 +103,7 @@ interface Pull {
   readonly tagsCodes: ReadonlySet<number> | undefined
   /** A filter that needs the record: SQL92, or the owner of a retry. */
   readonly accept: ((record: Buffer) => boolean) | undefined
+  readonly acceptUnits: StorePull['acceptUnits']
   /** Where the next read starts. Messages that did not match are not read again. */
   readonly queueOffset: number
   /** The pull was parked before, so messages that do not match its filter do not end its wait. */
@@ -253,6 +254,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       maxBytes: Math.min(request.maxBytes ?? maxBytes, maxBytes),
       tagsCodes,
       accept,
+      acceptUnits: pull.acceptUnits,
       keepsBatches: request.acceptsBatches === true && !isFiltered && grant === undefined,
       lease: pull.lease,
       owner: ownerOf(pull.context),
@@ -432,6 +434,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       group,
       tagsCodes,
       accept,
+      acceptUnits: filter?.units,
       queueOffset,
       isResumed: false,
       deadlineMs,

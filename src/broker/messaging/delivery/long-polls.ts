@@ -9,6 +9,7 @@ import { BROKER_OWNER, ownerOf, type OwnerSource } from '../../foundation/limits
 import { POLL_BYTES, type RegistryBudgets } from '../../foundation/limits/registries.ts'
 import { expressionBytes } from '../../foundation/sessions/subscription.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import { pace } from '../../../lib/pacing.ts'
 
 interface Waiting {
   /** When the poll stops waiting. It is resumed at most 250 ms later. */
@@ -61,6 +62,8 @@ interface Polls {
 }
 
 const SWEEP_PERIOD_MS = 250
+/** Resuming a poll reads or responds, and parses its filter again. In the units of `pace`, for each `POLL_BYTES` of its charge. */
+const RESUME_UNITS = 20
 
 /** The number of the sweep period that contains `timeMs`. */
 const sweepOf = (timeMs: number): number => Math.floor(timeMs / SWEEP_PERIOD_MS)
@@ -72,6 +75,7 @@ export class LongPolls implements Lifecycle {
   readonly #bySweep = new Map<number, Set<Held>>()
   readonly #task: PeriodicTask
   #readerCount = 0
+  #isClosed = false
 
   constructor(deps: LongPollsDeps) {
     this.#deps = deps
@@ -147,6 +151,7 @@ export class LongPolls implements Lifecycle {
 
   /** Resumes only the gateways' own polls. Those of clients are dropped with their connections. */
   close(): void {
+    this.#isClosed = true
     this.#task.close()
     for (const held of Array.from(this.#bySweep.values(), (set) => [...set]).flat())
       if (this.#remove(held) && held.bytes === 0) held.poll.resume(false)
@@ -181,7 +186,17 @@ export class LongPolls implements Lifecycle {
   }
 
   #resume(held: Held, mayWait: boolean): void {
-    if (this.#remove(held)) held.poll.resume(mayWait)
+    if (!this.#remove(held)) return
+    const { poll, owner, bytes } = held
+    // One message can wake every poll. Gateways have few of their own, which need no pacing.
+    const turn = bytes === 0 ? undefined : pace(this.#deps.clock, (RESUME_UNITS * bytes) / POLL_BYTES, owner)
+    if (turn === undefined) return poll.resume(mayWait)
+    const budget = this.#deps.budgets.longPolls
+    budget.charge(owner, bytes)
+    void turn.then(() => {
+      budget.release(owner, bytes)
+      if (!this.#isClosed) poll.resume(mayWait)
+    })
   }
 
   #sweep(): void {

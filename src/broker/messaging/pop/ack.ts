@@ -4,7 +4,7 @@
  * confirmed that it is still the leader.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
+import { BATCH_ACK_MESSAGES_MAX, CHECKPOINT_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { Receipt } from '../../foundation/api/shapes.ts'
@@ -13,6 +13,8 @@ import type { TruncatedQueues } from '../consume/truncated-queues.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { pace, workMeter } from '../../../lib/pacing.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, checkpointKey, popChanges } from './checkpoints.ts'
@@ -20,7 +22,6 @@ import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { Change } from '../../foundation/common/commands.ts'
 
 export interface AckDeps {
   readonly topics: Topics
@@ -39,6 +40,14 @@ export interface AckDeps {
 export const ACKS_MAX = 1_000
 const INVISIBLE_MAX_MS = 365 * 86_400_000
 
+/** The work of proposing the acknowledgement of an ordered message, which is a change of its own (`pacing.ts`). */
+const ORDERED_ACK_UNITS = 10
+
+export function checkAckCount(messages: number): void {
+  if (messages <= BATCH_ACK_MESSAGES_MAX) return
+  throw brokerError('BROKER_INVALID_PARAMETER', `a batch may acknowledge at most ${BATCH_ACK_MESSAGES_MAX} messages`)
+}
+
 export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
   if (invisibleMs >= minMs && invisibleMs <= INVISIBLE_MAX_MS) return
   throw brokerError(
@@ -53,9 +62,10 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
   const acknowledging = new Map<string, number>()
 
   return {
-    ack: (request) => acknowledge(checkedQueue(request), request.receipt, [request.queueOffset]),
+    ack: (request, context) =>
+      acknowledge(checkedQueue(request), request.receipt, [request.queueOffset], ownerOf(context)),
 
-    async ackBatch({ acks }) {
+    async ackBatch({ acks }, context) {
       if (acks.length === 0) throw brokerError('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
       if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > CHECKPOINT_MESSAGES_MAX)) {
         throw brokerError(
@@ -63,13 +73,22 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
           `a batch may contain at most ${ACKS_MAX} acknowledgements of ${CHECKPOINT_MESSAGES_MAX} messages each`,
         )
       }
-      await Promise.all(
-        acks.map(({ topic, group, queueId, receipt, queueOffsets }) => {
-          const queue = { topic, group, queueId }
-          noteDelivered(queue, queueOffsets.at(-1) ?? 0)
-          return acknowledge(queue, receipt, queueOffsets)
-        }),
-      )
+      checkAckCount(sumOf(acks, ({ queueOffsets }) => queueOffsets.length))
+      const owner = ownerOf(context)
+      const spend = workMeter(clock, owner)
+      const outcomes: Promise<unknown>[] = []
+      for (const { topic, group, queueId, receipt, queueOffsets } of acks) {
+        const queue = { topic, group, queueId }
+        noteDelivered(queue, queueOffsets.at(-1) ?? 0)
+        const outcome = acknowledge(queue, receipt, queueOffsets, owner)
+        // It is awaited below, possibly after it has failed.
+        outcome.catch(() => undefined)
+        outcomes.push(outcome)
+        const changes = receipt.ordered ? Math.min(queueOffsets.length, STOCK_POP_MESSAGES_MAX) : 0
+        const turn = spend(queueOffsets.length / 16 + changes * ORDERED_ACK_UNITS)
+        if (turn !== undefined) await turn
+      }
+      await Promise.all(outcomes)
     },
 
     async changeInvisibility(request, context) {
@@ -83,7 +102,8 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       if (receipt.ordered) {
         const visibleMs = nowMs + invisibleMs
         const { isRenewal } = request
-        await proposer.propose(orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted, isRenewal }))
+        const moved = orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted, isRenewal })
+        await proposer.proposeFor(ownerOf(context), moved)
         // The queue may be unblocked sooner than its waiters expect.
         deps.polls.wake(queue.topic, queue.group)
         return { receipt, invisibleMs: visibleMs - popTimeMs }
@@ -95,11 +115,8 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const movedMs = Math.max(nowMs, popTimeMs + 1)
       const isMoved =
         isInFlight() &&
-        (await change(
-          key,
-          [offset],
-          popChanges.move(key, offset, movedMs, invisibleMs, isUncounted),
-          ownerOf(context),
+        (await deps.acks.during(key, [offset], () =>
+          proposer.propose(popChanges.move(key, offset, movedMs, invisibleMs, isUncounted), ownerOf(context)),
         )) === true
       // A repeated request must return the receipt that the first one produced.
       const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
@@ -110,25 +127,33 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
     },
   }
 
-  async function acknowledge(queue: PopQueue, receipt: Receipt, offsets: readonly number[]): Promise<void> {
-    if (receipt.ordered) {
-      await Promise.all(offsets.map((offset) => proposer.propose(orderChanges.ack(queue, receipt.popTimeMs, offset))))
-      // The acknowledgement may have unblocked the queue for the next ordered pop.
-      deps.polls.wake(queue.topic, queue.group)
-      return
-    }
-    const key = checkpointKey(queue, receipt.start, receipt.popTimeMs)
+  /** Only messages in flight become changes, so a receipt costs no more than the pop that it belongs to. */
+  async function acknowledge(
+    queue: PopQueue,
+    { ordered, start, popTimeMs }: Receipt,
+    offsets: readonly number[],
+    owner: string,
+  ): Promise<void> {
+    const key = checkpointKey(queue, start, popTimeMs)
     const inFlight = (): readonly number[] => {
+      if (ordered) return checkpoints.ordered.offsetsOf(queue, popTimeMs).filter((offset) => offsets.includes(offset))
       const pending = checkpoints.get(key)?.pending
-      return offsets.filter((offset) => pending?.has(offset) === true)
+      return pending === undefined ? [] : offsets.filter((offset) => pending.has(offset))
     }
     // A deposed leader does not know the messages that its successor delivered.
     if (inFlight().length < offsets.length) await leadership.readBarrier()
     const left = inFlight()
     if (left.length === 0) return
+    if (ordered) {
+      // The barrier resumes all receipts of a batch in one turn.
+      if (left.length < offsets.length) await pace(clock, left.length * ORDERED_ACK_UNITS, owner)
+      await Promise.all(left.map((offset) => proposer.proposeFor(owner, orderChanges.ack(queue, popTimeMs, offset))))
+      // The acknowledgement may have unblocked the queue for the next ordered pop.
+      return deps.polls.wake(queue.topic, queue.group)
+    }
     countAcknowledging(queue, left.length)
     try {
-      await change(key, left, popChanges.ack(key, left))
+      await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))
       // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
       if (hasLeftLimit(queue)) deps.polls.wake(queue.topic, queue.group)
     } finally {
@@ -150,10 +175,6 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
   function hasLeftLimit(queue: PopQueue): boolean {
     const room = deps.options.popInflightMessageThreshold - checkpoints.inFlight(queue)
     return room > 0 && room <= (acknowledging.get(queueKey(queue)) ?? 0)
-  }
-
-  function change(key: string, offsets: readonly number[], popChange: Change, owner?: string): Promise<unknown> {
-    return deps.acks.during(key, offsets, () => proposer.propose(popChange, owner))
   }
 
   function boundsOf({ topic, queueId }: PopQueue) {

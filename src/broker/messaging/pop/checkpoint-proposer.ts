@@ -4,9 +4,13 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Change } from '../../foundation/common/commands.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import { errorCode } from '../../../lib/errors.ts'
+import { FairShares } from '../../../lib/fair-shares.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 
 interface Pending {
   readonly change: Change
+  readonly sender: string
+  readonly weight: number
   readonly resolve: (result: unknown) => void
   readonly reject: (error: unknown) => void
 }
@@ -14,17 +18,26 @@ interface Pending {
 export interface PopProposerDeps {
   readonly proposals: Pick<Proposals, 'command'>
   readonly clock: Clock
-  /** Maximum number of pending changes; further changes are rejected with `BROKER_BUSY`. */
+  /** The pending changes, which their senders share. Further changes are rejected with `BROKER_BUSY`. */
   readonly maxPending: number
   /** The command that applies a list of changes and returns their results. */
   readonly command: (changes: readonly Change[]) => Command<readonly unknown[]>
   readonly changesPerEntry: number
 }
 
+/** A change counts once more for this many offsets or keys in its lists. */
+const ITEMS_PER_CHANGE = 32
+
+function weightOf(change: Change): number {
+  let items = 0
+  for (const argument of change) if (Array.isArray(argument)) items += argument.length
+  return 1 + Math.floor(items / ITEMS_PER_CHANGE)
+}
+
 export class PopProposer {
   readonly #deps: PopProposerDeps
   #batches = new Map<string | undefined, Pending[]>()
-  #pendingCount = 0
+  readonly #shares = new FairShares()
 
   constructor(deps: PopProposerDeps) {
     this.#deps = deps
@@ -35,18 +48,29 @@ export class PopProposer {
    * `owner`. The others share an entry that is never refused.
    */
   propose(change: Change, owner?: string): Promise<unknown> {
+    return this.#add(change, owner, owner ?? BROKER_OWNER)
+  }
+
+  /** Like `propose`, for a client's change that adds no row. It counts against the share of its `sender` while it is pending. */
+  proposeFor(sender: string, change: Change): Promise<unknown> {
+    return this.#add(change, undefined, sender)
+  }
+
+  #add(change: Change, owner: string | undefined, sender: string): Promise<unknown> {
     const { maxPending, clock } = this.#deps
-    if (this.#pendingCount >= maxPending) {
+    const weight = weightOf(change)
+    if (!this.#shares.fits(sender, weight, maxPending)) {
+      const pending = this.#shares.of(sender)
       return Promise.reject(
-        brokerError('BROKER_BUSY', `too many pending pops and acknowledgements (${this.#pendingCount}); retry later`),
+        brokerError('BROKER_BUSY', `too many pending pops and acknowledgements (${pending}); retry later`),
       )
     }
-    this.#pendingCount++
+    this.#shares.add(sender, weight)
     return new Promise((resolve, reject) => {
       if (this.#batches.size === 0) clock.endOfTurn(() => this.#flush())
       const batch = this.#batches.get(owner) ?? []
       this.#batches.set(owner, batch)
-      batch.push({ change, resolve, reject })
+      batch.push({ change, sender, weight, resolve, reject })
     })
   }
 
@@ -55,8 +79,12 @@ export class PopProposer {
     const batches = this.#batches
     this.#batches = new Map()
     for (const [owner, batch] of batches) {
-      for (let at = 0; at < batch.length; at += changesPerEntry)
-        void this.#send(batch.slice(at, at + changesPerEntry), owner)
+      let [from, weight] = [0, 0]
+      for (const [at, pending] of batch.entries()) {
+        if ((weight += pending.weight) < changesPerEntry && at < batch.length - 1) continue
+        void this.#send(batch.slice(from, (from = at + 1)), owner)
+        weight = 0
+      }
     }
   }
 
@@ -75,7 +103,7 @@ export class PopProposer {
         for (const { change, resolve, reject } of pending) this.#alone(change, owner).then(resolve, reject)
       } else for (const { reject } of pending) reject(error)
     } finally {
-      this.#pendingCount -= pending.length
+      for (const { sender, weight } of pending) this.#shares.add(sender, -weight)
     }
   }
 }

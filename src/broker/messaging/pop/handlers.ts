@@ -96,6 +96,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         initMode,
         tagsCodes,
         accept: filter?.accepts,
+        acceptUnits: filter?.units,
         // The gateway reports its recipients to the group that it has called.
         holder: context.principal.isPassedOn === true ? undefined : request.holder,
       }
@@ -189,7 +190,8 @@ export function popHandlers(deps: PopHandlersDeps) {
         result.lease.end()
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
-        if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
+        if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX && !pop.context.session.closed)
+          return attempt(pop, mayWait, round + 1)
         // An ordered pop whose attempt id has already returned messages gets no new ones, so it wakes the next poll instead of
         // waiting.
         const isServed = pops.isServed(pop.selection)

@@ -198,6 +198,12 @@ export class OrderedPops {
     return this.#rows.get(keyOf(queue))?.attemptId
   }
 
+  /** The queue offsets of the pop at `popTimeMs`, until all of them are acknowledged. */
+  offsetsOf(queue: PopQueue, popTimeMs: number): readonly number[] {
+    const row = this.#rows.get(keyOf(queue))
+    return row?.popTimeMs === popTimeMs ? row.offsets : []
+  }
+
   /** When the message was popped, if it is unacknowledged. */
   popTimeOf(queue: PopQueue, offset: number): number | undefined {
     const row = this.#rows.get(keyOf(queue))

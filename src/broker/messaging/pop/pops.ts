@@ -78,6 +78,7 @@ export interface PopRequest {
   readonly isUncounted?: boolean
   readonly tagsCodes: ReadonlySet<number> | undefined
   readonly accept: ((record: Buffer) => boolean) | undefined
+  readonly acceptUnits?: PullRequest['acceptUnits']
 }
 
 export interface PopResult {
@@ -115,7 +116,7 @@ const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
 /** Limits the checkpoints that `expire` keeps in memory for one queue. */
 const EXPIRED_MAX = 4_096
 const READ_RETRIES_MAX = 4
-/** A pop with a script filter reads no further queues after this time. */
+/** A pop with an SQL92 or a script filter reads no further queues after this time. */
 const FILTER_BUDGET_MS = 250
 const SERVED_ATTEMPTS_MAX = 20_000
 /** SDKs use UUIDs. Longer ids are not remembered. */
@@ -139,7 +140,8 @@ export class Pops {
     const lease = new Lease()
     let rest = 0
     let unavailable: Error | undefined
-    const endMs = this.#deps.reader.hasFilter(request.group) ? clock.monotonicMs() + FILTER_BUDGET_MS : undefined
+    const isFiltered = request.accept !== undefined || this.#deps.reader.hasFilter(request.group)
+    const endMs = isFiltered ? clock.monotonicMs() + FILTER_BUDGET_MS : undefined
     try {
       let capacity: Capacity = { count: request.maxCount, bytes: maxBytes }
       let queuesLeft = request.maxQueues ?? Infinity
@@ -402,6 +404,7 @@ export class Pops {
         maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
         accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
+        acceptUnits: request.acceptUnits,
         lease,
         owner: request.owner,
       }

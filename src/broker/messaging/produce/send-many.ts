@@ -17,6 +17,7 @@ import type { ProduceHandlers, produceOperations } from './operations.ts'
 import { bornHost, type PreparedSend } from './send-validator.ts'
 import { type SendDeps, sendIdOf } from './send.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import { checkBatchWork } from './batch-work.ts'
 
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
@@ -53,7 +54,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
       // One object is reused for thousands of parts; the validator does not keep it.
       const batch = batchRequest(request)
       const from = bornHost(requester.session)
-      let listings = 0
+      let [listings, work] = [0, 0]
       for (let at = 0; at < parts.length; at++) {
         const before = prepared.length
         const part = present(parts[at], 'the index is within the parts')
@@ -66,6 +67,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
         }
         const names = prepared[before]?.names
         if (names !== undefined) listings = countListings(listings, names)
+        checkBatchWork((work += prepared[before]?.work ?? 0))
       }
       // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
       store(requester, prepared, id, results, prepared.length === parts.length ? done : undefined)

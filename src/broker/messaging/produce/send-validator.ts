@@ -19,7 +19,7 @@ import {
   nextInBatch,
 } from '../../../message/batch.ts'
 import { compactionKey } from '../../../message/compaction-keys.ts'
-import { decompressBody, isCheapToDecompress } from '../../../message/compression.ts'
+import { decompressBody, isCheapToDecompress, isZlib, ZLIB_BLOCKING_BYTES_MAX } from '../../../message/compression.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import { messageTypeOf, parsePriority } from '../../../message/message-type.ts'
 import {
@@ -76,6 +76,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { acceptListings, countListings } from './listings.ts'
 import type { WriteGuards } from './write-guards.ts'
 import { isReturn } from './returned-messages.ts'
+import { batchWork } from './batch-work.ts'
 
 /** A validated send, ready to be stored. */
 export interface PreparedSend extends CandidateSend {
@@ -85,6 +86,8 @@ export interface PreparedSend extends CandidateSend {
   readonly ackWhen: AckWhen
   /** The logical queues that its messages will be listed in, if any, with repetitions. */
   readonly names?: readonly string[] | undefined
+  /** See `batchWork`. */
+  readonly work?: number
 }
 
 export interface SendValidatorDeps {
@@ -325,6 +328,7 @@ export class SendValidator {
   #prepareSingle(request: SendRequest, head: RecordHead, topic: TopicConfig): PreparedSend {
     const { options, uniqueId, scheduledMessages } = this.#deps
     if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
+    if (head.topic === MQTT_TOPIC) checkZlibSize(request)
     let properties = request.properties ?? ''
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
     const isMqtt = (head.sysFlag & SysFlag.fromMqtt) !== 0
@@ -440,7 +444,11 @@ export class SendValidator {
     if (size > this.#deps.options.maxMessageSize) throw this.#illegalMessage()
     let names: string[] | undefined
     const isSpecial = scanned?.hasProperty ?? hasPropertyInBatch(body, draft.range, SPECIAL_IN_BATCH)
-    if (isSpecial || this.#checksType(topic) || isLiteTopic(topic)) [draft, names] = this.#checkMembers(draft, topic)
+    const checksMembers = isSpecial || this.#checksType(topic) || isLiteTopic(topic)
+    const isExamined = checksMembers || isCompacted(topic) || windowMsOf(topic) > 0 || head.topic === MQTT_TOPIC
+    if (head.topic === MQTT_TOPIC && isZlib(head.sysFlag)) checkZlibSize(request)
+    const work = isExamined ? batchWork(head.topic, body, draft.range) : 0
+    if (checksMembers) [draft, names] = this.#checkMembers(draft, topic)
     if (isCompacted(topic)) for (const member of decodeBatch(body, range)) requireKey(member.properties)
     const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
     const window = windowOf(request, topic, () =>
@@ -448,6 +456,7 @@ export class SendValidator {
     )
     return {
       draft,
+      work,
       index: draft.batch === body ? scanned?.index : undefined,
       topic,
       part,
@@ -537,6 +546,7 @@ export class SendValidator {
   #decompressed(request: SendRequest): SendRequest {
     const { body, sysFlag = 0 } = request
     if ((sysFlag & SysFlag.compressed) === 0) return request
+    checkZlibSize(request)
     try {
       return { ...request, body: decompressBody(body, sysFlag, this.#deps.options.maxMessageSize) }
     } catch (error) {
@@ -585,15 +595,23 @@ function requireKey(properties: Buffer): void {
     throw brokerError('BROKER_MESSAGE_ILLEGAL', 'Required message key is missing')
 }
 
+const windowMsOf = ({ attributes }: TopicConfig): number => Number(attributes[DEDUPLICATION_WINDOW] ?? 0)
+
+/** For a body that the broker itself decompresses. */
+function checkZlibSize({ body, sysFlag = 0 }: SendRequest): void {
+  if (body.length <= ZLIB_BLOCKING_BYTES_MAX || !isZlib(sysFlag)) return
+  throw brokerError(
+    'BROKER_MESSAGE_ILLEGAL',
+    `a batch or an MQTT message may have ${ZLIB_BLOCKING_BYTES_MAX} bytes if it is compressed with zlib, got ` +
+      `${body.length}; use lz4, zstd or no compression`,
+  )
+}
+
 /** Undefined if the topic has no deduplication window, or the request repeats a message on purpose. */
-function windowOf(
-  request: SendRequest,
-  { topicName, attributes }: TopicConfig,
-  keys: () => SendWindow['keys'],
-): SendWindow | undefined {
-  const windowMs = Number(attributes[DEDUPLICATION_WINDOW] ?? 0)
+function windowOf(request: SendRequest, topic: TopicConfig, keys: () => SendWindow['keys']): SendWindow | undefined {
+  const windowMs = windowMsOf(topic)
   const isChecked = windowMs > 0 && !isRetryTopic(request.topic) && request.producerGroup !== RESEND_PRODUCER_GROUP
-  return isChecked ? { topic: topicName, windowMs, keys: keys() } : undefined
+  return isChecked ? { topic: topic.topicName, windowMs, keys: keys() } : undefined
 }
 
 /** The id for a message that has none. Every attempt must get the same one, because the result contains it. */

@@ -34,6 +34,7 @@ import { busy, outcomeUnknown } from '../../foundation/replication/proposal-outc
 import type { SlaveAckResult, SlaveAcks } from '../../foundation/replication/slave-acks.ts'
 import { type BrokerStats, putCountsOf } from '../../foundation/stats/broker-stats.ts'
 import type { CopyWriter } from '../transaction/handlers.ts'
+import type { PendingBudgets } from '../schedule/pending-budgets.ts'
 import { countListings } from './listings.ts'
 import { produceOperations } from './operations.ts'
 import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send-validator.ts'
@@ -44,6 +45,7 @@ export type WritePathDeps = SendValidatorDeps & {
   readonly admission: Admission
   readonly throttle: WriteThrottle
   readonly writeGuards: WriteGuards
+  readonly pendingBudgets: Pick<PendingBudgets, 'admit'>
   readonly authorizer: Pick<Authorizer, 'require'>
   readonly deduplicator: Pick<Deduplicator, 'begin'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -330,7 +332,7 @@ export class WritePath implements CopyWriter {
     else if (typeof verdict === 'object') this.#submitAfter(verdict, write, pending, true)
     else {
       pending.release = verdict
-      const excess = writeGuards.charge(sends)
+      const excess = writeGuards.charge(sends) ?? this.#deps.pendingBudgets.admit(sends)
       if (excess === undefined) return true
       verdict?.()
       pending.onFailure(excess)

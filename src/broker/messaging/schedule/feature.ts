@@ -6,6 +6,13 @@ import { delayQueueId, highestLevel } from './delay-levels.ts'
 import { DelayOffsets } from './delay-offsets.ts'
 import { ScheduleServices, type ScheduleServicesDeps } from './schedule-services.ts'
 import { TimerRemovals } from './timer-removals.ts'
+import { PendingBudgets, type PendingBudgetsDeps } from './pending-budgets.ts'
+
+type ScheduleDeps = BasicDeps &
+  ScheduleServicesDeps &
+  Omit<PendingBudgetsDeps, 'delayLevels'> & {
+    readonly logHolds: Pick<LogHolds, 'addRewritten'>
+  }
 
 export const scheduleFeature = defineFeature({
   directory: 'messaging/schedule',
@@ -14,11 +21,12 @@ export const scheduleFeature = defineFeature({
     delayOffsets: new DelayOffsets(),
     timerRemovals: new TimerRemovals(timerIndex),
   }),
-  services(deps: BasicDeps & ScheduleServicesDeps & { readonly logHolds: Pick<LogHolds, 'addRewritten'> }) {
+  services(deps: ScheduleDeps) {
     const schedule = deps.listen(new ScheduleServices(deps))
     deps.logHolds.addRewritten(schedule)
     const { levels: delayLevels, scheduled: scheduledMessages, timers, transactions } = schedule
-    return { schedule, delayLevels, scheduledMessages, timers, transactions }
+    const pendingBudgets = deps.listen(new PendingBudgets({ ...deps, delayLevels }))
+    return { schedule, delayLevels, scheduledMessages, timers, transactions, pendingBudgets }
   },
   async remains({ store, delayOffsets, delayLevels, timers, halfMessages }) {
     let delayed = 0

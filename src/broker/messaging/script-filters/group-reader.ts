@@ -8,7 +8,7 @@ import { sandboxMessages } from '../../../filter/script/script-input.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import { type MessageStore, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
+import { type MessageStore, pacedPull, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { ScriptFilter, ScriptFilters } from './table.ts'
@@ -91,8 +91,8 @@ export class GroupReader {
   }
 
   #read(request: PullRequest): PullResult | Promise<PullResult> {
-    const { store, corruptMessages } = this.#deps
-    const result = store.pull(request)
+    const { store, corruptMessages, clock } = this.#deps
+    const result = pacedPull(clock, request, (part) => store.pull(part))
     return result instanceof Promise ? result.catch((error) => corruptMessages.skipLost(request, error)) : result
   }
 

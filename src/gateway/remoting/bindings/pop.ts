@@ -11,7 +11,7 @@ import type { RequestOf } from '../../../broker/foundation/api/operation.ts'
 import type { Receipt, PopResult, PoppedQueue } from '../../../broker/foundation/api/shapes.ts'
 import { brokerError } from '../../../broker/foundation/common/errors.ts'
 import { liteOperations } from '../../../broker/extensions/lite/operations.ts'
-import { ACKS_MAX } from '../../../broker/messaging/pop/ack.ts'
+import { ACKS_MAX, checkAckCount } from '../../../broker/messaging/pop/ack.ts'
 import { popOperations } from '../../../broker/messaging/pop/operations.ts'
 import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
@@ -31,8 +31,6 @@ import { type RequestFrame, type Binding, bind, unlessField, withHeader } from '
 
 /** The reviveQid that marks an ordered pop (RocketMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE). */
 export const ORDER_REVIVE_QID = 999
-/** Bounds the memory into which the bit sets of one request expand. */
-const BATCH_MESSAGES_MAX = 1_000_000
 
 function parseReceipt(text: string): Receipt & { readonly reviveQid: number } {
   const [start, popTimeMs, invisibleMs, reviveQid] = text
@@ -68,13 +66,10 @@ function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<typ
       // The bytes of a Java BitSet.
       const bits = Buffer.from(bitSet, 'base64')
       const queueOffsets: number[] = []
-      for (let bit = 0; bit < Math.min(bits.length * 8, CHECKPOINT_MESSAGES_MAX); bit++) {
-        if (((bits[bit >> 3] ?? 0) & (1 << (bit & 7))) !== 0) queueOffsets.push(start + bit)
-      }
-      messages += queueOffsets.length
-      if (messages > BATCH_MESSAGES_MAX) {
-        throw brokerError('BROKER_INVALID_PARAMETER', `a batch may acknowledge at most ${BATCH_MESSAGES_MAX} messages`)
-      }
+      for (const [at, byte] of bits.subarray(0, CHECKPOINT_MESSAGES_MAX / 8).entries())
+        for (let bit = 0; byte >> bit !== 0; bit++)
+          if (((byte >> bit) & 1) !== 0) queueOffsets.push(start + 8 * at + bit)
+      checkAckCount((messages += queueOffsets.length))
       return {
         topic: topicOfFlag(flag, topic, group),
         group,

@@ -23,7 +23,14 @@ function fixture() {
       attempts.push({ request: isObject(request) ? request : {}, end })
     },
   }
-  const broker = new Retrier({ holdMs: 1_000, limits: { count: 10, bytes: 1_000 }, clock, random: seededRandom(1) })
+  const leader = { term: 1 }
+  const broker = new Retrier({
+    leaderTerm: () => leader.term,
+    holdMs: 1_000,
+    limits: { count: 10, bytes: 1_000 },
+    clock,
+    random: seededRandom(1),
+  })
   const context = { principal: { username: '' }, session: new ForwardedSession('127.0.0.1', 1) }
   const outcomes: string[] = []
   function call<Name extends OperationName>(
@@ -43,7 +50,7 @@ function fixture() {
   }
   const send = (topic: string, from?: Partial<RequestContext>): void =>
     call('send', { topic, queueId: 0, body: Buffer.alloc(1), bornMs: 0 }, topic, from)
-  return { clock, broker, attempts, outcomes, call, send }
+  return { clock, leader, broker, attempts, outcomes, call, send }
 }
 
 test('repeats sends in their original order, with their original ids, before newer ones', () => {
@@ -155,4 +162,21 @@ test('leaves room for another owner when one has filled its share of the held ca
   call('ping', {}, 'honest', { principal: { username: 'honest' } })
   for (const attempt of attempts) attempt.end('BROKER_NOT_LEADER')
   expect([broker.heldCount, [...new Set(outcomes)]]).toEqual([9, ['hostile: BROKER_BUSY']])
+})
+
+test.each([
+  ['gives up a send that two leaders have kept without a response', 200, 1, 2],
+  ['repeats a send that many leaders have failed at once', 0, 1, 5],
+  ['repeats a send at one slow leader', 200, 0, 5],
+])('%s', (_title, keptMs, termsPerAttempt, expected) => {
+  const { clock, leader, broker, attempts, outcomes, send } = fixture()
+  send('a', { patience: { ms: 60_000, isWanted: () => true } })
+  for (let at = 0; at < 4; at++) {
+    clock.advance(keptMs)
+    leader.term += termsPerAttempt
+    attempts[at]?.end('BROKER_OUTCOME_UNKNOWN')
+    broker.retry()
+  }
+  expect(attempts).toHaveLength(expected)
+  expect(outcomes).toEqual(expected === 2 ? ['a: BROKER_OUTCOME_UNKNOWN'] : [])
 })

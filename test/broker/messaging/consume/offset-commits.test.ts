@@ -147,3 +147,16 @@ describe('after a leadership change', () => {
     expect(events).toHaveLength(2)
   })
 })
+
+test("one owner's pending offsets and waiting requests leave room for those of others", () => {
+  const commit = (owner: string, queueId: number) => () =>
+    commits.commit({ ...offsetOf(queueId, 1), group: owner, owner }, () => {})
+  for (let queueId = 0; queueId < 200; queueId++) commits.offer({ ...offsetOf(queueId, 1), group: 'a', owner: 'a' })
+  expect(commit('a', 200)).toThrow('too many pending offset commits')
+  for (let n = 0; n < 80; n++) commit('a', 0)()
+  expect(commit('a', 0)).toThrow('too many requests are waiting')
+  commit('b', 0)()
+  commits.forget((_topic, group) => group === 'a')
+  commits.offer({ ...offsetOf(200, 1), group: 'a', owner: 'a' })
+  expect([commits.pending('t', 'b', 0), commits.pending('t', 'a', 200)]).toEqual([1, 1])
+})

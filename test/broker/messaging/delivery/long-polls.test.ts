@@ -78,3 +78,18 @@ test('closing ends the polls of gateways, and releases the budget of those of cl
   await waited
   expect(budgets.longPolls.usage(0).bytes).toBe(0)
 })
+
+test('spreads the polls that one message wakes over turns, in which another owner does not wait for all of them', async () => {
+  const { clock, hold, resumed, park } = setUp()
+  for (let n = 0; n < 1_000; n++) park('many', 0, 1_000)
+  const other = { ...requester, session: { remoteHost: '10.0.0.2' } }
+  hold.hold(
+    { topics: ['T'], queueId: 0, queueOffset: 5, deadlineMs: 1_000, resume: () => resumed.push('other') },
+    other,
+  )
+  hold.arrived('T', 0, 6)
+  expect(resumed).toHaveLength(250)
+  clock.turn()
+  await Promise.resolve()
+  expect([resumed.length, resumed.indexOf('other')]).toEqual([1_001, 251])
+})

@@ -269,6 +269,7 @@ export function createHarness(
     peers: { ids: [], handle() {}, sendRequest: unsupported },
     replica: { status: () => ({ electedUncleanly: true }) },
     machine: { appliedIndex: 0 },
+    state: { directory: { space: () => Promise.resolve(runtime.disks) } },
     fatal(error: Error): never {
       throw error
     },

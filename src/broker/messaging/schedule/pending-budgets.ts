@@ -1,0 +1,236 @@
+/**
+ * Bounds the scheduled messages and the half messages of open transactions. Retention cannot free their disk space, and every pass of
+ * transaction checks reads the latter. The leader charges each message to the owner of its topic when it admits it, and rejects the
+ * sends beyond that owner's share.
+ *
+ * Nothing is released when a message stops being pending. Instead the leader measures them all, after its election and then more
+ * often the closer an owner is to its limit.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { draftLength, type MessagesDraft } from '../../../message/batch-draft.ts'
+import { hasProperty, nameSet, PropertyName } from '../../../message/properties.ts'
+import { realDestination } from '../../../message/real-destination.ts'
+import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import { type DataDirectory, isCorruption, type MessageStore, type TimerIndex } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { Budget, Ledger } from '../../foundation/limits/ledger.ts'
+import { ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
+import { type DelayLevels, delayQueueId, highestLevel } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+
+export interface PendingBudgetsDeps extends TopicOwnerDeps {
+  readonly store: Pick<MessageStore, 'recordAt' | 'queueBounds' | 'queueIds' | 'units' | 'endOffset'>
+  readonly timerIndex: Pick<TimerIndex, 'from'>
+  readonly delayLevels: DelayLevels
+  readonly delayOffsets: Pick<DelayOffsets, 'get'>
+  readonly halfMessages: Pick<PendingHalfMessages, 'next' | 'isPending'>
+  readonly topics: Pick<Topics, 'has'>
+  readonly ledger: Pick<Ledger, 'budget' | 'isAdministrator'>
+  readonly state: { readonly directory: Pick<DataDirectory, 'space'> }
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly clock: Clock
+  readonly tasks: Pick<Tasks, 'every'>
+  readonly options: { readonly maxPendingMessageBytes: number }
+}
+
+type Kind = 'scheduledMessages' | 'openTransactions'
+
+/** The pending messages of one kind and topic. The owner is kept, so that deleting the topic does not free its share. */
+interface Charge {
+  readonly kind: Kind
+  readonly owner: string
+  bytes: number
+  rows: number
+}
+
+/** By kind and topic. */
+type Charges = Map<string, Charge>
+
+/** Added to the size of each message, for its index entries and the work of delivering or checking it. */
+const MESSAGE_BYTES = 1_024
+const DISK_FRACTION = 1 / 4
+const DEFAULT_BYTES_MIN = 256 * 1024 * 1024
+const TRANSACTION_FRACTION = 1 / 16
+const PERIOD_MS = 1_000
+/** The pause after a measurement: at least `ms`, and `factor` times as long as that one took. */
+const PAUSES = { idle: { ms: 60_000, factor: 100 }, nearLimit: { ms: 0, factor: 10 } }
+const PAGE_MESSAGES = 1_024
+const READ_UNITS = 30
+const DELAYS = nameSet([
+  PropertyName.DELAY,
+  PropertyName.TIMER_DELAY_SEC,
+  PropertyName.TIMER_DELAY_MS,
+  PropertyName.TIMER_DELIVER_MS,
+])
+
+const isPending = ({ draft: { topic } }: { readonly draft: MessagesDraft }): boolean =>
+  topic === SystemTopic.timer || topic === SystemTopic.schedule || topic === SystemTopic.transactionHalf
+
+/** A delayed half message counts as scheduled already, because its commit cannot be refused. */
+function kindsOf({ topic, properties }: RecordDraft): readonly Kind[] {
+  if (topic === SystemTopic.timer || topic === SystemTopic.schedule) return ['scheduledMessages']
+  if (topic !== SystemTopic.transactionHalf) return []
+  return hasProperty(properties, 0, properties.length, DELAYS)
+    ? ['openTransactions', 'scheduledMessages']
+    : ['openTransactions']
+}
+
+export class PendingBudgets implements Lifecycle {
+  readonly #deps: PendingBudgetsDeps
+  readonly #task: PeriodicTask
+  /** Created on first use, so that only groups with such messages report them. */
+  #budgets: Readonly<Record<Kind, Budget>> | undefined
+  #charges: Charges = new Map()
+  /** What was admitted since the running measurement began. */
+  #admitted: Charges | undefined
+  #measured = { term: -1, endMs: 0, tookMs: 0 }
+  #isNearLimit = false
+  #diskBytes = 0
+
+  constructor(deps: PendingBudgetsDeps) {
+    this.#deps = deps
+    const spec = { name: 'pending-message-budgets', periodMs: PERIOD_MS, isLeaderOnly: true, startsStopped: true }
+    this.#task = deps.tasks.every({ ...spec, isDue: () => this.#isDue() }, () => this.#measure())
+  }
+
+  /** Returns `BROKER_LIMIT_EXCEEDED`, or charges the sends. */
+  admit(sends: readonly { readonly draft: MessagesDraft }[]): Error | undefined {
+    if (!sends.some(isPending)) return undefined
+    const budgets = (this.#budgets ??= this.#createBudgets())
+    const added: Charges = new Map()
+    for (const { draft } of sends) if (!('batch' in draft)) this.#count(added, draft, draftLength(draft))
+    for (const { kind, owner, bytes } of added.values()) {
+      this.#isNearLimit ||= !budgets[kind].fits(owner, budgets[kind].bytesOf(owner) + bytes)
+      const refusal = budgets[kind].refusal(owner, bytes)
+      if (refusal !== undefined) return refusal
+    }
+    this.#charge(added)
+    if (this.#admitted !== undefined) merge(this.#admitted, added)
+    return undefined
+  }
+
+  roleChanged(): void {
+    if (!this.#deps.leadership.isReady) this.#releaseAll()
+  }
+
+  #createBudgets(): Record<Kind, Budget> {
+    const { ledger, options } = this.#deps
+    const maxBytes = (): number =>
+      options.maxPendingMessageBytes || Math.max(DEFAULT_BYTES_MIN, DISK_FRACTION * this.#diskBytes)
+    const budget = (name: Kind, fraction: number, remedy: string): Budget =>
+      ledger.budget({
+        name,
+        size: { option: 'maxPendingMessageBytes', maxBytes: () => Math.floor(fraction * maxBytes()) },
+        remedy,
+      })
+    this.#task.start()
+    return {
+      scheduledMessages: budget('scheduledMessages', 1, 'wait for scheduled messages to be delivered, or recall some'),
+      openTransactions: budget('openTransactions', TRANSACTION_FRACTION, 'commit or roll back transactions'),
+    }
+  }
+
+  #isDue(): boolean {
+    const { leadership, clock } = this.#deps
+    const { term, endMs, tookMs } = this.#measured
+    if (term !== leadership.term) return true
+    const { ms, factor } = PAUSES[this.#isNearLimit ? 'nearLimit' : 'idle']
+    return (this.#isNearLimit || this.#charges.size > 0) && clock.monotonicMs() >= endMs + Math.max(ms, factor * tookMs)
+  }
+
+  async #measure(): Promise<void> {
+    const { store, state, leadership, clock } = this.#deps
+    const [{ term }, startMs, spend] = [leadership, clock.monotonicMs(), workMeter(clock)]
+    const isCurrent = (): boolean => this.#task.isActive && leadership.isReady && leadership.term === term
+    const found: Charges = new Map()
+    const { endOffset } = store
+    this.#admitted = found
+    this.#isNearLimit = false
+    try {
+      this.#diskBytes = (await state.directory.space()).log.totalBytes
+      for await (const offsets of this.#pendingOffsets(endOffset)) {
+        for (const offset of offsets) {
+          if (!isCurrent()) return
+          const record = offset < endOffset ? await store.recordAt(offset).catch(skipCorruption) : undefined
+          if (record === undefined) continue
+          const message = decodeRecord(record, 0)
+          this.#count(found, message, record.length)
+          await spend(READ_UNITS + record.length / 1_024 + message.properties.length / 64)
+        }
+      }
+    } finally {
+      this.#admitted = undefined
+    }
+    if (!isCurrent()) return
+    this.#releaseAll()
+    this.#charge(found)
+    this.#measured = { term, endMs: clock.monotonicMs(), tookMs: clock.monotonicMs() - startMs }
+  }
+
+  /** Pages of CommitLog offsets, which include those of all messages before `endOffset` that stay pending meanwhile. */
+  async *#pendingOffsets(endOffset: number): AsyncGenerator<readonly number[]> {
+    const { store, timerIndex, delayLevels, delayOffsets, halfMessages } = this.#deps
+    for (let from = 0; from < endOffset; ) {
+      const offsets = (await timerIndex.from(from, PAGE_MESSAGES)).map(({ offset }) => offset)
+      yield offsets
+      from = (offsets.at(-1) ?? endOffset) + 1
+    }
+    for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
+      const { min, max } = store.queueBounds(SystemTopic.schedule, delayQueueId(level)) ?? { min: 0, max: 0 }
+      for (let from = min; (from = Math.max(from, delayOffsets.get(level))) < max; from += PAGE_MESSAGES) {
+        const units = await store.units(SystemTopic.schedule, delayQueueId(level), { from, count: PAGE_MESSAGES })
+        yield units.map(({ offset }) => offset)
+      }
+    }
+    const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
+    for (let at = halfMessages.next(0, end); at !== undefined; at = halfMessages.next(at + PAGE_MESSAGES, end)) {
+      const from = at
+      const units = await store.units(SystemTopic.transactionHalf, 0, { from, count: PAGE_MESSAGES })
+      yield units.filter((_unit, n) => halfMessages.isPending(from + n)).map(({ offset }) => offset)
+    }
+  }
+
+  #count(charges: Charges, message: RecordDraft, bytes: number): void {
+    const topic = realDestination(message)?.topic ?? ''
+    for (const kind of kindsOf(message)) {
+      const key = `${kind} ${topic}`
+      const known = this.#charges.get(key)?.owner
+      const owner = known ?? (this.#deps.topics.has(topic) ? ownerOfTopic(this.#deps, topic) : undefined)
+      // The messages of a topic that was deleted under another leader have no owner, and must not take the room of all others.
+      if (owner !== undefined) add(charges, key, { kind, owner, bytes: MESSAGE_BYTES + bytes, rows: 1 })
+    }
+  }
+
+  #charge(charges: Charges): void {
+    for (const { kind, owner, bytes, rows } of charges.values()) this.#budgets?.[kind].charge(owner, bytes, rows)
+    merge(this.#charges, charges)
+  }
+
+  #releaseAll(): void {
+    for (const { kind, owner, bytes, rows } of this.#charges.values()) this.#budgets?.[kind].release(owner, bytes, rows)
+    this.#charges = new Map()
+    this.#measured.term = -1
+  }
+}
+
+function add(charges: Charges, key: string, { kind, owner, bytes, rows }: Charge): void {
+  const charge = charges.get(key)
+  if (charge === undefined) return void charges.set(key, { kind, owner, bytes, rows })
+  charge.bytes += bytes
+  charge.rows += rows
+}
+
+function merge(charges: Charges, others: Charges): void {
+  for (const [key, charge] of others) add(charges, key, charge)
+}
+
+function skipCorruption(error: unknown): undefined {
+  if (!isCorruption(error)) throw error
+  return undefined
+}
