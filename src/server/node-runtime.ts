@@ -95,6 +95,7 @@ function raftRows(
     role: roleText(deps, replica.role),
     term: replica.term,
     leader: replica.leader ?? '',
+    elections: JSON.stringify(deps.leadership.elections),
     clusterId: replica.clusterId ?? '',
     'mode.flush': mode?.flush ?? '',
     'mode.replication': mode?.replication ?? '',

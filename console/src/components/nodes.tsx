@@ -28,6 +28,7 @@ export function RoleBadge({ name }: { readonly name: string }) {
     voter: [t('Voter'), 'gray'],
     master: [t('Master'), 'indigo'],
     slave: [t('Slave'), 'gray'],
+    slow: [t('Slow'), 'yellow'],
     down: [t('Down'), 'red'],
   }
   const [label, color] = roles[name] ?? [name, 'gray']
@@ -65,7 +66,8 @@ export function NodeCards({ broker, brief = false }: { readonly broker: Broker; 
 }
 
 function NodeCard({ node, brief }: { readonly node: ClusterNode; readonly brief: boolean }) {
-  const role = node.up ? node.role : 'down'
+  const role = node.up ? (node.silentMs === null ? node.role : 'slow') : 'down'
+  const silentMs = node.silentMs ?? node.lastContactMs
   const isLeader = role === 'leader' || role === 'master'
   const Icon = isLeader ? Crown : node.up ? Server : ServerOff
   const name = node.id ?? node.address ?? NONE
@@ -77,7 +79,7 @@ function NodeCard({ node, brief }: { readonly node: ClusterNode; readonly brief:
   }
   const disk = node.diskUsedRatio
   return (
-    <article className="node" aria-label={name} data-state={isLeader ? 'leader' : node.up ? 'up' : 'down'}>
+    <article className="node" aria-label={name} data-state={isLeader ? 'leader' : role === 'slow' || role === 'down' ? role : 'up'}>
       <header>
         <span className="node-icon">
           <Icon size={17} />
@@ -88,7 +90,7 @@ function NodeCard({ node, brief }: { readonly node: ClusterNode; readonly brief:
         </div>
         <RoleBadge name={role} />
       </header>
-      {node.up ? (
+      {node.up && node.silentMs === null ? (
         <dl>
           <div>
             <dt>{t('Term')}</dt>
@@ -105,9 +107,9 @@ function NodeCard({ node, brief }: { readonly node: ClusterNode; readonly brief:
         </dl>
       ) : (
         <p>
-          {node.lastContactMs === null
+          {silentMs === null
             ? t('Not responding')
-            : t('Not responding for {time}', { time: duration(node.lastContactMs) })}
+            : t('Not responding for {time}', { time: duration(silentMs) })}
           {!brief && <small>{node.error}</small>}
         </p>
       )}

@@ -185,7 +185,8 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
             { header: t('Mode'), cell: ({ mode }) => modeLabel(mode) },
             { header: t('New leader'), cell: ({ newLeader }) => newLeader ?? NONE },
             { header: t('Election'), kind: 'number', cell: ({ electionMs }) => duration(electionMs) },
-            { header: t('Gap'), kind: 'number', cell: ({ gapMs }) => duration(gapMs) },
+            { header: t('Send gap'), kind: 'number', cell: ({ gapMs }) => duration(gapMs) },
+            { header: t('Delivery gap'), kind: 'number', cell: ({ deliveryGapMs }) => duration(deliveryGapMs) },
             { header: t('Healed'), kind: 'number', cell: ({ healedAtMs }) => clock(healedAtMs) },
           ]}
         />
@@ -194,44 +195,39 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
   )
 }
 
-/** Claims success only if every acknowledged message was read back and no other check failed. */
-function Verdict({ phase, violations, counts: { acknowledged, verified, lost } }: ChaosState) {
-  if (phase !== 'done') return null
-  const details = violations.length === 0 ? undefined : violations.map((text) => <div key={text}>{text}</div>)
-  if (lost > 0) {
-    return (
-      <Alert
-        color="red"
-        icon={<TriangleAlert size={18} />}
-        title={t('{lost} of {acknowledged} acknowledged messages were lost', { lost, acknowledged })}
-      >
-        {details}
-      </Alert>
-    )
+/** Shows the two results of `raftmq verify`, and is green only if both have passed. */
+function Verdict({ verdict, counts: { acknowledged, lost } }: ChaosState) {
+  if (verdict === null) return null
+  const { safety, recovery } = verdict
+  const hasFailed = safety.status === 'failed' || recovery.status === 'failed'
+  const hasPassed = safety.status === 'passed' && recovery.status === 'passed'
+  const statuses = { passed: t('Passed'), failed: t('Failed'), inconclusive: t('Inconclusive') }
+  const failure = (): string => {
+    if (lost > 0) return t('{lost} of {acknowledged} acknowledged messages were lost', { lost, acknowledged })
+    if (safety.status === 'failed') return t('A delivery or consistency check failed')
+    return hasFailed ? t('The cluster did not serve the load well enough') : t('The run proves nothing')
   }
-  if (violations.length > 0) {
-    return (
-      <Alert color="red" icon={<TriangleAlert size={18} />} title={t('A delivery or consistency check failed')}>
-        {details}
-      </Alert>
-    )
-  }
-  if (verified < acknowledged || acknowledged === 0) {
-    return (
-      <Warning
-        title={t('Inconclusive: {verified} of {acknowledged} acknowledged messages were read back', {
-          verified,
-          acknowledged,
-        })}
-      />
-    )
-  }
+  const results = [
+    [t('Safety'), safety],
+    [t('Recovery'), recovery],
+  ] as const
   return (
     <Alert
-      color="teal"
-      icon={<CircleCheck size={18} />}
-      title={t('Nothing was lost: all {acknowledged} acknowledged messages were read back', { acknowledged })}
-    />
+      color={hasPassed ? 'teal' : hasFailed ? 'red' : 'yellow'}
+      icon={hasPassed ? <CircleCheck size={18} /> : <TriangleAlert size={18} />}
+      title={
+        hasPassed
+          ? t('Nothing was lost: all {acknowledged} acknowledged messages were read back', { acknowledged })
+          : failure()
+      }
+    >
+      {results.map(([name, { status, problems }]) => (
+        <div key={name}>
+          <b>{`${name}: ${statuses[status]}`}</b>
+          {problems.length > 0 && ` (${problems.join('; ')})`}
+        </div>
+      ))}
+    </Alert>
   )
 }
 

@@ -155,6 +155,8 @@ function describe(event: ClusterEvent): readonly [tone: string, text: string] {
     leaderLost: ['warning', t('The group lost its leader')],
     nodeDown: ['bad', t('{node} went down', { node })],
     nodeUp: ['good', t('{node} is up', { node })],
+    nodeSlow: ['warning', t('{node} is slow to respond', { node })],
+    nodeResponded: ['good', t('{node} responded after {time}', { node, time: duration(event.durationMs) })],
     modeChanged: ['accent', t('Mode changed to {mode}', { mode: modeLabel(event.mode) })],
     lossDeclared: ['bad', `${t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`],
   } as const

@@ -27,9 +27,12 @@ export const ChaosEvent = z.object({
   newLeader: z.string().nullable(),
   electionMs: z.number().nullable().describe('Time from the fault until another node was leader.'),
   gapMs: z.number().nullable().describe('The longest time without an acknowledged send after the fault.'),
+  deliveryGapMs: z.number().nullable().describe('The longest time without a delivery after the fault.'),
   mode: Mode.nullable(),
 })
 export type ChaosEvent = z.infer<typeof ChaosEvent>
+
+const Result = z.object({ status: z.enum(['passed', 'failed', 'inconclusive']), problems: z.array(z.string()) })
 
 export const ChaosState = z.object({
   phase: z.enum(['idle', 'running', 'verifying', 'done']),
@@ -44,7 +47,10 @@ export const ChaosState = z.object({
     lost: count.describe('Acknowledged messages that are known to be missing.'),
     duplicated: count,
   }),
-  violations: z.array(z.string()).describe('What the final check found apart from loss, such as skipped messages.'),
+  verdict: z
+    .object({ safety: Result, recovery: Result })
+    .nullable()
+    .describe('The results of `raftmq verify`, once the load is done. The run has passed only if both have.'),
   series: z.array(z.object({ atMs: z.number(), acknowledgedPerSecond: count, p99Ms: z.number().nullable() })),
   events: z.array(ChaosEvent),
   error: z.string().nullable(),

@@ -45,6 +45,7 @@ export const ClusterNode = z.object({
   address: text.nullable(),
   role: text.describe('leader, follower, candidate, learner, master, slave, down, …'),
   up: flag,
+  silentMs: number.nullable().describe('Set while a response is overdue. The other values are then the last ones reported.'),
   error: text.nullable(),
   version: text.nullable(),
   pid: number.nullable(),
@@ -165,11 +166,12 @@ export const ClusterEvent = z.object({
   id: number,
   atMs: number,
   broker: text,
-  type: z.enum(['leaderElected', 'leaderLost', 'nodeDown', 'nodeUp', 'modeChanged', 'lossDeclared']),
+  type: z.enum(['leaderElected', 'leaderLost', 'nodeDown', 'nodeUp', 'nodeSlow', 'nodeResponded', 'modeChanged', 'lossDeclared']),
   node: text.nullable(),
   term: number.nullable(),
   mode: Mode.nullable().describe('Set for modeChanged.'),
   loss: Loss.nullable().describe('Set for lossDeclared.'),
+  durationMs: number.nullable().describe('Set for nodeResponded: how long the console waited.'),
 })
 export type ClusterEvent = z.infer<typeof ClusterEvent>
 

@@ -1,10 +1,10 @@
-/** Derives the state, chart points and events of a broker group from the runtime information of its nodes. */
+/** Derives the state and chart points of a broker group from the runtime information of its nodes. */
 import { TierReport } from '../../broker/extensions/tier/report.ts'
 import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { compareText } from '../../client/core/message-queue.ts'
 import { countsSince, quantileMs } from '../../lib/histogram.ts'
 import { FollowerList, type FollowerStatus } from '../../remoting/bodies/members.ts'
-import { type Broker, type ClusterEvent, type ClusterNode, Mode, type SeriesPoint } from '../api/schemas.ts'
+import { type Broker, type ClusterNode, Mode, type SeriesPoint } from '../api/schemas.ts'
 
 export type Runtime = ReadonlyMap<string, string>
 
@@ -19,7 +19,11 @@ export interface NodeReading {
   readonly error: string | undefined
   /** Monotonic time of `runtime`. */
   readonly readAtMs: number
+  /** Set while a response is overdue. `runtime` is then the last one. */
+  readonly silentMs?: number | undefined
 }
+
+export const isResponding = ({ runtime, silentMs }: NodeReading): boolean => runtime !== undefined && silentMs === undefined
 
 /** Followers respond to heartbeats many times per second. */
 export const SILENT_AFTER_MS = 2_000
@@ -33,11 +37,17 @@ function numberOf(runtime: Runtime | undefined, key: string): number | null {
 const roleOf = ({ runtime, brokerId }: NodeReading): string =>
   runtime === undefined ? 'down' : (runtime.get('raftmq.role') ?? (brokerId === 0 ? 'master' : 'slave'))
 
-/** A deposed leader may not know it yet, so the highest term decides. */
+/**
+ * A deposed leader may not know it yet, so the highest term decides. A leader that is slow to respond still counts, unless every
+ * node that does respond has stopped following it.
+ */
 export function leaderIn(readings: readonly NodeReading[]): NodeReading | undefined {
   const termOf = ({ runtime }: NodeReading): number => numberOf(runtime, 'raftmq.term') ?? 0
   const term = Math.max(...readings.map(termOf))
-  return readings.find((node) => ['leader', 'master'].includes(roleOf(node)) && termOf(node) === term)
+  const followed = readings.filter(isResponding).flatMap(({ runtime }) => runtime?.get('raftmq.leader') ?? [])
+  const isFollowed = (node: NodeReading): boolean =>
+    isResponding(node) || followed.length === 0 || followed.includes(node.id ?? '')
+  return readings.find((node) => ['leader', 'master'].includes(roleOf(node)) && termOf(node) === term && isFollowed(node))
 }
 
 /** What the nodes of a group report. `cluster-view.ts` adds what the rest of the cluster knows about it. */
@@ -45,7 +55,7 @@ export type BrokerView = Pick<Broker, 'broker' | 'cluster' | 'health' | 'leader'
 
 export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: readonly NodeReading[]): BrokerView {
   const leader = leaderIn(readings)
-  const source = (leader ?? readings.find(({ runtime }) => runtime !== undefined))?.runtime
+  const source = (leader ?? readings.find(isResponding) ?? readings.find(({ runtime }) => runtime))?.runtime
   const followers = FollowerList.decode(Buffer.from(leader?.runtime?.get('raftmq.followers') ?? '[]'))
   const idsIn = (key: string): string[] => (source?.get(key) ?? '').split(',').filter((id) => id !== '')
   const members = [...idsIn('raftmq.voters'), ...idsIn('raftmq.learners')]
@@ -66,7 +76,7 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     )
     .sort((a, b) => compareText(a.id ?? a.address ?? '', b.id ?? b.address ?? ''))
   const isHealthy = nodes.every(
-    ({ up, conditions, lastContactMs }) => up && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
+    ({ up, silentMs, conditions, lastContactMs }) => up && silentMs === null && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
   )
   const mode = { flush: source?.get('raftmq.mode.flush'), replication: source?.get('raftmq.mode.replication') }
   return {
@@ -105,6 +115,7 @@ function nodeView(
     address: reading?.address ?? null,
     role: role === 'follower' && isLearner ? 'learner' : role,
     up: runtime !== undefined,
+    silentMs: runtime === undefined ? null : (reading?.silentMs ?? null),
     error: reading === undefined ? 'not registered with a name server' : (reading.error ?? null),
     version: runtime?.get('raftmq.version') ?? runtime?.get('brokerVersionDesc') ?? null,
     pid: numberOf(runtime, 'raftmq.pid'),
@@ -171,26 +182,4 @@ export function seriesPoint(atMs: number, broker: BrokerView, now?: NodeReading,
     maxLagBytes: highest('lagBytes'),
     diskUsedRatio: highest('diskUsedRatio'),
   }
-}
-
-type Change = Pick<ClusterEvent, 'type'> & Partial<Pick<ClusterEvent, 'node' | 'term' | 'mode' | 'loss'>>
-
-/** What happened between two views, in causal order. */
-export function changesOf(now: BrokerView, before: BrokerView): Change[] {
-  const changes: Change[] = []
-  for (const { id, address, up, startedAtMs } of now.nodes) {
-    const was = before.nodes.find((node) => (id === null ? node.address === address : node.id === id))
-    const hasRestarted = up && was?.up === true && was.startedAtMs !== startedAtMs
-    if (was?.up === true && (!up || hasRestarted)) changes.push({ type: 'nodeDown', node: id ?? address })
-    if (up && (was?.up === false || hasRestarted)) changes.push({ type: 'nodeUp', node: id ?? address })
-  }
-  if (now.leader === null) {
-    if (before.leader !== null) changes.push({ type: 'leaderLost', node: before.leader, term: before.term })
-  } else if (now.leader !== before.leader || now.term !== before.term) {
-    changes.push({ type: 'leaderElected', node: now.leader, term: now.term })
-  }
-  const { mode } = now
-  if (mode !== null && before.mode !== null && JSON.stringify(mode) !== JSON.stringify(before.mode))
-    changes.push({ type: 'modeChanged', mode })
-  return [...changes, ...now.losses.map((loss): Change => ({ type: 'lossDeclared', term: loss.term, loss }))]
 }

@@ -2,13 +2,13 @@
 import { clientErrors } from '../../client/core/errors.ts'
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
 import { type Clock, nextTurn, type Timer } from '../../lib/clock.ts'
-import { errorMessage } from '../../lib/errors.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Cluster, ClusterEvent, SeriesPoint } from '../api/schemas.ts'
 import {
   type BrokerView,
   brokerView,
-  changesOf,
+  isResponding,
   leaderIn,
   type NodeReading,
   type Runtime,
@@ -18,18 +18,21 @@ import { type ConsoleClient, within } from './cluster-client.ts'
 import { isDenied } from './errors.ts'
 import { type ClusterHealth, clusterHealth } from '../../client/admin/cluster-health.ts'
 import { clusterView, withKnownGroups } from './cluster-view.ts'
+import { GroupTimeline } from './timeline.ts'
 
 const PERIOD_MS = 1_000
 /** How long a round waits for a response. A later one counts in the next round. */
 const WAIT_MS = 450
-const UNRESPONSIVE_AFTER_MS = 1_400
+const SLOW_AFTER_MS = 1_400
+/** Until then, a target that accepts connections is only slow, and its last response is shown. */
+const DOWN_AFTER_MS = 30_000
 /** How long a group that no cluster expects is shown after its last node has unregistered. */
 const FORGET_AFTER_MS = 15 * 60_000
 /** A viewer triggers a round if the last one is older than this. */
 const FRESH_MS = 250
 /** Rounds that viewers trigger do not add points to the charts. */
 const POINT_INTERVAL_MIN_MS = 800
-/** Nothing is read while nobody is logged in. The time of a change during a longer gap is unknown, so it is not an event. */
+/** Nothing is read while nobody is logged in. The time of a change during a longer gap is unknown, unless a node tells it. */
 const GAP_MAX_MS = 15_000
 const FIRST_SURVEY_WAIT_MS = 5_000
 const NOTHING_KNOWN: ClusterHealth = { groups: [], nameServers: [], problems: [] }
@@ -42,29 +45,44 @@ class Poll<T> {
   value: T | undefined
   error: unknown
   readAtMs = 0
-  #startedAtMs = 0
+  /** How long the response has been awaited, once it is overdue. */
+  silentMs: number | undefined
+  /** When the first request since the last response was sent. */
+  #askedAtMs: number | undefined
   #pending: Promise<void> | undefined
 
   async refresh(clock: Clock, read: () => Promise<T>): Promise<void> {
     if (this.#pending === undefined) {
-      this.#startedAtMs = clock.monotonicMs()
+      this.#askedAtMs ??= clock.monotonicMs()
       this.#pending = read()
         .then(
-          (value) => void Object.assign(this, { value, error: undefined, readAtMs: clock.monotonicMs() }),
-          (error: unknown) => void Object.assign(this, { value: undefined, error }),
+          (value) => {
+            Object.assign(this, { value, error: undefined, silentMs: undefined, readAtMs: clock.monotonicMs() })
+            this.#askedAtMs = undefined
+          },
+          (error: unknown) => {
+            if (this.value === undefined || !isSlowness(error)) Object.assign(this, { value: undefined, error })
+          },
         )
         .finally(() => (this.#pending = undefined))
     }
     // Do not wait for a target that failed last time. Wait longer for the first response, because that request also has to
     // connect.
-    if (this.error === undefined)
-      await within(clock, this.value === undefined ? UNRESPONSIVE_AFTER_MS : WAIT_MS, this.#pending)
+    if (this.error === undefined && this.silentMs === undefined)
+      await within(clock, this.value === undefined ? SLOW_AFTER_MS : WAIT_MS, this.#pending)
     // Timers fire before sockets are read, so a stall of this process must not count against the target.
     await nextTurn(clock)
-    if (this.#pending !== undefined && clock.monotonicMs() - this.#startedAtMs >= UNRESPONSIVE_AFTER_MS)
-      Object.assign(this, { value: undefined, error: new Error('no response') })
+    const waitedMs = this.#askedAtMs === undefined ? 0 : Math.round(clock.monotonicMs() - this.#askedAtMs)
+    if (waitedMs < SLOW_AFTER_MS) return
+    if (this.value !== undefined && waitedMs < DOWN_AFTER_MS) this.silentMs = waitedMs
+    else Object.assign(this, { value: undefined, error: this.error ?? new Error('no response') })
   }
 }
+
+/** A node that is gone refuses the next connection. */
+const isSlowness = (error: unknown): boolean =>
+  !isDenied(error) &&
+  ['CLIENT_TIMEOUT', 'CLIENT_OVERLOADED', 'CLIENT_CONNECTION_LOST', 'CLIENT_REJECTED'].includes(errorCode(error) ?? '')
 
 interface WatchedGroup {
   registered: BrokerGroup
@@ -75,6 +93,7 @@ interface WatchedGroup {
   readings: readonly NodeReading[]
   pointAtMs: number
   view: BrokerView | undefined
+  readonly timeline: GroupTimeline
 }
 
 export interface ClusterMonitorDeps {
@@ -96,6 +115,7 @@ export class ClusterMonitor {
   #round: Promise<void> | undefined
   #cluster: Cluster | undefined
   #readAtMs = -Infinity
+  #lastEventId = 0
   #isRejected = false
   #health: ClusterHealth | undefined
   #survey: Promise<void> | undefined
@@ -225,7 +245,7 @@ export class ClusterMonitor {
     )
     for (const registered of [...listed, ...unlisted]) {
       const known = this.#groups.get(registered.brokerName)
-      const group = known ?? { nodes: new Map(), points: [], readings: [], pointAtMs: -Infinity, view: undefined }
+      const group = known ?? { nodes: new Map(), points: [], readings: [], pointAtMs: -Infinity, view: undefined, timeline: new GroupTimeline() }
       this.#groups.set(registered.brokerName, Object.assign(group, { registered, registeredAtMs: nowMs }))
       for (const address of registered.addresses.values())
         if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<Runtime>(), id: undefined })
@@ -246,12 +266,12 @@ export class ClusterMonitor {
     for (const node of group.nodes.values()) node.id = node.poll.value?.get('raftmq.nodeId') ?? node.id
     const all = Array.from(group.nodes, ([address, { poll, id }]): NodeReading => {
       const error = poll.error === undefined ? undefined : errorMessage(poll.error)
-      return { address, brokerId: brokerIds.get(address), id, runtime: poll.value, error, readAtMs: poll.readAtMs }
+      const { value: runtime, readAtMs, silentMs } = poll
+      return { address, brokerId: brokerIds.get(address), id, runtime, error, readAtMs, silentMs }
     })
     // A node that came back at another address replaces its old one.
     const readings = all.filter(
-      ({ id, runtime }) =>
-        runtime !== undefined || id === undefined || !all.some((other) => other.id === id && other.runtime),
+      (node) => isResponding(node) || node.id === undefined || !all.some((other) => other.id === node.id && isResponding(other)),
     )
     const view = brokerView({ broker, cluster }, readings)
     for (const address of group.nodes.keys())
@@ -264,17 +284,23 @@ export class ClusterMonitor {
       if (group.points.push(seriesPoint(atMs, view, leader, before)) > POINTS_MAX) group.points.shift()
       Object.assign(group, { readings, pointAtMs: this.#readAtMs })
     }
-    for (const change of isContinuous && group.view !== undefined ? changesOf(view, group.view) : []) {
-      const isSameLoss = (event: ClusterEvent): boolean =>
-        event.broker === broker && event.loss !== null && event.term === change.loss?.term
-      const declared = this.events.find(isSameLoss)
-      // The former leader reports the number of lost messages later, so update the existing event rather than add a second one.
-      if (declared !== undefined) declared.loss = change.loss ?? null
-      else if (change.loss == null || group.view?.losses.some(({ term }) => term === change.term) !== true) {
-        const id = (this.events[0]?.id ?? 0) + 1
-        this.events.unshift({ id, atMs, broker, node: null, term: null, mode: null, loss: null, ...change })
-      }
+    const add = (event: Partial<ClusterEvent> & Pick<ClusterEvent, 'type'>): void => {
+      const unset = { node: null, term: null, mode: null, loss: null, durationMs: null }
+      this.events.unshift({ id: ++this.#lastEventId, atMs, broker, ...unset, ...event })
     }
+    const hasNamesrv = this.#registry.error === undefined && this.#registry.silentMs === undefined
+    const isKnown = isContinuous && group.view !== undefined
+    const observation = { view, readings, nowMs: this.#readAtMs, hasNamesrv, isContinuous: isKnown }
+    for (const { ageMs = 0, ...change } of group.timeline.changes(observation))
+      add({ ...change, atMs: Math.round(atMs - ageMs) })
+    for (const loss of isKnown ? view.losses : []) {
+      const declared = this.events.find((event) => event.broker === broker && event.loss?.term === loss.term)
+      // The former leader reports the number of lost messages later, so update the existing event rather than add a second one.
+      if (declared !== undefined) declared.loss = loss
+      else if (group.view?.losses.some(({ term }) => term === loss.term) !== true)
+        add({ type: 'lossDeclared', term: loss.term, loss })
+    }
+    this.events.sort((a, b) => b.atMs - a.atMs)
     this.events.splice(EVENTS_MAX)
     group.view = view
     return view

@@ -48,5 +48,8 @@ const FollowerStatus = objectOf({
 })
 export type FollowerStatus = Of<typeof FollowerStatus>
 
+/** The row `raftmq.elections` of a node's runtime information: the last leaders that it heard of, and how long ago. */
+export const ElectionList = bodyOf(listOf(objectOf({ term: count, leader: required(text), ageMs: count })))
+
 /** The row `raftmq.followers` of a leader's runtime information. */
 export const FollowerList = bodyOf(listOf(FollowerStatus))

@@ -4,7 +4,7 @@ import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import type { SupervisedNode } from '../../local-cluster/supervisor.ts'
 import type { ChaosController, ChaosEvent, ChaosFault, ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { GapMeter } from '../load/gap.ts'
+import type { Watch } from '../load/load-monitor.ts'
 import type { ClusterAccess } from '../load/topic-follower.ts'
 import { VerifiedLoad } from './verified-load.ts'
 
@@ -21,9 +21,8 @@ interface Experiment {
   readonly startMs: number
   readonly healTimer: Timer
   /** Undefined if no load was running. */
-  readonly gap: GapMeter | undefined
+  readonly flow: Watch | undefined
   healedMs: number | undefined
-  lastAckMs: number
 }
 
 const MAX_EVENTS = 100
@@ -37,7 +36,7 @@ const IDLE: Omit<ChaosState, 'events'> = {
   topic: null,
   startedAtMs: null,
   counts: { sent: 0, acknowledged: 0, failed: 0, verified: 0, lost: 0, duplicated: 0 },
-  violations: [],
+  verdict: null,
   series: [],
   error: null,
 }
@@ -70,14 +69,7 @@ export class ChaosEngine implements ChaosController {
 
   async #start(load: ChaosLoad): Promise<void> {
     const { clock, access } = this.#deps
-    const onAcknowledged = (broker: string): void => {
-      for (const experiment of this.#experiments) {
-        if (experiment.event.broker !== broker) continue
-        experiment.lastAckMs = clock.monotonicMs()
-        experiment.gap?.mark(experiment.lastAckMs)
-      }
-    }
-    this.#load = await VerifiedLoad.start({ clock, access, load, onAcknowledged })
+    this.#load = await VerifiedLoad.start({ clock, access, load })
     this.#events = this.#events.filter(({ healedAtMs }) => healedAtMs === null)
   }
 
@@ -98,16 +90,15 @@ export class ChaosEngine implements ChaosController {
     const { broker, id } = node.plan
     const mode = (this.#leader(broker) ?? node).status?.mode ?? null
     cluster.faults.inject(node.plan, fault)
-    const unknown = { healedAtMs: null, newLeader: null, electionMs: null, gapMs: null }
+    const unknown = { healedAtMs: null, newLeader: null, electionMs: null, gapMs: null, deliveryGapMs: null }
     const startMs = clock.monotonicMs()
     const experiment: Experiment = {
       event: { atMs: clock.nowMs(), fault, broker, node: id, mode, ...unknown },
       node,
       startMs,
       healTimer: clock.after(durationMs, () => this.#restore(experiment)),
-      gap: this.#load?.phase === 'running' ? new GapMeter(startMs) : undefined,
+      flow: this.#load?.phase === 'running' ? this.#load.monitor.watch(broker) : undefined,
       healedMs: undefined,
-      lastAckMs: startMs,
     }
     this.#experiments.add(experiment)
     this.#events = [...this.#events, experiment.event].slice(-MAX_EVENTS)
@@ -135,8 +126,6 @@ export class ChaosEngine implements ChaosController {
     if (fault === 'isolate' && group.length === 1) throw conflict(`${broker} has a single node, so it has no peers`)
     const node = id === undefined ? this.#leader(broker) : group.find(({ plan }) => plan.id === id)
     if (node === undefined) throw conflict(`${broker} has no ${id === undefined ? 'leader now' : `node ${id}`}`)
-    if (this.#hasFault(node)) throw conflict(`${broker} ${node.plan.id} already has a fault; heal it first`)
-    if (node.pid === undefined) throw conflict(`${broker} ${node.plan.id} is not running`)
     return node
   }
 
@@ -164,16 +153,21 @@ export class ChaosEngine implements ChaosController {
   #observe(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     for (const experiment of this.#experiments) {
-      const { event, node, startMs, gap, healedMs = Infinity, lastAckMs } = experiment
+      const { event, node, startMs, flow, healedMs = Infinity } = experiment
       const leader = this.#leader(event.broker)
       const wasReplaced = node.status?.role === 'leader' && (leader?.status?.term ?? 0) > node.status.term
       if (wasReplaced && event.newLeader === null) {
         event.newLeader = leader?.plan.id ?? null
         event.electionMs = Math.round(nowMs - startMs)
       }
-      const isMeasuring = gap !== undefined && this.#load?.phase === 'running'
-      if (isMeasuring) event.gapMs = Math.round(gap.longest(nowMs).lengthMs)
-      if ((isMeasuring ? lastAckMs : nowMs) > healedMs + AFTERMATH_MS) this.#experiments.delete(experiment)
+      const monitor = flow !== undefined && this.#load?.phase === 'running' ? this.#load.monitor : undefined
+      if (monitor !== undefined && flow !== undefined) {
+        const { sendGapMs, deliveryGapMs } = flow.gaps()
+        Object.assign(event, { gapMs: sendGapMs, deliveryGapMs })
+      }
+      if ((monitor?.lastAckMs(event.broker) ?? nowMs) <= healedMs + AFTERMATH_MS) continue
+      flow?.close()
+      this.#experiments.delete(experiment)
     }
     if (this.#experiments.size > 0) return
     this.#observer?.cancel()

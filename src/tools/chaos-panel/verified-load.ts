@@ -5,16 +5,19 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { HistoryChecker, type Report } from '../history/checker.ts'
+import type { HistoryEvent } from '../history/events.ts'
 import { Audit } from '../load/audit.ts'
+import { LoadMonitor } from '../load/load-monitor.ts'
 import { SendLoad } from '../load/send-load.ts'
 import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
 import { Workload } from '../load/workload.ts'
+import { type AwaitRecovery, watchRecovery } from '../verify/recovery.ts'
+import { judge, type Result } from '../verify/verdict.ts'
 
 export interface VerifiedLoadDeps {
   readonly clock: Clock
   readonly access: ClusterAccess
   readonly load: ChaosLoad
-  readonly onAcknowledged: (broker: string) => void
 }
 
 /** The consumer group, and the prefix of the topics. */
@@ -25,6 +28,8 @@ const SAMPLE_MS = 250
 const MAX_SAMPLES = 1_200
 /** Longer than the lease of a queue lock that a consumer could not release. */
 const READ_TIMEOUT_MS = 90_000
+/** The longest fault, and a slow restart. */
+const RECOVERY_TIMEOUT_MS = 120_000
 /** A forgotten load must not fill the disk. */
 const MAX_LOG_GIB = 2
 /** The checker needs about 40 bytes of memory per message. */
@@ -33,7 +38,17 @@ const MAX_MESSAGES = 4_000_000
 const RECORD_OVERHEAD_BYTES = 256
 const MAX_UNVERIFIED = 500_000
 
+interface Parts {
+  readonly topic: string
+  readonly queues: readonly MessageQueue[]
+  readonly producer: Producer
+  readonly monitor: LoadMonitor
+  readonly awaitRecovery: AwaitRecovery
+}
+
 export class VerifiedLoad {
+  readonly monitor: LoadMonitor
+  readonly #awaitRecovery: AwaitRecovery
   readonly #deps: VerifiedLoadDeps
   readonly #topic: string
   readonly #startedAtMs: number
@@ -43,9 +58,12 @@ export class VerifiedLoad {
   readonly #sends: SendLoad
   readonly #audit: Audit
   readonly #sampler: Timer
+  readonly #closed = new AbortController()
   #phase: ChaosState['phase'] = 'running'
   #error: string | null = null
+  /** Set only if the topic was read to its end. */
   #report: Report | undefined
+  #verdict: ChaosState['verdict'] = null
 
   /** Deletes the topics of earlier runs and starts sending. */
   static async start(deps: VerifiedLoadDeps): Promise<VerifiedLoad> {
@@ -56,21 +74,27 @@ export class VerifiedLoad {
       const earlier = (await admin.topics()).filter((name) => new RegExp(`^${NAME}-\\d{13}$`).test(name))
       await Promise.allSettled(earlier.map((name) => admin.deleteTopic(name)))
       const queues = await createQueues(admin, clock, topic)
+      const monitor = new LoadMonitor(clock)
+      const awaitRecovery = await watchRecovery({ clock, access, queues, monitor })
       const producer = new Producer({ ...access, group: NAME, compressOverBytes: Infinity, clock, log: silentLog })
       await producer.start()
-      return new VerifiedLoad(deps, { topic, queues, producer })
+      return new VerifiedLoad(deps, { topic, queues, producer, monitor, awaitRecovery })
     } finally {
       admin.close()
     }
   }
 
-  private constructor(
-    deps: VerifiedLoadDeps,
-    parts: { readonly topic: string; readonly queues: readonly MessageQueue[]; readonly producer: Producer },
-  ) {
-    const { clock, access, load, onAcknowledged } = deps
-    const { topic, queues, producer } = parts
-    const workload = new Workload({ clock, run: 'chaos', topic, bodyBytes: load.bodyBytes, history: this.#checker })
+  private constructor(deps: VerifiedLoadDeps, { topic, queues, producer, monitor, awaitRecovery }: Parts) {
+    const { clock, access, load } = deps
+    const history = {
+      append: (event: HistoryEvent): void => {
+        this.#checker.append(event)
+        monitor.append(event)
+      },
+    }
+    const workload = new Workload({ clock, run: 'chaos', topic, bodyBytes: load.bodyBytes, history })
+    this.monitor = monitor
+    this.#awaitRecovery = awaitRecovery
     this.#deps = deps
     this.#topic = topic
     this.#producer = producer
@@ -86,7 +110,7 @@ export class VerifiedLoad {
       liveGroup,
       workload,
       checker,
-      history: checker,
+      history,
     })
     this.#sends = new SendLoad({
       clock,
@@ -94,10 +118,7 @@ export class VerifiedLoad {
       inFlight: IN_FLIGHT,
       ratePerSecond: load.messagesPerSecond,
       message: (index, sequence) => workload.message(index, sequence),
-      onOutcome(index, sequence, error, result) {
-        workload.outcome(index, sequence, error, result)
-        if (result !== undefined) onAcknowledged(result.queue.brokerName)
-      },
+      onOutcome: (index, sequence, error, result) => workload.outcome(index, sequence, error, result),
     })
     this.#sampler = clock.every(SAMPLE_MS, () => this.#sample())
   }
@@ -113,7 +134,7 @@ export class VerifiedLoad {
       topic: this.#topic,
       startedAtMs: this.#startedAtMs,
       counts: this.#counts,
-      violations: this.#violations,
+      verdict: this.#phase === 'done' ? this.#verdict : null,
       series: [...this.#series],
       error: this.#error,
     }
@@ -128,29 +149,31 @@ export class VerifiedLoad {
     return { sent, acknowledged, failed: failed + indeterminate, verified: found, lost, duplicated: storedTwice }
   }
 
-  get #violations(): string[] {
-    const { findings = [], counts } = this.#report ?? {}
-    return findings.filter(({ kind }) => kind !== 'lost').map(({ kind, text }) => `${counts?.[kind]} ${kind}: ${text}`)
-  }
-
-  /** Stops sending and verifies the remaining messages. A failure is reported in `state.error`. */
+  /** Stops sending, verifies the remaining messages, and judges the run. */
   async finish(): Promise<void> {
     if (this.#phase !== 'running') return
     this.#phase = 'verifying'
+    const endMs = this.#deps.clock.monotonicMs()
+    await this.#sends.stop()
+    const evidence = await this.#awaitRecovery(endMs, RECOVERY_TIMEOUT_MS, this.#closed.signal)
+    let readError: string | null = null
     try {
-      await this.#sends.stop()
       const unread = (await this.#audit.finish(READ_TIMEOUT_MS)).find(({ error }) => error !== null)
       this.#report = this.#checker.report({ isComplete: true })
       if (unread !== undefined) this.#error = `${unread.replica} was not compared: ${unread.error}`
     } catch (error) {
-      const { acknowledged, verified, lost } = this.#counts
-      this.#error = `${acknowledged - verified - lost} messages could not be verified: ${errorMessage(error)}`
+      readError = errorMessage(error)
     }
+    const report = this.#report ?? this.#checker.report({ isComplete: false })
+    const { safety, recovery } = judge({ ...evidence, report, readError, sends: this.monitor.totals })
+    const brief = ({ status, problems }: Result) => ({ status, problems: [...problems] })
+    this.#verdict = { safety: brief(safety), recovery: brief(recovery) }
     await this.close()
   }
 
   /** Stops without verifying. */
   async close(): Promise<void> {
+    this.#closed.abort()
     this.#sampler.cancel()
     void this.#sends.stop()
     await Promise.allSettled([this.#audit.close(), this.#producer.close()])

@@ -1,6 +1,6 @@
 /**
- * Faults in the nodes of `raftmq up`. Its supervisor injects them, for the console in its own process and for other processes
- * through a loopback port. The port's token is in the data directory, so only those who own the cluster can use it.
+ * Faults in the nodes of `raftmq up`. Its supervisor injects them, as it does for the chaos panel, and takes requests
+ * on a loopback port. The port's token is in the data directory, so only those who own the cluster can use it.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
@@ -26,7 +26,7 @@ const DESCRIPTIONS = {
   isolate: 'its peer connections are cut; then restored',
 } as const
 
-export function supervisorTarget(cluster: Pick<LocalCluster, 'nodes' | 'faults'>): FaultTarget {
+function supervisorTarget(cluster: Pick<LocalCluster, 'nodes' | 'faults'>): FaultTarget {
   const affected: NodePlan[] = []
   const planOf = (node: TargetNode): NodePlan => {
     // Another cluster on this machine has the same names, but not the same processes.

@@ -1,5 +1,6 @@
 /** Gathers the evidence that a cluster is as it was before a load's faults. */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
+import type { MessageQueue } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import { RequestCode } from '../../remoting/codes.ts'
@@ -9,8 +10,8 @@ import type { ClusterAccess } from '../load/topic-follower.ts'
 export interface RecoveryDeps {
   readonly clock: Clock
   readonly access: ClusterAccess
-  /** The broker groups that the load sends to. */
-  readonly brokers: readonly string[]
+  /** The queues that the load sends to. */
+  readonly queues: readonly MessageQueue[]
   readonly monitor: LoadMonitor
 }
 
@@ -26,22 +27,21 @@ export interface RecoveryEvidence {
 export const FINAL_WINDOW_MS = 3_000
 const POLL_INTERVAL_MS = 500
 
-/**
- * Call it before the load starts. Call the result when the sends in flight have settled, with the time at which sending ended;
- * it waits up to `timeoutMs` for missing nodes.
- */
-export async function watchRecovery(
-  deps: RecoveryDeps,
-): Promise<(endMs: number, timeoutMs: number) => Promise<RecoveryEvidence>> {
-  const { clock, brokers, monitor } = deps
-  const before = await respondingNodes(deps)
-  return async (endMs, timeoutMs) => {
+/** Call it when the sends in flight have settled, with the time at which sending ended. It waits up to `timeoutMs` for missing nodes. */
+export type AwaitRecovery = (endMs: number, timeoutMs: number, signal?: AbortSignal) => Promise<RecoveryEvidence>
+
+/** Call it before the load starts. */
+export async function watchRecovery(deps: RecoveryDeps): Promise<AwaitRecovery> {
+  const { clock, queues, monitor } = deps
+  const brokers = [...new Set(queues.map(({ brokerName }) => brokerName))]
+  const before = await respondingNodes(deps, brokers)
+  return async (endMs, timeoutMs, signal) => {
     const silentBrokers = brokers.filter((broker) => monitor.lastAckMs(broker) < endMs - FINAL_WINDOW_MS)
     const deadlineMs = clock.monotonicMs() + timeoutMs
     for (;;) {
-      const after = await respondingNodes(deps).catch(() => [])
+      const after = await respondingNodes(deps, brokers).catch(() => [])
       const missingNodes = sum(before.map((count, at) => Math.max(0, count - (after[at] ?? 0))))
-      if (missingNodes === 0 || clock.monotonicMs() >= deadlineMs)
+      if (missingNodes === 0 || clock.monotonicMs() >= deadlineMs || signal?.aborted === true)
         return { silentBrokers, nodes: sum(before), missingNodes }
       await sleep(clock, POLL_INTERVAL_MS)
     }
@@ -51,7 +51,7 @@ export async function watchRecovery(
 const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0)
 
 /** Counts by group, because a node may return at another address. A refusal is a response too, so no permission is needed. */
-async function respondingNodes({ clock, access, brokers }: RecoveryDeps): Promise<readonly number[]> {
+async function respondingNodes({ clock, access }: RecoveryDeps, brokers: readonly string[]): Promise<readonly number[]> {
   const connection = new AdminConnection({ ...access, clock, log: silentLog })
   try {
     const groups = await connection.brokers()

@@ -67,10 +67,9 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
     }
     const checker = new HistoryChecker({ maxFindings: MAX_FINDINGS })
     const monitor = new LoadMonitor(clock)
-    const brokers = [...new Set(queues.map(({ brokerName }) => brokerName))]
-    if (faults !== undefined && !brokers.includes(faults.plan.broker))
+    if (faults !== undefined && !queues.some(({ brokerName }) => brokerName === faults.plan.broker))
       throw new Error(`topic ${topic} has no writable queue on ${faults.plan.broker}, so it would not see the faults`)
-    const awaitRecovery = await watchRecovery({ clock, access, brokers, monitor })
+    const awaitRecovery = await watchRecovery({ clock, access, queues, monitor })
     const file = historyWriter(historyPath)
     const history: HistoryWriter = {
       ...file,

@@ -366,7 +366,7 @@ test('charts throughput and latency', async () => {
   })
 })
 
-test('keeps serving while a node hangs, and records its outage', async () => {
+test('keeps serving while a node hangs, and records it as slow, not as down', async () => {
   await api.call('sendMessage', { topic: 'search', body: 'x' })
   const old = leaderOf(cluster)
   cluster.pause(old)
@@ -375,14 +375,14 @@ test('keeps serving while a node hangs, and records its outage', async () => {
     return (
       group?.health === 'degraded' &&
       group.leader !== old.id &&
-      group.nodes.find(({ id }) => id === old.id)?.up === false
+      group.nodes.find(({ id }) => id === old.id)?.silentMs !== null
     )
   })
   await until('topics are readable', async () => (await api.status('getTopic', { topic: 'search' })) === 200)
   cluster.heal()
   await until('the timeline is complete', async () => {
     const types = (await api.call('listEvents', {})).items.map(({ type }) => type)
-    return (['nodeDown', 'nodeUp'] as const).every((type) => types.includes(type))
+    return (['nodeSlow', 'leaderElected', 'nodeResponded'] as const).every((type) => types.includes(type))
   })
 })
 

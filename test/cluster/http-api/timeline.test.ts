@@ -1,25 +1,80 @@
-import { expect, onTestFinished, test } from 'vitest'
-import { startCluster } from '../../../src/index.ts'
-import { until } from '../../support/until.ts'
-import { leaderOf } from '../support/cluster-state.ts'
-import { Api, consoleOf } from './harness.ts'
+import { expect, test } from 'vitest'
+import { Leadership } from '../../../src/broker/foundation/replication/leadership.ts'
+import { brokerView, type NodeReading } from '../../../src/http-api/core/broker-view.ts'
+import { GroupTimeline } from '../../../src/http-api/core/timeline.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
-test('records a declared loss once, and forgets a removed node', async () => {
-  await using cluster = await startCluster({ nodes: 3, replication: 'async' })
-  const web = await consoleOf(cluster.namesrv)
-  onTestFinished(() => web.close())
-  const api = new Api(web)
-  const broker = async () => (await api.call('getCluster', {})).brokers[0]
-  // The leader records that it acknowledges early during the first few sends, which wait for their commit.
-  for (let sent = 0; sent < 30; sent++) await api.call('sendMessage', { topic: 't', body: 'x' })
-  await until('all nodes are seen', async () => (await broker())?.health === 'healthy')
-  const old = leaderOf(cluster)
-  cluster.kill(old)
-  const losses = async () => (await api.call('listEvents', {})).items.filter(({ type }) => type === 'lossDeclared')
-  await until('the loss is declared', async () => (await losses()).length > 0)
-  expect((await broker())?.nodes.find(({ id }) => id === old.id)).toMatchObject({ up: false, address: old.address })
-  await api.call('changeMembers', { broker: 'broker-a', change: 'remove', id: old.id })
-  await until('the node is gone', async () => (await broker())?.nodes.length === 2)
-  const terms = (await losses()).map(({ term }) => term)
-  expect(terms).toEqual([...new Set(terms)])
+type Rows = Readonly<Record<string, string | number>>
+
+function group() {
+  const timeline = new GroupTimeline()
+  let nowMs = 0
+  /** A node of a group that n2 leads in term 2, unless `rows` says otherwise. Without `rows`, it refuses connections. */
+  const node = (id: string, rows?: Rows, silentMs?: number): NodeReading => {
+    const all = { nodeId: id, voters: 'n0,n1,n2', term: 2, leader: 'n2', ...rows }
+    const role = all.leader === id ? 'leader' : 'follower'
+    const entries = Object.entries({ role, ...all }).map(([key, value]) => [`raftmq.${key}`, String(value)] as const)
+    const runtime = rows && new Map([...entries, ['bootTimestamp', String(rows['boot'] ?? 1)]])
+    return { address: id, brokerId: 1, id, runtime, error: undefined, readAtMs: nowMs + 1_000, silentMs }
+  }
+  const observe = (...readings: NodeReading[]) => {
+    const view = brokerView({ broker: 'a', cluster: 'c' }, readings)
+    const isContinuous = nowMs > 0
+    nowMs += 1_000
+    const changes = timeline.changes({ view, readings, nowMs, hasNamesrv: true, isContinuous })
+    return { view, changes, events: changes.map(({ type, node: name }) => `${type} ${name}`) }
+  }
+  const healthy = () => observe(node('n0', {}), node('n1', {}), node('n2', {}))
+  healthy()
+  return { node, observe, healthy }
+}
+
+test('shows a slow leader as slow, and as the leader', () => {
+  const { node, observe, healthy } = group()
+  const slow = observe(node('n0', {}), node('n1', { leader: '' }), node('n2', {}, 1_500))
+  expect(slow).toMatchObject({ events: ['nodeSlow n2'], view: { leader: 'n2', health: 'degraded' } })
+  expect(healthy().changes).toEqual([{ type: 'nodeResponded', node: 'n2', durationMs: 2_500 }])
+})
+
+test('reports no failure of a node that its peers still hear', () => {
+  const { node, observe, healthy } = group()
+  expect(observe(node('n0', {}), node('n1', {}), node('n2')).events).toEqual([])
+  expect(healthy().events).toEqual([])
+  const followers = (lastContactMs: number) => ({ followers: JSON.stringify([{ id: 'n0', lastContactMs }]) })
+  expect(observe(node('n0'), node('n1', {}), node('n2', followers(50))).events).toEqual([])
+  expect(observe(node('n0'), node('n1', {}), node('n2', followers(3_000))).events).toEqual(['nodeDown n0'])
+})
+
+test('reports a failover once, and a restart between two readings', () => {
+  const { node, observe } = group()
+  const none = { leader: '' }
+  expect(observe(node('n0', none), node('n1', none), node('n2')).events).toEqual(['nodeDown n2', 'leaderLost n2'])
+  const next = { term: 3, leader: 'n0' }
+  expect(observe(node('n0', next), node('n1', next), node('n2')).events).toEqual(['leaderElected n0'])
+  const { events } = observe(node('n0', next), node('n1', { ...next, boot: 2 }), node('n2', { ...next, boot: 2 }))
+  expect(events).toEqual(['nodeDown n1', 'nodeUp n1', 'nodeUp n2'])
+})
+
+test('does not take a reading from before an election for the loss of its winner', () => {
+  const { node, observe } = group()
+  const elections = JSON.stringify([{ term: 3, leader: 'n1', ageMs: 0 }])
+  const candidate = node('n1', { term: 3, leader: '', role: 'candidate' })
+  const { events } = observe(node('n0', { term: 3, leader: 'n1', elections }), candidate, node('n2'))
+  expect(events).toEqual(['nodeDown n2', 'leaderElected n1'])
+})
+
+test('takes elections that fell between two readings from a node, with their times', () => {
+  const clock = new ManualClock()
+  const deps = { readIndex: async () => 0, whenApplied: async () => {}, isSlave: false, electionTimeoutMaxMs: 1 }
+  const leadership = new Leadership({ ...deps, clock })
+  for (const [term, leader] of [[2, 'n2'], [3, null], [3, 'n1'], [3, null], [3, 'n1'], [4, 'n2']] as const) {
+    leadership.roleChanged({ role: 'follower', term, leader })
+    clock.advance(100)
+  }
+  const { node, observe } = group()
+  const elections = JSON.stringify(leadership.elections)
+  expect(observe(node('n0', { term: 4, elections }), node('n1', { term: 4 }), node('n2', { term: 4 })).changes).toEqual([
+    { type: 'leaderElected', node: 'n1', term: 3, ageMs: 400 },
+    { type: 'leaderElected', node: 'n2', term: 4, ageMs: 100 },
+  ])
 })

@@ -42,11 +42,11 @@ async function panel() {
     await succeed('DELETE', '/chaos/load')
     return until(({ phase }) => phase === 'done')
   }
-  return { cluster, call, succeed, moreVerified, failOver, finish }
+  return { cluster, call, until, succeed, moreVerified, failOver, finish }
 }
 
 test('the default mode survives every fault, and async replication loses messages in a partition', async () => {
-  const { cluster, call, succeed, moreVerified, failOver, finish } = await panel()
+  const { cluster, call, until, succeed, moreVerified, failOver, finish } = await panel()
   const faults = ['kill', 'isolate', ...(process.platform === 'win32' ? [] : ['pause'])]
   await succeed('POST', '/chaos/load', { messagesPerSecond: 300 })
   expect(await call('POST', '/chaos/load', {})).toBe(409)
@@ -54,7 +54,10 @@ test('the default mode survives every fault, and async replication loses message
   await moreVerified()
   for (const fault of faults) await failOver(fault)
   const safe = await finish()
-  expect(safe).toMatchObject({ error: null, violations: [], counts: { lost: 0, verified: safe.counts.acknowledged } })
+  expect(safe).toMatchObject({ error: null, counts: { lost: 0, verified: safe.counts.acknowledged } })
+  expect(safe.verdict?.safety).toEqual({ status: 'passed', problems: [] })
+  // Whether enough sends are acknowledged between the faults depends on the machine.
+  expect(safe.verdict?.recovery.problems.filter((text) => !text.startsWith('sends acknowledged'))).toEqual([])
   expect(safe.counts.sent).toBe(safe.counts.acknowledged + safe.counts.failed)
   expect(safe.events.map(({ fault }) => fault)).toEqual(faults)
   for (const { node, newLeader, gapMs, electionMs, healedAtMs } of safe.events) {
@@ -71,10 +74,18 @@ test('the default mode survives every fault, and async replication loses message
     await failOver('isolate')
     risky = await finish()
   }
-  expect(risky.violations).toEqual([])
+  expect(risky.verdict?.safety).toEqual({ status: 'failed', problems: [expect.stringMatching(/^lost: /)] })
   expect(risky.counts.lost).toBeGreaterThan(0)
   expect(risky.counts.verified + risky.counts.lost).toBe(risky.counts.acknowledged)
   expect(risky.events).toMatchObject([{ fault: 'isolate', mode: { replication: 'async' } }])
+
+  // Without a majority, sends fail although nothing is lost.
+  await succeed('PUT', '/brokers/broker-a/mode', { flush: 'sync', replication: 'sync' })
+  await succeed('POST', '/chaos/load', { messagesPerSecond: 100 })
+  await moreVerified()
+  for (const node of ['n0', 'n1']) await succeed('POST', '/chaos/faults', { fault: 'isolate', node, durationMs: 60_000 })
+  await until(({ counts }) => counts.failed > counts.sent / 4)
+  expect((await finish()).verdict).toMatchObject({ safety: { status: 'passed' }, recovery: { status: 'failed' } })
 
   // Stopping ends the faults and the load, so the nodes need not be killed.
   await succeed('POST', '/chaos/load', {})

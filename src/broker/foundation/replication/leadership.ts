@@ -24,11 +24,15 @@ export interface LeadershipDeps {
 
 /** Allows for one split vote. */
 const LEADERLESS_ELECTION_TIMEOUTS = 2
+const MAX_ELECTIONS = 16
 
 export class Leadership {
   readonly #deps: LeadershipDeps
   readonly #listeners: (() => void)[] = []
+  readonly #elections: { readonly term: number; readonly leader: string; readonly atMs: number }[] = []
   #view: LeaderView = { role: 'follower', term: 0, leader: null }
+  /** The last term in which this node knew the leader. */
+  #ledTerm = 0
   #appliedTerm = 0
   #isReadOnly = false
   #leaderLostAtMs: number
@@ -76,6 +80,15 @@ export class Leadership {
     return this.#view
   }
 
+  /**
+   * The last elections that this node has witnessed, oldest first. Ages need no agreement between clocks. A follower that starts
+   * cannot tell how long its first leader has led, so that one is left out.
+   */
+  get elections(): readonly { readonly term: number; readonly leader: string; readonly ageMs: number }[] {
+    const nowMs = this.#deps.clock.monotonicMs()
+    return this.#elections.map(({ term, leader, atMs }) => ({ term, leader, ageMs: Math.round(nowMs - atMs) }))
+  }
+
   /** Calls `listener` after every change of role, term, leader or readiness. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
@@ -84,6 +97,12 @@ export class Leadership {
   roleChanged(view: LeaderView): void {
     if (this.#view.leader !== null) this.#leaderLostAtMs = this.#deps.clock.monotonicMs()
     this.#view = view
+    const { role, term, leader } = view
+    if (leader !== null && term > this.#ledTerm) {
+      if (this.#ledTerm > 0 || role === 'leader') this.#elections.push({ term, leader, atMs: this.#deps.clock.monotonicMs() })
+      if (this.#elections.length > MAX_ELECTIONS) this.#elections.shift()
+      this.#ledTerm = term
+    }
     this.#notify()
   }
 
