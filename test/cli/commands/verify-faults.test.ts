@@ -16,6 +16,9 @@ import { buildPackage, main, PackageProcesses } from '../../support/package-proc
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith, type Terminal, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
+import { Admin } from '../../../src/client/index.ts'
+import { setGroupMode } from '../../../src/client/admin/group-modes.ts'
+import { opened } from '../../support/open.ts'
 
 beforeAll(buildPackage, 300_000)
 
@@ -76,6 +79,18 @@ describe.runIf(process.platform !== 'win32')('a group of three', { timeout: TIME
     }
     expect(out).toMatch(/^5 +restart-all .* 0 \(bound 0\) +0 +ok$/m)
     expect(read('verify.xml')).toMatch(/<testsuites [^>]*failures="0" errors="0"/)
+  })
+
+  test('holds async replication to its bound', async () => {
+    const admin = opened(new Admin({ namesrv: cluster.namesrv }))
+    await healthy()
+    await setGroupMode(admin, 'broker-a', { replication: 'async' })
+    const args = ['--fault=isolate-leader', '--rounds=2', `--target=local:${dir}`]
+    const { error, out, result } = await verify(cluster, args)
+    await setGroupMode(admin, 'broker-a', { replication: 'sync' })
+    expect(error).toBeUndefined()
+    expect(result().rounds).toMatchObject([{ boundMs: 1_000 }, { boundMs: 1_000 }])
+    expect(out).toMatch(/^lost beyond the bound +0 +ok /m)
   })
 
   test('changes nothing without consent', async () => {

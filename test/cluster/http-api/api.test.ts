@@ -347,8 +347,8 @@ test('changes the configuration, mode and leader', async () => {
     until(type, async () =>
       (await api.call('listEvents', {})).items.find((row) => row.type === type && row.node === node),
     )
-  // The election took place before the console started, so its time is unknown.
-  expect((await api.call('listEvents', {})).items.filter(({ term }) => term === 1)).toEqual([])
+  // The election took place before the console started, and the leader remembers it.
+  await event('leaderElected', leaderOf(cluster).id)
   await api.call('setMode', { broker, flush: 'async', replication: 'sync' })
   expect((await event('modeChanged', null)).mode).toEqual({ flush: 'async', replication: 'sync' })
   const to = (await api.call('getMembers', { broker })).members.find(({ isLeader }) => !isLeader)?.id ?? ''
