@@ -181,9 +181,6 @@ export function supervise(deps: SupervisorDeps): Supervisor {
 
   const faults: SupervisorFaults = {
     check(node, fault) {
-      const refuse = (message: string): never => {
-        throw planErrors.create('CLUSTER_INVALID', message)
-      }
       const child = childOf(node)
       if (fault === 'pause' && process.platform === 'win32')
         refuse('Windows cannot pause a process; isolate the node instead')
@@ -240,6 +237,10 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       killAll()
     },
   }
+}
+
+const refuse = (message: string): never => {
+  throw planErrors.create('CLUSTER_INVALID', message)
 }
 
 const nodeName = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string => `${broker} ${id}`

@@ -11,7 +11,7 @@ import { temporaryDirectory } from './temporary-directory.ts'
 export function fakePrograms(
   scripts: Readonly<Record<string, string>>,
   files: Readonly<Record<string, unknown>> = {},
-): { readonly dir: string; calls(): string[] } {
+): { readonly dir: string; readonly calls: () => string[] } {
   const dir = temporaryDirectory()
   const log = join(dir, 'calls')
   for (const [name, value] of Object.entries(files)) writeFileSync(join(dir, name), JSON.stringify(value))

@@ -79,7 +79,11 @@ function NodeCard({ node, brief }: { readonly node: ClusterNode; readonly brief:
   }
   const disk = node.diskUsedRatio
   return (
-    <article className="node" aria-label={name} data-state={isLeader ? 'leader' : role === 'slow' || role === 'down' ? role : 'up'}>
+    <article
+      className="node"
+      aria-label={name}
+      data-state={isLeader ? 'leader' : role === 'slow' || role === 'down' ? role : 'up'}
+    >
       <header>
         <span className="node-icon">
           <Icon size={17} />
@@ -107,9 +111,7 @@ function NodeCard({ node, brief }: { readonly node: ClusterNode; readonly brief:
         </dl>
       ) : (
         <p>
-          {silentMs === null
-            ? t('Not responding')
-            : t('Not responding for {time}', { time: duration(silentMs) })}
+          {silentMs === null ? t('Not responding') : t('Not responding for {time}', { time: duration(silentMs) })}
           {!brief && <small>{node.error}</small>}
         </p>
       )}

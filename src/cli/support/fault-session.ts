@@ -113,7 +113,7 @@ export async function withFaultSession(
           : dockerCommands(clock, kind === 'compose' ? (name ?? DEFAULT_NAME) : undefined),
       )
     let hasFaults = false
-    await body({
+    const session: FaultSession = {
       io,
       access: { namesrv: flags.namesrv, ...io.connectionOptions },
       target: {
@@ -126,7 +126,12 @@ export async function withFaultSession(
       out: flags.out,
       outName: flags.out,
       consent: (plan, { alwaysAsk = false } = {}) => consent(plan, alwaysAsk || (hasFaults && local === undefined)),
-    }).finally(() => (local === undefined ? target.heal() : undefined))
+    }
+    try {
+      await body(session)
+    } finally {
+      if (local === undefined) await target.heal()
+    }
   } finally {
     // The supervisor heals what this connection injected.
     local?.close()
@@ -153,7 +158,7 @@ interface Outside {
 /** The side with `kubectl`. The plan is made beside a broker, so that nothing is created before the operator agrees. */
 async function relay(outside: Outside, name: string): Promise<void> {
   const { command, io, consent } = outside
-  const [release = '', namespace] = name.split('/').reverse()
+  const [release = '', namespace] = name.split('/').toReversed()
   const helm = await HelmRelease.find(io.clock, release, namespace)
   const target = commandTarget(io.clock, helm.commands)
   const args = [...(command.parent?.args ?? []), '--target', 'relay']
@@ -165,7 +170,11 @@ async function relay(outside: Outside, name: string): Promise<void> {
     (line) => printStatus(io, line),
     async (argv) => {
       if (signal.aborted) throw new Error('interrupted')
-      await serve(outside, argv, target, signal).finally(() => target.heal())
+      try {
+        await serve(outside, argv, target, signal)
+      } finally {
+        await target.heal()
+      }
     },
   )
 }

@@ -45,7 +45,9 @@ export const ClusterNode = z.object({
   address: text.nullable(),
   role: text.describe('leader, follower, candidate, learner, master, slave, down, …'),
   up: flag,
-  silentMs: number.nullable().describe('Set while a response is overdue. The other values are then the last ones reported.'),
+  silentMs: number
+    .nullable()
+    .describe('Set while a response is overdue. The other values are then the last ones reported.'),
   error: text.nullable(),
   version: text.nullable(),
   pid: number.nullable(),
@@ -166,7 +168,16 @@ export const ClusterEvent = z.object({
   id: number,
   atMs: number,
   broker: text,
-  type: z.enum(['leaderElected', 'leaderLost', 'nodeDown', 'nodeUp', 'nodeSlow', 'nodeResponded', 'modeChanged', 'lossDeclared']),
+  type: z.enum([
+    'leaderElected',
+    'leaderLost',
+    'nodeDown',
+    'nodeUp',
+    'nodeSlow',
+    'nodeResponded',
+    'modeChanged',
+    'lossDeclared',
+  ]),
   node: text.nullable(),
   term: number.nullable(),
   mode: Mode.nullable().describe('Set for modeChanged.'),

@@ -23,7 +23,8 @@ export interface NodeReading {
   readonly silentMs?: number | undefined
 }
 
-export const isResponding = ({ runtime, silentMs }: NodeReading): boolean => runtime !== undefined && silentMs === undefined
+export const isResponding = ({ runtime, silentMs }: NodeReading): boolean =>
+  runtime !== undefined && silentMs === undefined
 
 /** Followers respond to heartbeats many times per second. */
 export const SILENT_AFTER_MS = 2_000
@@ -47,7 +48,9 @@ export function leaderIn(readings: readonly NodeReading[]): NodeReading | undefi
   const followed = readings.filter(isResponding).flatMap(({ runtime }) => runtime?.get('raftmq.leader') ?? [])
   const isFollowed = (node: NodeReading): boolean =>
     isResponding(node) || followed.length === 0 || followed.includes(node.id ?? '')
-  return readings.find((node) => ['leader', 'master'].includes(roleOf(node)) && termOf(node) === term && isFollowed(node))
+  return readings.find(
+    (node) => ['leader', 'master'].includes(roleOf(node)) && termOf(node) === term && isFollowed(node),
+  )
 }
 
 /** What the nodes of a group report. `cluster-view.ts` adds what the rest of the cluster knows about it. */
@@ -76,7 +79,8 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     )
     .sort((a, b) => compareText(a.id ?? a.address ?? '', b.id ?? b.address ?? ''))
   const isHealthy = nodes.every(
-    ({ up, silentMs, conditions, lastContactMs }) => up && silentMs === null && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
+    ({ up, silentMs, conditions, lastContactMs }) =>
+      up && silentMs === null && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
   )
   const mode = { flush: source?.get('raftmq.mode.flush'), replication: source?.get('raftmq.mode.replication') }
   return {

@@ -245,7 +245,14 @@ export class ClusterMonitor {
     )
     for (const registered of [...listed, ...unlisted]) {
       const known = this.#groups.get(registered.brokerName)
-      const group = known ?? { nodes: new Map(), points: [], readings: [], pointAtMs: -Infinity, view: undefined, timeline: new GroupTimeline() }
+      const group = known ?? {
+        nodes: new Map(),
+        points: [],
+        readings: [],
+        pointAtMs: -Infinity,
+        view: undefined,
+        timeline: new GroupTimeline(),
+      }
       this.#groups.set(registered.brokerName, Object.assign(group, { registered, registeredAtMs: nowMs }))
       for (const address of registered.addresses.values())
         if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<Runtime>(), id: undefined })
@@ -271,7 +278,10 @@ export class ClusterMonitor {
     })
     // A node that came back at another address replaces its old one.
     const readings = all.filter(
-      (node) => isResponding(node) || node.id === undefined || !all.some((other) => other.id === node.id && isResponding(other)),
+      (node) =>
+        isResponding(node) ||
+        node.id === undefined ||
+        !all.some((other) => other.id === node.id && isResponding(other)),
     )
     const view = brokerView({ broker, cluster }, readings)
     for (const address of group.nodes.keys())

@@ -50,7 +50,8 @@ export class GroupTimeline {
   /** What has happened since the last call, in causal order. */
   changes(observation: Observation): Change[] {
     const { view, isContinuous } = observation
-    for (const name of this.#nodes.keys()) if (!view.nodes.some((node) => nameOf(node) === name)) this.#nodes.delete(name)
+    for (const name of this.#nodes.keys())
+      if (!view.nodes.some((node) => nameOf(node) === name)) this.#nodes.delete(name)
     const changes = [
       ...view.nodes.flatMap((node) => this.#nodeChanges(node, observation)),
       ...this.#leaderChanges(observation),
@@ -72,7 +73,8 @@ export class GroupTimeline {
       const readAtMs = readings.find(({ address }) => address === node.address)?.readAtMs ?? nowMs
       this.#nodes.set(name, { state: 'up', startedAtMs, readAtMs })
       if (known === undefined) return []
-      if (known.state === 'unseen') return nowMs - known.readAtMs < FIRST_RESPONSE_MS ? [] : [{ type: 'nodeUp', node: name }]
+      if (known.state === 'unseen')
+        return nowMs - known.readAtMs < FIRST_RESPONSE_MS ? [] : [{ type: 'nodeUp', node: name }]
       const isRestarted = known.startedAtMs !== startedAtMs
       if (known.state === 'down') return [{ type: 'nodeUp', node: name }]
       if (isRestarted) return [down(known), { type: 'nodeUp', node: name }]
@@ -92,7 +94,8 @@ export class GroupTimeline {
     }
     const witnesses = readings.filter(isResponding)
     const isHeard =
-      (lastContactMs ?? Infinity) < SILENT_AFTER_MS && witnesses.some(({ runtime }) => runtime?.get('raftmq.role') === 'leader')
+      (lastContactMs ?? Infinity) < SILENT_AFTER_MS &&
+      witnesses.some(({ runtime }) => runtime?.get('raftmq.role') === 'leader')
     const isFollowed = witnesses.some(({ runtime }) => runtime?.get('raftmq.leader') === name)
     if (isHeard || isFollowed || (witnesses.length === 0 && !hasNamesrv)) return []
     this.#nodes.set(name, { ...known, state: 'down' })
@@ -101,7 +104,9 @@ export class GroupTimeline {
 
   #leaderChanges({ view, readings, nowMs }: Observation): Change[] {
     const witnesses = readings.filter(isResponding)
-    const clusterId = witnesses.find(({ runtime }) => runtime?.get('raftmq.clusterId'))?.runtime?.get('raftmq.clusterId')
+    const clusterId = witnesses
+      .find(({ runtime }) => runtime?.get('raftmq.clusterId'))
+      ?.runtime?.get('raftmq.clusterId')
     // A group that was founded again counts its terms from the start.
     if (clusterId !== undefined && clusterId !== this.#clusterId) [this.#clusterId, this.#term] = [clusterId, 0]
     const elections = witnesses.flatMap(({ runtime, readAtMs }) =>
@@ -134,7 +139,8 @@ export class GroupTimeline {
 
   #isLost(leader: string, { nodes }: BrokerView, witnesses: readonly NodeReading[]): boolean {
     const own = nodes.find((node) => nameOf(node) === leader)
-    const hasResigned = witnesses.some(({ address }) => address === own?.address) && !/^(?:leader|master)/.test(own?.role ?? '')
+    const hasResigned =
+      witnesses.some(({ address }) => address === own?.address) && !/^(?:leader|master)/.test(own?.role ?? '')
     const leaderless = witnesses.filter(({ runtime }) => runtime?.get('raftmq.leader') === '')
     return (
       hasResigned ||

@@ -38,6 +38,8 @@ const MAX_MESSAGES = 4_000_000
 const RECORD_OVERHEAD_BYTES = 256
 const MAX_UNVERIFIED = 500_000
 
+const brief = ({ status, problems }: Result) => ({ status, problems: [...problems] })
+
 interface Parts {
   readonly topic: string
   readonly queues: readonly MessageQueue[]
@@ -166,7 +168,6 @@ export class VerifiedLoad {
     }
     const report = this.#report ?? this.#checker.report({ isComplete: false })
     const { safety, recovery } = judge({ ...evidence, report, readError, sends: this.monitor.totals })
-    const brief = ({ status, problems }: Result) => ({ status, problems: [...problems] })
     this.#verdict = { safety: brief(safety), recovery: brief(recovery) }
     await this.close()
   }

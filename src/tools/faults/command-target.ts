@@ -1,7 +1,8 @@
 /** A fault target that works through command-line tools. Docker, Kubernetes and templates supply the commands. */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { type Argv, commandText, runOnExit, runProgram } from './programs.ts'
+import { runOnExit } from '../../process/run-on-exit.ts'
+import { type Argv, commandText, runProgram } from './programs.ts'
 import { type FaultAction, type FaultTarget, nodeName, type TargetNode } from './target.ts'
 
 export interface FaultCommands {

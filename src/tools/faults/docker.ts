@@ -100,6 +100,8 @@ function containersOf(node: TargetNode, all: readonly Container[]): readonly Con
   return candidates.find(({ length }) => length > 0) ?? []
 }
 
+const flag = (option: string, value = ''): string[] => (value === '' ? [] : [`--${option}=${value}`])
+
 /** Docker forgets the addresses and aliases of a container that is disconnected, so they are passed again. */
 function disconnection(container: Container, all: readonly Container[]): Pick<FaultCommands, 'inject' | 'heal'> {
   const name = nameOf(container)
@@ -109,7 +111,6 @@ function disconnection(container: Container, all: readonly Container[]): Pick<Fa
     throw new Error(`cannot isolate container ${name}, because it ${reason}; use pause-leader instead`)
   }
   const [network, { Aliases, IPAMConfig }] = first
-  const flag = (option: string, value = ''): string[] => (value === '' ? [] : [`--${option}=${value}`])
   const settings = [
     ...flag('ip', IPAMConfig?.IPv4Address),
     ...flag('ip6', IPAMConfig?.IPv6Address),

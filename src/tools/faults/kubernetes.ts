@@ -2,8 +2,9 @@
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { arrayOf, type Guarded, isCount, isObject, isString, maybe, shape } from '../../lib/guards.ts'
+import { runOnExit } from '../../process/run-on-exit.ts'
 import type { CommandSource } from './command-target.ts'
-import { type Argv, queryProgram, runOnExit, runProgram } from './programs.ts'
+import { type Argv, queryProgram, runProgram } from './programs.ts'
 import { endpointOf, nodeName } from './target.ts'
 
 const named = shape({ name: isString })
@@ -96,7 +97,14 @@ export class HelmRelease {
     }
     const signal = (name: string): Argv => [
       ...this.#kubectl,
-      ...['exec', pod, '-c', BROKER, '--', 'sh', '-c', `kill -${name} ${node.pid}`],
+      'exec',
+      pod,
+      '-c',
+      BROKER,
+      '--',
+      'sh',
+      '-c',
+      `kill -${name} ${node.pid}`,
     ]
     const subject = `pod ${pod}`
     if (action === 'pause') return { subject, inject: signal('STOP'), heal: [signal('CONT')] }
@@ -168,7 +176,10 @@ export class HelmRelease {
       // The release's NetworkPolicy admits pods with its labels.
       metadata: { name, labels: { ...releaseLabels(this.#name), 'app.kubernetes.io/component': 'raftmq-load' } },
       spec: {
-        ...{ securityContext, imagePullSecrets, nodeSelector, tolerations },
+        securityContext,
+        imagePullSecrets,
+        nodeSelector,
+        tolerations,
         restartPolicy: 'Never',
         terminationGracePeriodSeconds: 1,
         automountServiceAccountToken: false,

@@ -77,15 +77,3 @@ export async function queryProgram<Result>(clock: Clock, argv: Argv, guard: Guar
   }
   throw new Error(`${commandText(argv)} printed something unexpected: ${JSON.stringify(output.slice(0, 200))}`)
 }
-
-/** Starts `argv` if this process exits, as on a second Ctrl-C or a closed pipe, before the returned function is called. */
-export function runOnExit([program, ...args]: Argv): () => void {
-  const start = (): void => void spawn(program, args, { detached: true, windowsHide: true, stdio: 'ignore' })
-  // There is one listener for each node with a fault.
-  process.setMaxListeners(process.getMaxListeners() + 1)
-  process.on('exit', start)
-  return () => {
-    process.off('exit', start)
-    process.setMaxListeners(process.getMaxListeners() - 1)
-  }
-}

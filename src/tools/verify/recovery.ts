@@ -51,7 +51,10 @@ export async function watchRecovery(deps: RecoveryDeps): Promise<AwaitRecovery> 
 const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0)
 
 /** Counts by group, because a node may return at another address. A refusal is a response too, so no permission is needed. */
-async function respondingNodes({ clock, access }: RecoveryDeps, brokers: readonly string[]): Promise<readonly number[]> {
+async function respondingNodes(
+  { clock, access }: RecoveryDeps,
+  brokers: readonly string[],
+): Promise<readonly number[]> {
   const connection = new AdminConnection({ ...access, clock, log: silentLog })
   try {
     const groups = await connection.brokers()

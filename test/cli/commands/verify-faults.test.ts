@@ -38,6 +38,16 @@ function commands(lines: string): string {
   return `--target=commands:${file}`
 }
 
+async function single(...args: string[]): Promise<UpCluster> {
+  const cluster = await raftmqUp({
+    dir: temporaryDirectory(),
+    nodes: 1,
+    args: ['--no-console', '--no-grpc', ...args],
+  })
+  onTestFinished(() => cluster.stop())
+  return cluster
+}
+
 function answering(answer: string): Terminal {
   const at = terminal(answer)
   Object.assign(at.io.input, { isTTY: true })
@@ -163,16 +173,6 @@ describe.runIf(process.platform !== 'win32')('a group of three', { timeout: TIME
 })
 
 describe.runIf(process.platform !== 'win32')('a single node', { timeout: TIMEOUT_MS }, () => {
-  async function single(...args: string[]): Promise<UpCluster> {
-    const cluster = await raftmqUp({
-      dir: temporaryDirectory(),
-      nodes: 1,
-      args: ['--no-console', '--no-grpc', ...args],
-    })
-    onTestFinished(() => cluster.stop())
-    return cluster
-  }
-
   test('fails recovery if it does not return, and is refused a fault that needs a failover', async () => {
     const cluster = await single('--no-restart')
     const args = [

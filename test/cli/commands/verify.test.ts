@@ -192,22 +192,23 @@ test('fails when a gap exceeds --max-gap-ms', async () => {
   expect(error).toMatch(/^FAILED: longest send gap: /)
 })
 
+const rejectMost = async (...args: string[]) => {
+  const fake = await clusterWithTopic()
+  return verify(['-n', fake.namesrv, '-t', 'T', ...args], async () => {
+    await moreStored(fake)
+    let rejected = 0
+    fake.fault = ({ code }) => {
+      if (!SENDS.includes(code)) return undefined
+      rejected += 1
+      return { code: ResponseCode.MESSAGE_ILLEGAL }
+    }
+    await until('many sends are rejected', () => rejected > fake.bodies('T').length)
+    fake.fault = undefined
+    await moreStored(fake)
+  })
+}
+
 test('fails recovery if most sends are rejected, and passes with --safety-only', async () => {
-  const rejectMost = async (...args: string[]) => {
-    const fake = await clusterWithTopic()
-    return verify(['-n', fake.namesrv, '-t', 'T', ...args], async () => {
-      await moreStored(fake)
-      let rejected = 0
-      fake.fault = ({ code }) => {
-        if (!SENDS.includes(code)) return undefined
-        rejected += 1
-        return { code: ResponseCode.MESSAGE_ILLEGAL }
-      }
-      await until('many sends are rejected', () => rejected > fake.bodies('T').length)
-      fake.fault = undefined
-      await moreStored(fake)
-    })
-  }
   const { error, result, xml } = await rejectMost()
   expect(error).toMatch(/^FAILED: sends acknowledged: /)
   expect(result).toMatchObject({ safety: { status: 'passed' }, recovery: { status: 'failed' } })

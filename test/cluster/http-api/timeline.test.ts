@@ -6,6 +6,8 @@ import { ManualClock } from '../../support/manual-clock.ts'
 
 type Rows = Readonly<Record<string, string | number>>
 
+const followers = (lastContactMs: number) => ({ followers: JSON.stringify([{ id: 'n0', lastContactMs }]) })
+
 function group() {
   const timeline = new GroupTimeline()
   let nowMs = 0
@@ -40,7 +42,6 @@ test('reports no failure of a node that its peers still hear', () => {
   const { node, observe, healthy } = group()
   expect(observe(node('n0', {}), node('n1', {}), node('n2')).events).toEqual([])
   expect(healthy().events).toEqual([])
-  const followers = (lastContactMs: number) => ({ followers: JSON.stringify([{ id: 'n0', lastContactMs }]) })
   expect(observe(node('n0'), node('n1', {}), node('n2', followers(50))).events).toEqual([])
   expect(observe(node('n0'), node('n1', {}), node('n2', followers(3_000))).events).toEqual(['nodeDown n0'])
 })
@@ -67,14 +68,23 @@ test('takes elections that fell between two readings from a node, with their tim
   const clock = new ManualClock()
   const deps = { readIndex: async () => 0, whenApplied: async () => {}, isSlave: false, electionTimeoutMaxMs: 1 }
   const leadership = new Leadership({ ...deps, clock })
-  for (const [term, leader] of [[2, 'n2'], [3, null], [3, 'n1'], [3, null], [3, 'n1'], [4, 'n2']] as const) {
+  for (const [term, leader] of [
+    [2, 'n2'],
+    [3, null],
+    [3, 'n1'],
+    [3, null],
+    [3, 'n1'],
+    [4, 'n2'],
+  ] as const) {
     leadership.roleChanged({ role: 'follower', term, leader })
     clock.advance(100)
   }
   const { node, observe } = group()
   const elections = JSON.stringify(leadership.elections)
-  expect(observe(node('n0', { term: 4, elections }), node('n1', { term: 4 }), node('n2', { term: 4 })).changes).toEqual([
-    { type: 'leaderElected', node: 'n1', term: 3, ageMs: 400 },
-    { type: 'leaderElected', node: 'n2', term: 4, ageMs: 100 },
-  ])
+  expect(observe(node('n0', { term: 4, elections }), node('n1', { term: 4 }), node('n2', { term: 4 })).changes).toEqual(
+    [
+      { type: 'leaderElected', node: 'n1', term: 3, ageMs: 400 },
+      { type: 'leaderElected', node: 'n2', term: 4, ageMs: 100 },
+    ],
+  )
 })

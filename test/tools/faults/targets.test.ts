@@ -22,16 +22,35 @@ async function cycle(target: FaultTarget, action: FaultAction, victim: TargetNod
   await target.heal()
 }
 
+const container = (name: string, { Env = [] as string[], HostConfig = {}, NetworkSettings = {} }) => ({
+  Id: `id-${name}`,
+  Name: `/${name}`,
+  Config: { Hostname: 'h', Env },
+  HostConfig: { NetworkMode: 'mq', ...HostConfig },
+  NetworkSettings,
+})
+
+function docker(containers: readonly object[], project?: string) {
+  const script = 'case $1 in ps) echo a b;; inspect) cat "$DIR/containers";; esac'
+  const fake = fakePrograms({ docker: script }, { containers })
+  const changes = (): string[] => fake.calls().filter((call) => !/^docker (?:ps|inspect) /.test(call))
+  return { target: commandTarget(clock, dockerCommands(clock, project)), changes, ...fake }
+}
+
+async function release(status?: object) {
+  const script = 'case "$*" in config*) echo prod;; *" get "*) cat "$DIR/pods";; *KILL*) exit 137;; esac'
+  const items = [brokerPod('mq-1', '10.0.0.2'), brokerPod('mq-0', '10.0.0.1', status)]
+  const { calls } = fakePrograms({ kubectl: script }, { pods: { items } })
+  const { commands } = await HelmRelease.find(clock, 'raftmq', undefined)
+  const changes = (): string[] => calls().filter((call) => !/ (?:config|get) /.test(call))
+  return { target: commandTarget(clock, commands), changes }
+}
+
+const template = (text: string): FaultTarget => commandTarget(clock, templateCommands(text, 'faults.properties'))
+
 const onPosix = describe.runIf(process.platform !== 'win32')
 
 onPosix('docker', () => {
-  const container = (name: string, { Env = [] as string[], HostConfig = {}, NetworkSettings = {} }) => ({
-    Id: `id-${name}`,
-    Name: `/${name}`,
-    Config: { Hostname: 'h', Env },
-    HostConfig: { NetworkMode: 'mq', ...HostConfig },
-    NetworkSettings,
-  })
   const published = { Ports: { '10921/tcp': [{ HostIp: '127.0.0.1', HostPort: '10921' }], '1/tcp': null } }
   const holder = container('network', { NetworkSettings: published })
   const shared = (name: string, port: number) =>
@@ -39,12 +58,6 @@ onPosix('docker', () => {
       Env: ['RAFTMQ_BROKER_BROKER_IP1=127.0.0.1', `RAFTMQ_BROKER_LISTEN_PORT=${port}`],
       HostConfig: { NetworkMode: 'container:id-network' },
     })
-  function docker(containers: readonly object[], project?: string) {
-    const script = 'case $1 in ps) echo a b;; inspect) cat "$DIR/containers";; esac'
-    const fake = fakePrograms({ docker: script }, { containers })
-    const changes = (): string[] => fake.calls().filter((call) => !/^docker (?:ps|inspect) /.test(call))
-    return { target: commandTarget(clock, dockerCommands(clock, project)), changes, ...fake }
-  }
 
   test("kills and pauses the node's own container in a Compose project with one network namespace", async () => {
     const { target, calls, changes } = docker([holder, shared('n1', 10_931), shared('n0', 10_921)], 'raftmq')
@@ -80,14 +93,6 @@ onPosix('docker', () => {
 
 onPosix('kubernetes', () => {
   const address = 'mq-0.raftmq-nodes.mq.svc.cluster.local:10911'
-  async function release(status?: object) {
-    const script = 'case "$*" in config*) echo prod;; *" get "*) cat "$DIR/pods";; *KILL*) exit 137;; esac'
-    const items = [brokerPod('mq-1', '10.0.0.2'), brokerPod('mq-0', '10.0.0.1', status)]
-    const { calls } = fakePrograms({ kubectl: script }, { pods: { items } })
-    const { commands } = await HelmRelease.find(clock, 'raftmq', undefined)
-    const changes = (): string[] => calls().filter((call) => !/ (?:config|get) /.test(call))
-    return { target: commandTarget(clock, commands), changes }
-  }
 
   test('signals the process, in the context and namespace of the release', async () => {
     const { target, changes } = await release()
@@ -115,8 +120,6 @@ onPosix('kubernetes', () => {
 })
 
 onPosix('a template', () => {
-  const template = (text: string): FaultTarget => commandTarget(clock, templateCommands(text, 'faults.properties'))
-
   test('fills in the placeholders, and keeps quoted words together', async () => {
     const target = template(
       `kill = ssh root@{host} 'kill -9 {pid}; echo \${HOME}'\nstart = up {broker}/{node} "{port}"`,

@@ -14,8 +14,19 @@ const plan: FaultPlan = {
   lines: [],
 }
 const round = (fault: ObservedRound['fault'], startMs: number, lastTerm: number): ObservedRound => ({
-  ...{ fault, startMs, lastTerm, endMs: startMs + 1_000, nodes: ['n0'], newLeader: null, electionMs: null },
-  ...{ sendGapMs: 0, deliveryGapMs: 0, recoveryMs: 0, acknowledged: 0, unacknowledged: 0, problem: null },
+  fault,
+  startMs,
+  lastTerm,
+  endMs: startMs + 1_000,
+  nodes: ['n0'],
+  newLeader: null,
+  electionMs: null,
+  sendGapMs: 0,
+  deliveryGapMs: 0,
+  recoveryMs: 0,
+  acknowledged: 0,
+  unacknowledged: 0,
+  problem: null,
 })
 const observed = {
   rounds: [round('kill-leader', 2_000, 2), round('kill-follower', 5_000, 2)],
@@ -29,7 +40,10 @@ async function lostAt(times: readonly number[], broker = 'a'): Promise<string> {
   const events = lost.map(
     (id): HistoryEvent => ({
       ...id,
-      ...{ type: 'acknowledged', atMs: id.sequence, queue: `T@${broker}@0`, queueOffset: id.sequence },
+      type: 'acknowledged',
+      atMs: id.sequence,
+      queue: `T@${broker}@0`,
+      queueOffset: id.sequence,
       mayBeDuplicate: false,
     }),
   )
