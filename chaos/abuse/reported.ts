@@ -103,7 +103,7 @@ const expanding: readonly Series[] = [
     user: shop,
     setup: () => [createTopic('shop-batches', BATCH_QUEUE)],
     count: 24,
-    request: same(() => sendBatch('shop-batches', 128, () => SEPARATORS, 'zstd')),
+    request: (at) => sendBatch('shop-batches', at % 2 === 0 ? 20 : 128, () => SEPARATORS, 'zstd'),
   },
   {
     name: 'content: separators for MQTT',

@@ -17,7 +17,9 @@ export function batchWork(topic: string, batch: Buffer, { start, end }: BatchRan
   let work = 0
   for (let at = start; at < end; ) {
     const next = nextInBatch(batch, at)
-    for (let byte = propertiesStartInBatch(batch, at); byte < next; byte++) if (batch[byte] === 1) work++
+    // A property has two separators. Those of malformed pairs take time to skip, too.
+    for (let byte = propertiesStartInBatch(batch, at); byte < next; byte++)
+      if (batch[byte] === 1 || batch[byte] === 2) work += 0.5
     checkBatchWork((work += topic === MQTT_TOPIC ? MQTT_MESSAGE_WORK : MESSAGE_WORK))
     at = next
   }

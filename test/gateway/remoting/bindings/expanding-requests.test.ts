@@ -80,6 +80,7 @@ const batchOf = (count: number, properties: string): Buffer =>
 test.each([
   ['many messages with a property of the broker', 'T', batchOf(20_000, 'POP_CK\u0001a\u0002')],
   ['many properties', 'T', batchOf(50, `POP_CK\u0001a\u0002${'a\u0001b\u0002'.repeat(5_000)}`)],
+  ['many separators', 'T', batchOf(50, `POP_CK\u0001a${'\u0002'.repeat(16_000)}`)],
   ['many messages for a deduplication window', 'D', batchOf(20_000, '')],
   ['many MQTT messages', 'MQTT', batchOf(2_000, '')],
 ])('refuses a batch with %s before it examines them', async (_name, topic, batch) => {
