@@ -61,11 +61,12 @@ ${list(methodLines(comparison))}
   })
 }
 
+const only = (condition: boolean, ...lines: string[]): string[] => (condition ? lines : [])
+
 function methodLines({ parameters, results }: Comparison): readonly string[] {
   const { ratePerSecond, kills, rounds, seconds, running } = parameters
   const hasIoCounters = results.every((result) => result.kind !== 'speed' || result.bytesFrom === 'system')
   const rate = `${ratePerSecond.toLocaleString('en-US')} messages/s`
-  const only = (condition: boolean, ...lines: string[]): string[] => (condition ? lines : [])
   const place =
     running === undefined
       ? 'All nodes and the load generator run on this machine, each node in a separate process.'

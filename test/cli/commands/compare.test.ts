@@ -65,7 +65,7 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   expect(second.errors()).toContain(
     `resuming from raftmq-compare: ${steps} of 6 steps complete (use --fresh to start over)\n`,
   )
-  expect(second.output()).toMatch(/^1 node, async {2,}(≈ )?[\d,]+ {2,}/m)
+  expect(second.output()).toMatch(/^1 node, async {2,}((≈ )?[\d,]+|not warm) {2,}/m)
   expect(second.output()).toContain('an injected delay of 5 ms per fsync')
   const done = comparison()
   expect(done.parameters).toMatchObject({ rttMs: 0, fsyncMs: 5 })

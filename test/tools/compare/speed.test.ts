@@ -35,15 +35,15 @@ describe('a rate that was not sustained', () => {
   })
 })
 
-describe('the warm-up', () => {
-  const run = async (scores: readonly number[]) => {
-    const left = [...scores]
-    const rest = { seconds: 1, failed: 0, p50Ms: 1, p99Ms: 1, p999Ms: 1, maxMs: 1, bytesWritten: 0 }
-    const next = (): Promise<LoadStats> => Promise.resolve({ ...rest, acknowledged: left.shift() ?? 0 })
-    const { intervals, isWarm } = await warmUp(next, ({ acknowledged }) => acknowledged)
-    return [intervals.length, isWarm]
-  }
+const run = async (scores: readonly number[]) => {
+  const left = [...scores]
+  const rest = { seconds: 1, failed: 0, p50Ms: 1, p99Ms: 1, p999Ms: 1, maxMs: 1, bytesWritten: 0 }
+  const next = (): Promise<LoadStats> => Promise.resolve({ ...rest, acknowledged: left.shift() ?? 0 })
+  const { intervals, isWarm } = await warmUp(next, ({ acknowledged }) => acknowledged)
+  return [intervals.length, isWarm]
+}
 
+describe('the warm-up', () => {
   test('lasts until the results stop improving, also through a plateau', async () => {
     expect(await run([100, 100, 100, 100, 100])).toEqual([4, true])
     expect(await run([10, 40, 80, 80, 150, 155, 150, 150])).toEqual([7, true])

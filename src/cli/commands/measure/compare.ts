@@ -120,15 +120,16 @@ const profilesText = (): string =>
 
 /** Never resumes, because the group may have changed since an earlier run. */
 async function compareRunning(
-  { io, access, target, out, outName, consent }: FaultSession,
+  session: FaultSession,
   flags: CompareFlags,
   requested: Pick<Comparison, 'parameters' | 'version'>,
 ): Promise<void> {
+  const { io, access, target, out, outName } = session
   const { clock } = io
   const shared = { clock, access, target, isForced: flags.force === true }
   const inspection = await inspectGroup({ ...shared, broker: flags.broker, kills: requested.parameters.kills })
   const { broker, bounds, nodes, lines } = inspection
-  if (!(await consent(lines, { alwaysAsk: true }))) return
+  if (!(await session.consent(lines, { alwaysAsk: true }))) return
   const parameters = { ...requested.parameters, nodes, running: { broker, bounds } }
   const initial = newComparison(out, { ...requested, parameters, clock })
   const signal = io.interrupted()
