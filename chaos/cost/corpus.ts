@@ -20,14 +20,18 @@ const objectives = {
 
 /** A parent's score falls each time it is chosen, so that an outlier, or an input whose cause has been fixed, gives way. */
 const [DECAY, PARSER_DECAY] = [0.85, 0.97]
+/** Inputs that take longer to run are chosen less often. */
+const CHEAP_RUN_MS = 200
 const TOURNAMENT = 12
 
 interface Elite {
   score: number
-  readonly input: Input
+ /** What running the input has cost, including the fuzzer's own work. */
+ readonly runMs: number
+ readonly input: Input
 }
 
-const Saved = z.array(z.tuple([z.string(), z.object({ score: z.number(), input: InputSchema })]))
+const Saved = z.array(z.tuple([z.string(), z.object({ score: z.number(), runMs: z.number(), input: InputSchema })]))
 
 export class Corpus {
   readonly #file: string
@@ -43,10 +47,10 @@ export class Corpus {
     return this.#elites.size
   }
 
-  add(input: Input, results: readonly StepResult[]): void {
+  add(input: Input, results: readonly StepResult[], runMs: number): void {
     const offer = (key: string, score: number, at: number): void => {
       if (score > (this.#elites.get(key)?.score ?? -1))
-        this.#elites.set(key, { score, input: { ...input, steps: input.steps.slice(0, at + 1) } })
+        this.#elites.set(key, { score, runMs, input: { ...input, steps: input.steps.slice(0, at + 1) } })
     }
     for (const [at, result] of results.entries()) {
       const [kind, role] = [`${result.action} ${result.outcome === OK}`, roleOf(result.action)]
@@ -71,8 +75,8 @@ export class Corpus {
     const elites = [...this.#elites].filter(([key]) => key.startsWith(prefix)).map(([, elite]) => elite)
     if (elites.length === 0) return undefined
     // Maintenance mostly waits.
-    const fitnessOf = ({ score, input }: Elite): number =>
-      score / (1 + 2 * input.steps.filter(({ action }) => roleOf(action) === 'maintain').length)
+const fitnessOf = ({ score, runMs, input }: Elite): number =>
+score / (1 + runMs / CHEAP_RUN_MS + 2 * input.steps.filter(({ action }) => roleOf(action) === 'maintain').length)
     const entrants = Array.from({ length: TOURNAMENT }, () => pick(random, elites))
     const best = entrants.reduce((a, b) => (fitnessOf(b) > fitnessOf(a) ? b : a))
     best.score *= decay

@@ -28,7 +28,7 @@ const PREREQUISITES = [
   [/http ack/, 'http receiveMessages'],
 ] as const
 const QUEUE_COUNTS = [1, 1, 4, 4, 4, 64, 1_024]
-const [STEPS_MAX, TIMES_MAX] = [10, 256]
+const [STEPS_MAX, TIMES_MAX] = [8, 128]
 
 /** A node of a tree. `replace` returns the tree with another node in its place. */
 interface Site {

@@ -62,7 +62,7 @@ const { seed = systemRandom.integer(1, 1e6), brief = false } = flags
 
 const REGRESSIONS = join(checkout, 'chaos/cost/regressions')
 /** The share of inputs that are generated and not bred. */
-const FRESH_SHARE = 0.3
+const FRESH_SHARE = 0.45
 /** The share of CPU time for calling parsers directly, and that of requests which get the text of such a call. */
 const [PARSER_SHARE, GRAFT_SHARE] = [0.12, 0.4]
 /** An action that has a finding is investigated again if it is this much worse. */
@@ -148,7 +148,7 @@ async function search(dir: string): Promise<void> {
     if (!isParsed) counts.steps += input.steps.length
     for (const result of results) if (result.outcome === OK) succeeded.add(result.action)
     if (flags.verbose) for (const result of results) console.log(resultText(result))
-    if (!brief) corpus.add(input, results)
+    if (!brief) corpus.add(input, results, cpuMs() - startCpuMs)
     const worst = worstOf(results, limits)
     const kind = `${worst.action} ${worst.fault?.split(':')[0] ?? 'cost'}`
     const floor = Math.max(1, WORSE * (known.get(kind) ?? 0))

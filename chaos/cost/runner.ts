@@ -4,6 +4,7 @@ import { present } from '../../src/lib/assert.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import type { Request } from '../../src/remoting/connection.ts'
+import { retrying } from '../fuzz/honest-clients.ts'
 import { amqpActions } from './amqp.ts'
 import { type Action, Client, type Exchange, FAILED, OK } from './client.ts'
 import { Expansion, type Input, type Step, varies } from './genes.ts'
@@ -35,10 +36,11 @@ export interface StepResult extends Cost {
 }
 
 /** The bytes that the copies of a step may have on the wire, and before compression. */
-const [STEP_BYTES_MAX, EXPANDED_BYTES_MAX] = [12 << 20, 200 << 20]
+const [STEP_BYTES_MAX, EXPANDED_BYTES_MAX] = [5 << 20, 200 << 20]
 /** Idle turns, of about a millisecond, that end a step: after its responses, and if the server holds a request. */
 const IdleTurns = { answered: 3, held: 40 }
 const REQUEST_BYTES_MIN = 40_000
+const WEARING_TURN_MS = 80
 const SEND_TIMEOUT_MS = 3_000
 const STEP_CPU_MS_MAX = 3_000
 /** The target is replaced after this much, so that an input does not depend on many before it. */
@@ -97,8 +99,10 @@ export class Runner {
     }
     try {
       for (const one of setupOf(input, topic)) {
-        const outcome = await request(one)
-        if (outcome !== OK) throw new Error(`cannot create the topic and its groups: ${outcome}`)
+        await retrying(async () => {
+const outcome = await request(one)
+if (outcome !== OK) throw new Error(`cannot create the topic and its groups: ${outcome}`)
+})
       }
       for (const step of input.steps) {
         const action = actions.get(step.action)
@@ -121,10 +125,9 @@ export class Runner {
     } finally {
       for (const one of [client, reader]) one.close()
       this.#used.bytes += bytes
-      const isWorn = results.some(
-        ({ fault, cpuMs, outcome }) =>
-          fault !== undefined || cpuMs > STEP_CPU_MS_MAX || (/limit|quota/i.test(outcome) && cpuMs > 200),
-      )
+      // What an expensive request has created may make its repetition cheap, for example by using up a budget.
+      const isWorn = results.some(({ action, fault, turnMs, cpuMs }) =>
+        fault !== undefined || cpuMs > STEP_CPU_MS_MAX || turnMs > (roleOf(action) === 'other' ? WEARING_TURN_MS : 4 * WEARING_TURN_MS))
       if (isWorn || results.length === 0) await this.reset()
     }
   }
@@ -183,7 +186,7 @@ function prepare(action: Action, { gene, times, size }: Step, client: Client): E
         const expansion = new Expansion(client.names, bytesMax)
         value = expansion.valueOf(gene, at)
         // Expanding takes much longer than copying.
-        eachBytes = (bytesMax - expansion.bytesLeft) * (isDistinct ? 16 : 1)
+        eachBytes = (bytesMax - expansion.bytesLeft) * (isDistinct ? 32 : 1)
       }
       const exchange = action.prepare(value, client)
       exchanges.push(exchange)
