@@ -57,6 +57,9 @@ export interface RejectedPart {
   readonly remark: string
 }
 
+/** A broker executes this many parts of a request, and answers the others with "busy". */
+export const EXECUTED_PARTS_MAX = 4_096
+
 const PART_FIXED_BYTES = 18
 const RESULT_FIXED_BYTES = 8
 const QUEUE_POSITION_BYTES = 12

@@ -12,7 +12,13 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import { compressBody, compressionSysFlag } from '../../message/compression.ts'
 import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-id.ts'
-import { decodePartResults, encodeSendParts, sendPartLength, type PartResponse } from '../../message/send-parts.ts'
+import {
+  decodePartResults,
+  encodeSendParts,
+  EXECUTED_PARTS_MAX,
+  sendPartLength,
+  type PartResponse,
+} from '../../message/send-parts.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { RemotingClient } from '../../remoting/client.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
@@ -141,7 +147,8 @@ export class SendTransport {
     const bytes = sendPartLength(send)
     let parts = this.#pending.get(address)
     const last = parts?.sends[parts.sends.length - 1]
-    if (parts !== undefined && (parts.bytes + bytes > maxBytes || (last !== undefined && !canFollow(last, send)))) {
+    const isFull = parts !== undefined && (parts.bytes + bytes > maxBytes || parts.sends.length >= EXECUTED_PARTS_MAX)
+    if (parts !== undefined && (isFull || (last !== undefined && !canFollow(last, send)))) {
       this.#flushAddress(address)
       parts = undefined
     }

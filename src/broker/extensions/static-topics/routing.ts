@@ -12,7 +12,7 @@ import type { Random } from '../../../lib/prng.ts'
 import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import { parseSendId } from '../../../message/send-id.ts'
-import { decodeSendParts } from '../../../message/send-parts.ts'
+import { decodeSendParts, EXECUTED_PARTS_MAX } from '../../../message/send-parts.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { SenderTerms } from '../../foundation/cluster/sender-terms.ts'
@@ -32,7 +32,7 @@ import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { ACKS_MAX } from '../../messaging/pop/ack.ts'
 import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
-import { failedPart } from '../../messaging/produce/send-many.ts'
+import { EXCESS_PART, failedPart } from '../../messaging/produce/send-many.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { decodeRecallHandle } from '../../messaging/schedule/recall-handle.ts'
@@ -295,6 +295,7 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
     let isIdempotent = id !== undefined
     const parts = decodeSendParts(request.parts).map(
       async ({ topic, queueId, bornMs, start, end }, at): Promise<PartResult> => {
+        if (at >= EXECUTED_PARTS_MAX) return EXCESS_PART
         const sendId = id && `${id.producerId}:${id.sequence + at}:${id.firstPending}`
         const send = { topic, queueId, bornMs, body: request.parts.subarray(start, end), isBatch: true }
         try {

@@ -2,26 +2,62 @@
  * Runs the administrative changes of each owner a few at a time. Applying one, such as deleting a topic, can take far longer than
  * requesting it, so a burst would otherwise fill the log with work that delays everybody's sends.
  */
+import type { Clock } from '../../../lib/clock.ts'
+import { isObject } from '../../../lib/guards.ts'
+import { pace } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { brokerError } from '../common/errors.ts'
 
 export const RUNNING_MAX = 64
 export const WAITING_MAX = 4_096
 
+/** A change with this many rows is large. */
+const LARGE_ROWS_MIN = 32
+const ROW_UNITS = 10
+
+/** The items in the lists of a request, such as its topics. */
+const rowsOf = (request: unknown): number =>
+  isObject(request)
+    ? Object.values(request).reduce<number>((sum, field) => sum + (Array.isArray(field) ? field.length : 0), 0)
+    : 0
+
 export class AdminTurns {
+  readonly #clock: Pick<Clock, 'endOfTurn'>
   /** A semaphore for each owner that has a change running. */
   readonly #turns = new Map<string, Semaphore>()
 
+  /** Likewise for large changes, which run one at a time: changes that wait for the same commit continue in the same turn. */
+  readonly #largeTurns = new Map<string, Semaphore>()
+
+  constructor(clock: Pick<Clock, 'endOfTurn'>) {
+    this.#clock = clock
+  }
+
   /** Calls `change` at once if `owner` has a free turn, and otherwise in order. Rejects with `BROKER_BUSY` if too many wait. */
-  async run<T>(owner: string, change: () => T | Promise<T>): Promise<T> {
-    const turns = this.#turns.get(owner) ?? new Semaphore(RUNNING_MAX)
-    this.#turns.set(owner, turns)
+  run<T>(owner: string, request: unknown, change: () => T | Promise<T>): Promise<T> {
+    const rows = rowsOf(request)
+    if (rows < LARGE_ROWS_MIN) return this.#inTurn(this.#turns, RUNNING_MAX, owner, change)
+    return this.#inTurn(this.#largeTurns, 1, owner, async () => {
+      // A change that is refused ends without a commit, so the next one would begin in the same turn.
+      await pace(this.#clock, rows * ROW_UNITS, owner)
+      return change()
+    })
+  }
+
+  async #inTurn<T>(
+    byOwner: Map<string, Semaphore>,
+    permits: number,
+    owner: string,
+    change: () => T | Promise<T>,
+  ): Promise<T> {
+    const turns = byOwner.get(owner) ?? new Semaphore(permits)
+    byOwner.set(owner, turns)
     if (turns.waiting >= WAITING_MAX)
       throw brokerError('BROKER_BUSY', `${WAITING_MAX} administrative requests of ${owner} are waiting; retry later`)
     try {
       return await turns.run(change)
     } finally {
-      if (this.#turns.get(owner)?.isIdle === true) this.#turns.delete(owner)
+      if (byOwner.get(owner)?.isIdle === true) byOwner.delete(owner)
     }
   }
 }

@@ -8,6 +8,7 @@ import type { Auditor } from '../audit/auditor.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { brokerError } from '../common/errors.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { AdminTurns } from '../limits/admin-turns.ts'
 import { ownerOf } from '../limits/owner.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
@@ -21,16 +22,18 @@ export interface LocalBrokerDeps {
   readonly cluster: Pick<Cluster, 'run'>
   readonly stats: Pick<BrokerStats, 'rejected'>
   readonly auditor: Pick<Auditor, 'run'>
+  readonly clock: Pick<Clock, 'endOfTurn'>
 }
 
 /** Does not forward: the caller checks `dispositionOf` first, as `Forwarder` does. */
 export class LocalBroker implements BrokerApi {
   readonly #deps: LocalBrokerDeps
   readonly #implementations = new Map<string, { readonly handler: unknown; readonly level: number }>()
-  readonly #adminTurns = new AdminTurns()
+  readonly #adminTurns: AdminTurns
 
   constructor(deps: LocalBrokerDeps) {
     this.#deps = deps
+    this.#adminTurns = new AdminTurns(deps.clock)
     for (const [name, { featureLevel: level = 1 }] of deps.operations)
       this.#implementations.set(name, { handler: present(deps.handlers[name], `the handler of ${name}`), level })
   }
@@ -94,7 +97,9 @@ export class LocalBroker implements BrokerApi {
         return result
       })
     const inTurn =
-      operation.callsAuditedOperations === true ? audited : () => this.#adminTurns.run(ownerOf(context), audited)
+      operation.callsAuditedOperations === true
+        ? audited
+        : () => this.#adminTurns.run(ownerOf(context), request, audited)
     invoke(inTurn, request, context, done)
   }
 }

@@ -7,7 +7,7 @@ import type { Timer } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import type { SendId } from '../../../message/send-id.ts'
-import { decodeSendParts, type SendPart } from '../../../message/send-parts.ts'
+import { decodeSendParts, EXECUTED_PARTS_MAX, type SendPart } from '../../../message/send-parts.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED, type RequestOf } from '../../foundation/api/operation.ts'
 import type { SendRequest, PartResult } from '../../foundation/api/shapes.ts'
@@ -22,6 +22,13 @@ import { checkBatchWork } from './batch-work.ts'
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
 const OFFSET_HEX_DIGITS = 16
+
+/** Clients of 0.1.0 limit a request only by its size, and send such a part again. */
+export const EXCESS_PART: PartResult = {
+  status: 'failed',
+  errorCode: 'BROKER_BUSY',
+  message: `more than ${EXECUTED_PARTS_MAX} parts`,
+}
 
 export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMany'> {
   const { writePath, clock, options } = deps
@@ -56,6 +63,10 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
       const from = bornHost(requester.session)
       let [listings, work] = [0, 0]
       for (let at = 0; at < parts.length; at++) {
+        if (at >= EXECUTED_PARTS_MAX) {
+          results.settle(at, EXCESS_PART)
+          continue
+        }
         const before = prepared.length
         const part = present(parts[at], 'the index is within the parts')
         try {

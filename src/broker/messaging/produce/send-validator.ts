@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
-import { errorMessage } from '../../../lib/errors.ts'
+import { errorMessage, withoutStack } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { DEDUPLICATION_WINDOW, MESSAGE_TYPE, Perm, TopicFlag } from '../../../lib/topic-flags.ts'
 import { asBatchRecord, type BatchDraft, batchDraft, type CompressedBatch } from '../../../message/batch-draft.ts'
@@ -131,6 +131,12 @@ const RESEND_PRODUCER_GROUP = 'ReSendMsgById'
 const BATCH_BODY_FLAGS = SysFlag.innerBatch | SysFlag.needUnwrap | SysFlag.compressed | COMPRESSION_MASK
 /** Bounds the id of a batch. Real ids have 32 or 56 characters. */
 const BATCH_ID_LENGTH_MAX = 1_024
+/**
+ * Sends that need `resolveTopic` are validated after their connection's time slice, all in one turn. Pacing them would let later sends
+ * overtake them, so those of one owner are limited: to about 4,000 small messages, or 4 MiB of batches.
+ */
+const RESOLVING_UNITS_MAX = 32_768
+const SEND_UNITS = 8
 const NO_PROPERTIES = Buffer.alloc(0)
 
 interface PreparedBatch extends PreparedSend {
@@ -144,6 +150,8 @@ export class SendValidator {
   readonly #deps: SendValidatorDeps
   /** The properties that the broker appends to every single message. */
   readonly #suffix: Buffer
+  /** By owner, the cost of the sends that are in `resolveTopic`. */
+  readonly #resolvingUnits = new Map<string, number>()
 
   constructor(deps: SendValidatorDeps) {
     this.#deps = deps
@@ -174,14 +182,35 @@ export class SendValidator {
 
   /**
    * Creates missing topics and groups, once the message is known to be valid. Resolves with the destination, which may be a
-   * dead-letter or POP retry topic.
+   * dead-letter or POP retry topic. Rejects with `BROKER_BUSY` if too many sends of `owner` are being resolved.
    */
   async resolveTopic(request: SendRequest, owner: string, range?: BatchRange): Promise<TopicConfig> {
     const { topics, writeGuards } = this.#deps
-    await this.preview(request, range)
-    const refusal = topics.has(request.topic) ? undefined : writeGuards.refusal('creationRefusal', request.topic)
-    if (refusal !== undefined) throw refusal
-    return this.#resolve(request, this.#deps.autoCreate, owner)
+    const pending = this.#resolvingUnits.get(owner) ?? 0
+    if (pending >= RESOLVING_UNITS_MAX)
+      throw withoutStack(() =>
+        brokerError('BROKER_BUSY', `too many sends of ${owner} are waiting for their topics; retry later`),
+      )
+    const units = this.#unitsOf(request, range)
+    this.#resolvingUnits.set(owner, pending + units)
+    try {
+      await this.preview(request, range)
+      const refusal = topics.has(request.topic) ? undefined : writeGuards.refusal('creationRefusal', request.topic)
+      if (refusal !== undefined) throw refusal
+      return await this.#resolve(request, this.#deps.autoCreate, owner)
+    } finally {
+      const left = (this.#resolvingUnits.get(owner) ?? 0) - units
+      if (left > 0) this.#resolvingUnits.set(owner, left)
+      else this.#resolvingUnits.delete(owner)
+    }
+  }
+
+  /** What validating a send may cost at most, in units of about a microsecond. */
+  #unitsOf({ body, properties = '', isBatch, sysFlag = 0 }: SendRequest, range: BatchRange | undefined): number {
+    const plainBytes = range === undefined ? body.length : range.end - range.start
+    const batchBytes = (sysFlag & SysFlag.compressed) === 0 ? plainBytes : this.#deps.options.maxMessageSize
+    const hasMembers = isBatch === true || (sysFlag & SysFlag.innerBatch) !== 0
+    return SEND_UNITS + (properties.length >> 5) + (hasMembers ? batchBytes >> 7 : 0)
   }
 
   /** Validates a send as if its topics and groups had been created. The result must not be stored. */

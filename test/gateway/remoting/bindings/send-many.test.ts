@@ -4,6 +4,7 @@ import type { SlaveAckResult } from '../../../../src/broker/foundation/replicati
 import type { Proposals } from '../../../../src/broker/foundation/common/ports.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
+import { compressBody, compressionSysFlag } from '../../../../src/message/compression.ts'
 import {
   decodePartResults,
   encodeSendParts,
@@ -125,6 +126,26 @@ describe('SEND_TO_MANY_QUEUES', () => {
       remark: 'Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden.',
     })
     expect(harness.log.all()).toHaveLength(1)
+  })
+
+  test('answers the parts after the first 4,096 with busy', async () => {
+    const harness = withTopics()
+    const body = Buffer.concat(Array<Buffer>(4_098).fill(partsOf(['T', 0, 'a'])))
+    expect(codesOf(await harness.sendRequest(CODE, HEADER, body), 4_098).slice(4_095)).toEqual([0, 2, 2])
+    expect(harness.log.all()).toHaveLength(4_096)
+  })
+
+  test('limits the batches that wait for the creation of a topic, and accepts them afterwards', async () => {
+    const harness = withTopics()
+    const send = () =>
+      harness.sendRequest(
+        10,
+        sendHeader('NEW', { batch: true, properties: '', sysFlag: compressionSysFlag('zlib'), raftmqPack: true }),
+        compressBody(emptyMessages(3), 'zlib'),
+      )
+    const codes = async () => (await Promise.all([send(), send(), send()])).map(({ code }) => code)
+    expect(await codes()).toEqual([0, 2, 2])
+    expect(await codes()).toEqual([0, 0, 0])
   })
 
   test('auto-creates topics', async () => {
