@@ -28,7 +28,9 @@ const PREREQUISITES = [
   [/http ack/, 'http receiveMessages'],
 ] as const
 const QUEUE_COUNTS = [1, 1, 4, 4, 4, 64, 1_024]
-const [STEPS_MAX, TIMES_MAX] = [8, 128]
+const STEPS_MAX = 8
+/** Small remoting requests are cheap to send, and many of them may continue in the same turn. */
+const timesMax = (action: string): number => (/^(remoting (?!SEND_)|call )/.test(action) ? 2_048 : 64)
 
 /** A node of a tree. `replace` returns the tree with another node in its place. */
 interface Site {
@@ -154,7 +156,7 @@ export class Breeder {
     const isRepeated = (action.role === 'store' || action.role === 'other') && chance(random, 0.2)
     const step = {
       action: action.name,
-      times: isRepeated ? anyCount(random, 16) : 1,
+      times: isRepeated ? anyCount(random, timesMax(action.name) / 4) : 1,
       size: chance(random, 0.15) ? 1 : 1 / 32,
       gene: action.generate(new Generator(random, attributes)),
     }
@@ -196,7 +198,7 @@ export class Breeder {
     const isRepeatable = /store|other/.test(roleOf(step.action) ?? '')
     if (roll > 0.85 && step.size < 1 && isRepeatable) return { ...input, steps: steps.with(at, { ...step, size: 1 }) }
     if (roll < 0.38 && isRepeatable)
-      return { ...input, steps: steps.with(at, { ...step, times: anyCount(random, TIMES_MAX) }) }
+      return { ...input, steps: steps.with(at, { ...step, times: anyCount(random, timesMax(step.action)) }) }
     return { ...input, steps: steps.with(at, this.#mutateStep(step, input.attributes, other.steps)) }
   }
 

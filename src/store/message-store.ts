@@ -15,12 +15,22 @@ import {
   frameRecordCount,
   frameRecordsStart,
   frameTimestampMs,
+  recordContaining,
   recordInFrame,
 } from '../message/entry-frame.ts'
+import { pace } from '../lib/pacing.ts'
+import { plainRecordSize } from '../message/batch-record.ts'
 import type { Lease } from '../lib/buffer-pool.ts'
 import { isLmq } from '../message/logical-queues.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
-import { recordOffset, recordQueueId, recordQueueOffset, recordSysFlag, recordTopic } from '../message/record.ts'
+import {
+  PROPERTIES_BYTES_MAX,
+  recordOffset,
+  recordQueueId,
+  recordQueueOffset,
+  recordSysFlag,
+  recordTopic,
+} from '../message/record.ts'
 import { SysFlag, takesQueueOffset } from '../message/sys-flag.ts'
 import { BatchCache } from './consumequeue/batch-cache.ts'
 import { bytesBefore } from './consumequeue/queue-bytes.ts'
@@ -47,6 +57,9 @@ import { StoreTimestamps, type TimeBoundary } from './indexes/time-index.ts'
 import type { TablesSnapshot } from './metadata/table-store.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
 import { searchQueue } from './consumequeue/queue-search.ts'
+
+/** What a client's request for a small message costs, in the units of `pace`. */
+const READ_UNITS = 10
 
 /** Size statistics of the consume queues and indexes. */
 export interface StoreStats {
@@ -335,16 +348,27 @@ export class MessageStore {
 
   /** Like `recordAt`, but also asks the providers of older messages, and so may reject like them. */
   async anyRecordAt(offset: number, owner?: string): Promise<Buffer | undefined> {
-    let record = await this.recordAt(offset)
+    let record = await this.recordAt(offset, owner)
     if (offset < this.logStart)
       for (const provider of this.#providers) record ??= await provider.recordAt(offset, owner)
     return record
   }
 
-  /** The committed message at `offset` as a record, or undefined. Rejects with `STORE_CORRUPT` or `STORE_LOST`. */
-  async recordAt(offset: number): Promise<Buffer | undefined> {
+  /**
+   * The committed message at `offset` as a record, or undefined. Rejects with `STORE_CORRUPT` or `STORE_LOST`. A read for a client passes its
+   * `owner`, and is paced by what finding and using the message may cost, because a small request can name a large message.
+   */
+  async recordAt(offset: number, owner?: string): Promise<Buffer | undefined> {
     const frame = await this.frameAt(offset)
-    return frame === undefined ? undefined : recordInFrame(frame, offset, this.#batches)
+    if (frame === undefined) return undefined
+    if (owner !== undefined) {
+      await pace(this.#clock, frameRecordCount(frame, 0) >> 5, owner)
+      const at = recordContaining(frame, offset - frameOffset(frame, 0))
+      const bytes = at === undefined ? 0 : plainRecordSize(frame, at)
+      // Properties are searched many times, and a body is only copied.
+      await pace(this.#clock, READ_UNITS + (Math.min(bytes, PROPERTIES_BYTES_MAX) >> 5) + (bytes >> 10), owner)
+    }
+    return recordInFrame(frame, offset, this.#batches)
   }
 
   /** The applied entry that contains `offset`, or undefined. Rejects like `recordAt`. */

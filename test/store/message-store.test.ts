@@ -1,3 +1,4 @@
+import { setImmediate as afterMicrotasks } from 'node:timers/promises'
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { expectEqualToModel, expectKey } from './consumequeue/model-assertions.ts'
@@ -41,6 +42,23 @@ const of = (topic: string, queueId: number): MessageSpec => ({ topic, queueId, b
 const RECENT_BYTES = SMALL.recentQueueBytes ?? 0
 
 describe('the message store', () => {
+  test("spreads a client's reads of a large message over several turns", async () => {
+    const harness = await StoreHarness.create(3)
+    harness.send({ ...of('a', 0), bodyBytes: 30_000 })
+    const [{ offset = 0 } = {}] = await harness.store.units('a', 0, { from: 0, count: 1 })
+    let read = 0
+    const reads = Array.from({ length: 40 }, async () => {
+      if ((await harness.store.recordAt(offset, 'shop')) !== undefined) read++
+    })
+    await afterMicrotasks()
+    expect(read).toBeLessThan(10)
+    for (const _ of reads) {
+      harness.clock.turn()
+      await afterMicrotasks()
+    }
+    expect(read).toBe(40)
+  })
+
   test('checkpoints about every ten seconds even if writing takes time', async () => {
     const harness = await StoreHarness.create(3)
     const written: number[] = []

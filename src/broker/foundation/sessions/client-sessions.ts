@@ -150,14 +150,17 @@ export class ClientSessions {
     const missing = consumers.filter((consumer) => !this.#isProvisioned(consumer) && !usesClassFilter(consumer))
     if (missing.length === 0) return
     const retryTopics: TopicConfig[] = []
-    const groups = missing.flatMap((consumer) => {
-      const group = autoCreate.groupOrDefault(consumer.groupName)
-      if (group === undefined) return []
-      const sysFlag = consumer.unitMode ? TopicFlag.unitSub : 0
-      if (group.retryQueueNums > 0)
-        retryTopics.push(retryTopicConfig(group, { sysFlag, order: this.#isOrdered(consumer) }))
-      return [group]
-    })
+    // A heartbeat may list a group any number of times.
+    const groups = [...new Map(missing.map((consumer) => [consumer.groupName, consumer])).values()].flatMap(
+      (consumer) => {
+        const group = autoCreate.groupOrDefault(consumer.groupName)
+        if (group === undefined) return []
+        const sysFlag = consumer.unitMode ? TopicFlag.unitSub : 0
+        if (group.retryQueueNums > 0)
+          retryTopics.push(retryTopicConfig(group, { sysFlag, order: this.#isOrdered(consumer) }))
+        return [group]
+      },
+    )
     await autoCreate.all({ groups, topics: retryTopics }, owner)
     const reordered = retryTopics.flatMap(({ topicName, order }) => {
       const known = topics.get(topicName)

@@ -48,7 +48,7 @@ export function transactionHandlers(
     async resumeTransactionCheck({ messageId }, context) {
       let record: Buffer | undefined
       try {
-        record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
+        record = await store.recordAt(decodeOffsetMessageId(messageId).offset, ownerOf(context))
       } catch (error) {
         if (errorCode(error) !== 'MESSAGE_BAD_ID') throw error
       }
@@ -89,7 +89,7 @@ export function transactionHandlers(
     // A send is acknowledged when it commits, which can be before it is applied.
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
     const mustMatch = messageId !== undefined && deps.queueLocations.isStatic(topic)
-    const half = authorizer.isEnforced || mustMatch ? await store.recordAt(offset) : undefined
+    const half = authorizer.isEnforced || mustMatch ? await store.recordAt(offset, ownerOf(context)) : undefined
     // A missing record is rejected here, because one that appeared later would be ended without authorization.
     if (half === undefined ? authorizer.isEnforced : mustMatch && !hasMessageId(decodeRecord(half, 0), messageId))
       throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')

@@ -1,6 +1,12 @@
 /** A single-node broker without Raft, disk or sockets: the real routes, handlers and tables on an in-memory store. */
 import { type AnyFeature, defineFeature } from '../../../../src/broker/foundation/api/feature.ts'
-import { createTables, features, type Services, type Tables } from '../../../../src/broker/features.ts'
+import {
+  createTables,
+  features,
+  type NodeContext,
+  type Services,
+  type Tables,
+} from '../../../../src/broker/features.ts'
 import { groupFeature } from '../../../../src/broker/foundation/group/feature.ts'
 import { groupHandlers } from '../../../../src/broker/foundation/group/handlers.ts'
 import { groupOperations } from '../../../../src/broker/foundation/group/operations.ts'
@@ -289,7 +295,7 @@ export function createHarness(
   }
   const replaced: readonly AnyFeature[] = [maintenanceFeature, groupFeature, settingsFeature]
   // Not started: tests start and stop the scheduled jobs individually.
-  const services = new RunningFeatures<Tables & Services>(
+  const services = new RunningFeatures<Tables & Services & Pick<NodeContext, 'clock'>>(
     [standIns, ...features.filter((one) => !replaced.includes(one))],
     context,
     replicated.provisions,
