@@ -13,8 +13,8 @@ import {
 } from '../../src/gateway/amqp/codec.ts'
 import { isObject } from '../../src/lib/guards.ts'
 import { amqpFrame, amqpOpening } from '../abuse/floods.ts'
-import { type Action, action, type Client, type Exchange, FAILED, memoized, OK, Wire } from './client.ts'
-import type { Gene } from './genes.ts'
+import { type Action, action, type Client, type Exchange, FAILED, OK, Wire } from './client.ts'
+import { type Gene, memoized } from './genes.ts'
 import type { Generator } from './grammars.ts'
 import { login } from './target.ts'
 

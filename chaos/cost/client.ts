@@ -60,16 +60,6 @@ export function pickWeighted<T>(random: Random, items: readonly T[], weightOf: (
   return items.find((item) => (left -= weightOf(item)) < 0)
 }
 
-/** Computes `convert` once for the copies of a value. */
-export function memoized<Value extends object, Result>(convert: (value: Value) => Result): (value: Value) => Result {
-  const results = new WeakMap<Value, Result>()
-  return (value) => {
-    const result = results.get(value) ?? convert(value)
-    results.set(value, result)
-    return result
-  }
-}
-
 export interface Closable {
   readonly isClosed: boolean
   close(): void

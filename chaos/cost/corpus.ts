@@ -26,9 +26,9 @@ const TOURNAMENT = 12
 
 interface Elite {
   score: number
- /** What running the input has cost, including the fuzzer's own work. */
- readonly runMs: number
- readonly input: Input
+  /** What running the input has cost, including the fuzzer's own work. */
+  readonly runMs: number
+  readonly input: Input
 }
 
 const Saved = z.array(z.tuple([z.string(), z.object({ score: z.number(), runMs: z.number(), input: InputSchema })]))
@@ -75,8 +75,8 @@ export class Corpus {
     const elites = [...this.#elites].filter(([key]) => key.startsWith(prefix)).map(([, elite]) => elite)
     if (elites.length === 0) return undefined
     // Maintenance mostly waits.
-const fitnessOf = ({ score, runMs, input }: Elite): number =>
-score / (1 + runMs / CHEAP_RUN_MS + 2 * input.steps.filter(({ action }) => roleOf(action) === 'maintain').length)
+    const fitnessOf = ({ score, runMs, input }: Elite): number =>
+      score / (1 + runMs / CHEAP_RUN_MS + 2 * input.steps.filter(({ action }) => roleOf(action) === 'maintain').length)
     const entrants = Array.from({ length: TOURNAMENT }, () => pick(random, elites))
     const best = entrants.reduce((a, b) => (fitnessOf(b) > fitnessOf(a) ? b : a))
     best.score *= decay

@@ -77,8 +77,18 @@ export const InputSchema: z.ZodType<Input> = z.object({
   steps: z.array(z.object({ action: z.string(), times: z.number(), size: z.number(), gene: GeneSchema })),
 })
 
+/** Computes `convert` once for each object. */
+export function memoized<Value extends object, Result>(convert: (value: Value) => Result): (value: Value) => Result {
+  const results = new WeakMap<Value, Result>()
+  return (value) => {
+    const result = results.get(value) ?? convert(value)
+    results.set(value, result)
+    return result
+  }
+}
+
 /** Whether the copies of `gene` in a list differ. */
-export const varies = (gene: Gene): boolean => /\{[ih]\}/.test(JSON.stringify(gene))
+export const varies = memoized((gene: Gene) => /\{[ih]\}/.test(JSON.stringify(gene)))
 
 /** "Aa" and "BB" have the same hash code, and so have all strings of equally many of them. */
 const COLLISIONS = Array.from({ length: 256 }, (_, at) =>
@@ -92,6 +102,8 @@ const VALUE_BYTES = 8
 /** Turns genes into values. Runs and lists are cut short to fit `bytesMax`, so growth ends at the largest request that is valid. */
 export class Expansion {
   readonly #names: ReadonlyMap<string, string>
+  /** The values of the genes that do not vary, and their sizes. */
+  readonly #constants = new Map<Gene, readonly [value: unknown, bytes: number]>()
   #bytesLeft: number
 
   constructor(names: ReadonlyMap<string, string>, bytesMax: number) {
@@ -104,6 +116,17 @@ export class Expansion {
   }
 
   valueOf(gene: Gene, position: number): unknown {
+    const [known, before] = [this.#constants.get(gene), this.#bytesLeft]
+    if (known !== undefined) {
+      this.#bytesLeft -= known[1]
+      return known[0]
+    }
+    const value = this.#expand(gene, position)
+    if (!varies(gene)) this.#constants.set(gene, [value, before - this.#bytesLeft])
+    return value
+  }
+
+  #expand(gene: Gene, position: number): unknown {
     this.#bytesLeft -= VALUE_BYTES
     if (gene.kind === 'choice') return typeof gene.value === 'string' ? this.#fill(gene.value, position, 0) : gene.value
     if (gene.kind === 'number') return Number(this.#fill(String(gene.value), position, 0))
@@ -144,14 +167,11 @@ export class Expansion {
   #list(items: readonly Item[], max: number, position: number): unknown[] {
     const values: unknown[] = []
     for (const [gene, count] of items) {
-      const isDistinct = count > 1 && varies(gene)
-      let [value, bytes]: [unknown, number] = [undefined, 0]
+      let bytes = 0
       for (let at = 0; at < count && values.length < max && (at === 0 || bytes < this.#bytesLeft); at++) {
         const before = this.#bytesLeft
-        if (at === 0 || isDistinct) value = this.valueOf(gene, count > 1 ? values.length : position)
-        else this.#bytesLeft -= bytes
+        values.push(this.valueOf(gene, count > 1 ? values.length : position))
         bytes = before - this.#bytesLeft
-        values.push(value)
       }
     }
     return values

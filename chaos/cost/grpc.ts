@@ -6,18 +6,8 @@ import { Code, Encoding } from '../../src/gateway/grpc/protocol.ts'
 import { PropertyName } from '../../src/message/properties.ts'
 import { codeName, grpcFrame, methodNamed, type Reply } from '../../testkit/grpc-client.ts'
 import { grpcHeaders } from '../abuse/floods.ts'
-import {
-  type Action,
-  action,
-  type Client,
-  type Closable,
-  CLOSED,
-  type Exchange,
-  FAILED,
-  memoized,
-  OK,
-} from './client.ts'
-import type { Gene } from './genes.ts'
+import { type Action, action, type Client, type Closable, CLOSED, type Exchange, FAILED, OK } from './client.ts'
+import { type Gene, memoized } from './genes.ts'
 import type { Generator } from './grammars.ts'
 import { login } from './target.ts'
 

@@ -21,8 +21,8 @@ import { requestSigner } from '../../src/remoting/signature.ts'
 import { operationsByName } from '../../testkit/operations.ts'
 import { shop } from '../abuse/users.ts'
 import { sendPart } from '../fuzz/requests.ts'
-import { type Action, action, type Client, type Exchange, FAILED, memoized, OK, Wire } from './client.ts'
-import type { Gene } from './genes.ts'
+import { type Action, action, type Client, type Exchange, FAILED, OK, Wire } from './client.ts'
+import { type Gene, memoized } from './genes.ts'
 import type { Generator } from './grammars.ts'
 
 const codes: Readonly<Record<string, number>> = { ...RequestCode, ...RaftmqCode }

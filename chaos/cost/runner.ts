@@ -100,9 +100,9 @@ export class Runner {
     try {
       for (const one of setupOf(input, topic)) {
         await retrying(async () => {
-const outcome = await request(one)
-if (outcome !== OK) throw new Error(`cannot create the topic and its groups: ${outcome}`)
-})
+          const outcome = await request(one)
+          if (outcome !== OK) throw new Error(`cannot create the topic and its groups: ${outcome}`)
+        })
       }
       for (const step of input.steps) {
         const action = actions.get(step.action)
@@ -126,8 +126,12 @@ if (outcome !== OK) throw new Error(`cannot create the topic and its groups: ${o
       for (const one of [client, reader]) one.close()
       this.#used.bytes += bytes
       // What an expensive request has created may make its repetition cheap, for example by using up a budget.
-      const isWorn = results.some(({ action, fault, turnMs, cpuMs }) =>
-        fault !== undefined || cpuMs > STEP_CPU_MS_MAX || turnMs > (roleOf(action) === 'other' ? WEARING_TURN_MS : 4 * WEARING_TURN_MS))
+      const isWorn = results.some(
+        ({ action, fault, turnMs, cpuMs }) =>
+          fault !== undefined ||
+          cpuMs > STEP_CPU_MS_MAX ||
+          turnMs > (roleOf(action) === 'other' ? WEARING_TURN_MS : 4 * WEARING_TURN_MS),
+      )
       if (isWorn || results.length === 0) await this.reset()
     }
   }
