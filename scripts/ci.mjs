@@ -40,7 +40,7 @@ const integrationTests = [{ name: 'integration', minutes: 65, command: () => scr
 /** These mostly wait too. They run one at a time, which also keeps their uses of apt and Maven apart. */
 const systemTests = [
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick', ...INTEROP) },
-  { name: 'deploy', minutes: 15, command: () => script('test-deploy', '--quick') },
+  { name: 'deploy', minutes: 15, command: () => script('test-deploy', 'files') },
   { name: 'console', minutes: 20, command: () => script('test-console', '--install-chromium') },
   { name: 'failover', minutes: 15, command: () => script('chaos-failover', '--smoke') },
 ]

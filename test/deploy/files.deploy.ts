@@ -2,7 +2,8 @@
 import { X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { parse, parseAllDocuments } from 'yaml'
+import { parseAllDocuments } from 'yaml'
+import { commandsOf } from '../docs/pages.ts'
 import { has, run } from './tools.ts'
 
 const CHART = 'deploy/helm/raftmq'
@@ -83,10 +84,33 @@ test.skipIf(!has('helm'))(
   },
 )
 
-test('the chart deploys the version of the package', () => {
+async function composeServices(): Promise<
+  [string, { image: string; healthcheck?: { test: string[] }; ulimits?: object }][]
+> {
+  const flags = ['--file=deploy/compose/compose.yaml', '--profile=monitoring', 'config', '--format=json']
+  return Object.entries(JSON.parse(await run('docker-compose', flags, { RAFTMQ_IMAGE: '' })).services)
+}
+
+test.skipIf(!has('helm', 'docker-compose'))('the documented build, Compose and the chart name one image', async () => {
   const { version } = JSON.parse(readFileSync('package.json', 'utf8'))
-  expect(parse(readFileSync(`${CHART}/Chart.yaml`, 'utf8'))).toMatchObject({ appVersion: version })
+  const texts = [...commandsOf('containers.md', 'Image'), readFileSync('deploy/Dockerfile', 'utf8')]
+  const images = [
+    ...texts.flatMap((text) => text.match(/(?<=-t |--rm )raftmq\S*/g) ?? []),
+    ...(await composeServices()).map(([, { image }]) => image).filter((image) => image.includes('raftmq')),
+    ...(await rendered('mqtt.enabled=false')).containers.map(({ image }) => image),
+  ]
+  expect([...new Set(images)]).toEqual([`raftmq:${version}`])
 })
+
+test.skipIf(!has('docker-compose'))(
+  'every Compose service has a cheap health check, and asks for no limit',
+  async () => {
+    for (const [name, { healthcheck, ulimits }] of await composeServices()) {
+      if (name !== 'network') expect(['bash', 'wget'], name).toContain(healthcheck?.test[1])
+      expect(ulimits, name).toBeUndefined()
+    }
+  },
+)
 
 test.skipIf(!has('promtool'))('every alert fires on its fault and not before', async () => {
   await run('promtool', ['test', 'rules', 'test/deploy/alerts.test.yml'])

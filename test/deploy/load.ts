@@ -8,6 +8,7 @@ import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
+import { GapMeter } from '../../src/tools/load/gap.ts'
 import { eventually } from './tools.ts'
 
 const TOPIC = 'deploy'
@@ -20,6 +21,8 @@ export class Load {
   readonly #consumer: PushConsumer
   readonly #acknowledged: string[] = []
   readonly #failures: string[] = []
+  readonly #delivered = new Set<string>()
+  readonly #gap = new GapMeter()
   #senders: Promise<void>[] = []
   #isStopped = false
 
@@ -33,14 +36,14 @@ export class Load {
   async start(): Promise<void> {
     await eventually(() => this.admin.createTopic({ topic: TOPIC, queues: 4 }))
     await this.#producer.start()
-    await this.#consumer.run(() => undefined)
+    await this.#consumer.run(({ body }) => this.#delivered.add(body.toString()))
     this.#senders = Array.from({ length: SENDERS }, (_, sender) => this.#send(sender))
     await this.progress()
   }
 
   /** Waits for more acknowledgements. */
-  async progress(): Promise<void> {
-    const target = this.#acknowledged.length + 50
+  async progress(count = 50): Promise<void> {
+    const target = this.#acknowledged.length + count
     await eventually(() => expect(this.#acknowledged.length, this.#failures.at(-1)).toBeGreaterThan(target))
   }
 
@@ -75,40 +78,51 @@ export class Load {
     })
   }
 
-  /** Stops the load and reads the topic from the beginning. Returns a summary. */
-  async verify(): Promise<string> {
-    await this.#stopSending()
-    const missing = new Set(this.#acknowledged)
-    const reader = new PushConsumer({ group: 'verify', from: 'first', ...this.#options }).subscribe(TOPIC)
+  /**
+   * Checks that sends succeed, that the running consumer has received every acknowledged message, and that a new one still finds them
+   * all. Prints what has happened since the last check.
+   */
+  async check(title: string): Promise<void> {
+    await this.progress()
+    const acknowledged = [...this.#acknowledged]
+    const missing = new Set(acknowledged)
+    const group = `reader-${acknowledged.length}`
+    const reader = new PushConsumer({ group, from: 'first', ...this.#options }).subscribe(TOPIC)
     try {
       await reader.run(({ body }) => missing.delete(body.toString()))
-      await eventually(() => expect([...missing], 'acknowledged but not delivered').toEqual([]))
+      await eventually(() => expect([...missing], 'acknowledged but not stored').toEqual([]))
     } finally {
       await reader.close()
     }
-    const reasons = [...new Set(this.#failures)].slice(0, 3).map((reason) => `\n  ${reason}`)
-    return `${this.#acknowledged.length} acknowledged, 0 lost, ${this.#failures.length} failed sends${reasons.join('')}`
+    const undelivered = (): string[] => acknowledged.filter((body) => !this.#delivered.has(body))
+    await eventually(() => expect(undelivered(), 'acknowledged but not delivered').toEqual([]))
+    const failures = this.#failures.splice(0)
+    const reasons = [...new Set(failures)].slice(0, 3).map((reason) => `\n  ${reason}`)
+    const pauseMs = Math.round(this.#gap.longest(systemClock.monotonicMs()).lengthMs)
+    this.#gap.reset(systemClock.monotonicMs())
+    console.log(
+      `${title}: ${acknowledged.length} acknowledged so far, 0 lost; ${failures.length} failed sends, longest pause ${pauseMs} ms${reasons.join('')}`,
+    )
   }
 
   async close(): Promise<void> {
-    await this.#stopSending()
-    await Promise.allSettled([this.#producer.close(), this.#consumer.close()])
-    this.admin.close()
-  }
-
-  async #stopSending(): Promise<void> {
     this.#isStopped = true
     await Promise.all(this.#senders)
+    await Promise.allSettled([this.#producer.close(), this.#consumer.close()])
+    this.admin.close()
   }
 
   async #send(sender: number): Promise<void> {
     for (let sequence = 0; !this.#isStopped; sequence++) {
       const body = `${sender}-${sequence}`
       await this.#producer.send({ topic: TOPIC, body }).then(
-        () => this.#acknowledged.push(body),
+        () => {
+          this.#acknowledged.push(body)
+          this.#gap.mark(systemClock.monotonicMs())
+        },
         (error: unknown) => this.#failures.push(errorMessage(error)),
       )
-      await sleep(systemClock, 20)
+      await sleep(systemClock, 100)
     }
   }
 }

@@ -6,15 +6,15 @@ import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:tls'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import type { ClusterAccess } from '../../src/tools/load/topic-follower.ts'
 import { Application, CLIENTS } from './applications.ts'
-import { type Host, Site } from './site.ts'
-import { doctorFindings, eventually, plan, raftmq } from './tools.ts'
-import { Units } from './units.ts'
+import { config, journals, Machine } from './machines.ts'
+import { stopAtFirstFailure } from './steps.ts'
+import { doctorFindings, eventually, raftmq, sandbox } from './tools.ts'
 
 const FIRST_HOSTS = ['mq0', 'mq1', 'mq2']
 const ADDED_HOSTS = ['mq3', 'mq4', 'mq5']
@@ -25,20 +25,17 @@ const topicOf = (client: string): string => `shop-${client}`
 const STEP_MS = 300_000
 
 interface Group {
-  readonly hosts: readonly Host[]
+  readonly hosts: readonly Machine[]
   readonly port: number
   readonly metricsPort: number
 }
 
-describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluster under load', () => {
-  let site: Site
-  let units: Units
-  let hosts: Host[]
+describe('a secured cluster under load', () => {
+  const hosts: Machine[] = []
   let environment: Record<string, string>
   let access: ClusterAccess
   let admin: Admin
   let applications: Application[] = []
-  let hasFailed = false
   let isVerified = false
   const groups = new Map<string, Group>()
 
@@ -48,28 +45,38 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
   const command = (line: string): Promise<string> => eventually(() => attempt(line), STEP_MS)
   const progress = (): Promise<unknown> => Promise.all(applications.map((application) => application.progress()))
 
-  function startGroup(name: string, on: readonly Host[]): void {
-    const file = readFileSync(units.config('hosts', on[0]?.name ?? '', `${name}.properties`), 'utf8')
+  async function addHosts(names: readonly string[]): Promise<void> {
+    for (const host of await Machine.boot(names)) {
+      await host.configure('*')
+      hosts.push(host)
+    }
+  }
+
+  const installOnEveryHost = (file: string): Promise<unknown> => Promise.all(hosts.map((host) => host.configure(file)))
+
+  async function startGroup(name: string, on: readonly Machine[]): Promise<void> {
+    const file = readFileSync(config('hosts', on[0]?.name ?? '', `${name}.properties`), 'utf8')
     const setting = (key: string): number => Number(new RegExp(`^${key}=(\\d+)`, 'm').exec(file)?.[1])
     groups.set(name, { hosts: on, port: setting('listenPort'), metricsPort: setting('metricsPromExporterPort') })
-    for (const host of on) units.start(`raftmq-broker@${name}`, host)
+    for (const host of on) {
+      await host.configure(`${name}.properties`)
+      await host.shell(`systemctl enable --now raftmq-broker@${name}`)
+    }
   }
 
   async function waitUntilReady(name: string): Promise<void> {
     const group = groupOf(name)
-    for (const host of group.hosts) await units.waitUntilReady(host, `${group.metricsPort}/ready`)
+    for (const host of group.hosts) await host.waitUntilReady(`${group.metricsPort}/ready`)
   }
 
-  /** Finds the leader now, and returns a function that kills and restarts it, so that the kill can be timed. */
+  /** Finds the leader now, and returns a function that kills it and waits for its return, so that the kill can be timed. */
   async function aimAtLeader(name: string): Promise<() => Promise<void>> {
     const host = await eventually(async () => {
       const leader = (await admin.members(name)).members.find(({ isLeader }) => isLeader)
       return present(groupOf(name).hosts[Number(leader?.id.slice(1))], `the leader of ${name}`)
     })
     return async () => {
-      const unit = `raftmq-broker@${name}`
-      await units.container(unit, host).stop('SIGKILL')
-      units.start(unit, host)
+      await host.crash(`raftmq-broker@${name}`)
       await waitUntilReady(name)
     }
   }
@@ -110,9 +117,9 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
     ]
     const fingerprints: string[] = []
     for (const server of servers) {
-      const { fingerprint256 } = new X509Certificate(readFileSync(units.config('hosts', server.host, 'node.pem')))
+      const { fingerprint256 } = new X509Certificate(readFileSync(config('hosts', server.host, 'node.pem')))
       await eventually(async () => {
-        const socket = connect({ ...server, ca: readFileSync(units.config('admin/ca.pem')) })
+        const socket = connect({ ...server, ca: readFileSync(config('admin/ca.pem')) })
         try {
           await once(socket, 'secureConnect')
           expect(socket.getPeerCertificate().fingerprint256, `${server.host}:${server.port}`).toBe(fingerprint256)
@@ -126,41 +133,32 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
   }
 
   beforeAll(async () => {
-    site = new Site()
-    units = new Units(site)
-    hosts = [...FIRST_HOSTS, ...ADDED_HOSTS].map((name) => site.host(name))
-    const created = await raftmq(['init', '--hosts', FIRST_HOSTS.join(','), '--out', units.config(), '--json'])
+    const created = await raftmq(['init', '--hosts', FIRST_HOSTS.join(','), '--out', config(), '--json'])
     environment = JSON.parse(created).environment
+    await addHosts(FIRST_HOSTS)
     access = {
       namesrv: present(environment['NAMESRV_ADDR'], 'NAMESRV_ADDR'),
       accessKey: 'admin',
-      secretKey: readFileSync(units.config('admin/password'), 'utf8').trim(),
-      tls: () => ({ ca: readFileSync(units.config('admin/ca.pem')) }),
+      secretKey: readFileSync(config('admin/password'), 'utf8').trim(),
+      tls: () => ({ ca: readFileSync(config('admin/ca.pem')) }),
     }
     admin = new Admin({ ...access, log: silentLog })
   })
-  beforeEach(({ onTestFailed, skip }) => {
-    if (hasFailed) skip('each step builds on the previous ones')
-    onTestFailed(() => {
-      hasFailed = true
-      console.log(site.logs())
-    })
-  })
+  stopAtFirstFailure(() => journals(hosts))
   afterEach(({ task }) => {
-    if (!hasFailed && !isVerified)
+    if (task.result?.state === 'pass' && !isVerified)
       console.log([task.name, ...applications.map((each) => each.takeSummary())].join('\n  '))
   })
   afterAll(async () => {
     await Promise.all(applications.map((application) => application.close()))
     admin.close()
-    await site.close()
   })
 
   test('one group serves three applications', async () => {
     const first = hosts.slice(0, 3)
-    for (const host of first) units.start('raftmq-namesrv', host)
-    startGroup('broker-a', first)
-    units.start('raftmq-proxy', present(hosts[0], 'a host'))
+    for (const host of first) await host.shell('systemctl enable --now raftmq-namesrv')
+    await startGroup('broker-a', first)
+    await present(hosts[0], 'a host').shell('systemctl enable --now raftmq-proxy')
     await waitUntilReady('broker-a')
     for (const client of CLIENTS) {
       await command(
@@ -172,19 +170,20 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
     await command(`user create shop --password ${PASSWORD}`)
     await command('acl set shop Topic:shop-* Group:shop-* --actions Pub,Sub,Get')
     const shop = { ...access, accessKey: 'shop', secretKey: PASSWORD }
-    const options = { access: shop, grpcEndpoint: 'mq0:8081', directory: site.directory }
+    const options = { access: shop, grpcEndpoint: 'mq0:8081', directory: sandbox('LOGS') }
     applications = CLIENTS.map((client) => new Application({ client, topic: topicOf(client), ...options }))
     await Promise.all(applications.map((application) => application.start()))
     await progress()
   })
 
   test('a group is added on the same hosts, and another on new hosts', async () => {
-    await attempt(`init --out ${units.config()} --add-group broker-b`)
-    startGroup('broker-b', hosts.slice(0, 3))
+    await attempt(`init --out ${config()} --add-group broker-b`)
+    await startGroup('broker-b', hosts.slice(0, 3))
     await killLeaders('broker-a')
     await waitUntilReady('broker-b')
-    await attempt(`init --out ${units.config()} --add-group broker-c --hosts ${ADDED_HOSTS.join(',')}`)
-    startGroup('broker-c', hosts.slice(3))
+    await attempt(`init --out ${config()} --add-group broker-c --hosts ${ADDED_HOSTS.join(',')}`)
+    await addHosts(ADDED_HOSTS)
+    await startGroup('broker-c', hosts.slice(3))
     await killLeaders('broker-b', 'broker-c')
     await eventually(async () => expect((await attempt('cluster list')).match(/\bactive\b/g)).toHaveLength(3))
     await progress()
@@ -200,7 +199,8 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
 
   test('all certificates are renewed', async () => {
     const before = await expectCurrentCertificates()
-    await attempt(`cert renew --dir ${units.config()}`)
+    await attempt(`cert renew --dir ${config()}`)
+    await installOnEveryHost('node.pem')
     expect((await expectCurrentCertificates()).filter((each) => before.includes(each))).toEqual([])
     // Only new connections use the new certificates.
     await killLeaders('broker-a', 'broker-c')
@@ -208,14 +208,15 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
   })
 
   test('the CA is rotated', async () => {
-    const old = new X509Certificate(readFileSync(units.config('admin/ca.pem')))
+    const old = new X509Certificate(readFileSync(config('admin/ca.pem')))
     for (const [stage, group] of Object.entries({ trust: 'broker-a', reissue: 'broker-b', finish: 'broker-c' })) {
-      await command(`cert rotate-ca ${stage} --dir ${units.config()}`)
+      await command(`cert rotate-ca ${stage} --dir ${config()}`)
+      await installOnEveryHost(stage === 'reissue' ? 'node.pem' : 'ca.pem')
       await expectCurrentCertificates()
       await killLeaders(group)
     }
     for (const path of ['admin', ...hosts.map(({ name }) => `hosts/${name}`)]) {
-      expect(readFileSync(units.config(path, 'ca.pem'), 'utf8')).not.toContain(old.toString().split('\n')[2])
+      expect(readFileSync(config(path, 'ca.pem'), 'utf8')).not.toContain(old.toString().split('\n')[2])
     }
     await progress()
   })
@@ -232,8 +233,7 @@ describe.skipIf(plan.canRun !== true || plan.hasJava !== true)('a secured cluste
 
   test('the first group is removed and stopped', async () => {
     await Promise.all([command('cluster remove broker-a'), killLeaders('broker-b')])
-    const stopping = groupOf('broker-a').hosts.map((host) => units.container('raftmq-broker@broker-a', host))
-    await Promise.all(stopping.map((container) => container.stop('SIGTERM')))
+    for (const host of groupOf('broker-a').hosts) await host.shell('systemctl disable --now raftmq-broker@broker-a')
     groups.delete('broker-a')
     await progress()
     await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))

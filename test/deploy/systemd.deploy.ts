@@ -1,102 +1,104 @@
-/** Runs the commands of the systemd units on three hosts with the files of `raftmq init`, starting from the previous build. */
-import { readFileSync } from 'node:fs'
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+/** Runs the units under systemd on three machines with the files of `raftmq init`, starting from the previous build. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
+import { codeBlocks } from '../docs/pages.ts'
 import { Load } from './load.ts'
-import { type Host, Site } from './site.ts'
-import { doctorFindings, eventually, plan, raftmq } from './tools.ts'
-import { Units } from './units.ts'
+import { config, journals, Machine } from './machines.ts'
+import { injectOtherFaults, stopAtFirstFailure, verifyFaults } from './steps.ts'
+import { doctorFindings, eventually, raftmq, sandbox } from './tools.ts'
 
 const HOSTS = ['mq0', 'mq1', 'mq2']
 const BROKER = 'raftmq-broker@broker-a'
 const UNITS = ['raftmq-namesrv', BROKER]
 
-describe.skipIf(plan.previous === undefined)('systemd units', () => {
-  let site: Site
-  let hosts: Host[]
-  let environment: Record<string, string>
-  let load: Load
-  let units: Units
-  const stop = (unit: string, host: Host, signal: 'SIGTERM' | 'SIGKILL'): Promise<number | null> =>
-    units.container(unit, host).stop(signal)
+let machines: Machine[]
+let environment: Record<string, string>
+let load: Load
 
-  beforeAll(async () => {
-    site = new Site()
-    units = new Units(site)
-    hosts = HOSTS.map((name) => site.host(name))
-    environment = JSON.parse(
-      await raftmq(['init', '--hosts', HOSTS.join(','), '--out', units.config(), '--json']),
-    ).environment
-    load = new Load({
-      namesrv: present(environment['NAMESRV_ADDR'], 'NAMESRV_ADDR'),
-      accessKey: 'admin',
-      secretKey: readFileSync(units.config('admin/password'), 'utf8').trim(),
-      tls: { ca: readFileSync(units.config('admin/ca.pem')) },
-    })
-  })
-  beforeEach(({ onTestFailed }) => onTestFailed(() => console.log(site.logs())))
-  afterAll(async () => {
-    await load.close()
-    await site.close()
-  })
+const leader = async (): Promise<Machine> => present(machines[Number((await load.leader()).slice(1))], 'the leader')
 
-  test('the previous build forms a secured cluster', async () => {
-    for (const host of hosts) for (const unit of UNITS) units.start(unit, host, present(plan.previous, 'a build'))
-    for (const host of hosts) await units.waitUntilReady(host)
-    await load.start()
-  })
+/** An upgraded group keeps its feature level until the upgrade is finalized. */
+const findings = async (): Promise<string[]> =>
+  (await doctorFindings(environment)).filter((finding) => !finding.includes('feature level'))
 
-  test('a rolling upgrade completes under load', async () => {
-    const leader = present(hosts[Number((await load.leader()).slice(1))], 'the leader')
-    const [first, second] = hosts.filter((host) => host !== leader)
-    // With the leader in the middle, a leader of each version gets a follower of the other.
-    for (const host of [present(first, 'a host'), leader, present(second, 'a host')]) {
-      for (const unit of UNITS) {
-        expect(await stop(unit, host, 'SIGTERM')).toBe(0)
-        units.start(unit, host)
-      }
-      await units.waitUntilReady(host)
-      // Stock clients that have a stale route send to a follower, which forwards.
-      for (const { name } of hosts) await eventually(() => load.sendThrough(`${name}:10911`), 30_000)
-      await load.progress()
+beforeAll(async () => {
+  environment = JSON.parse(await raftmq(['init', '--hosts', HOSTS.join(','), '--out', config(), '--json'])).environment
+  machines = await Machine.boot(HOSTS, { previous: sandbox('PREVIOUS') })
+  load = new Load({
+    namesrv: present(environment['NAMESRV_ADDR'], 'NAMESRV_ADDR'),
+    accessKey: 'admin',
+    secretKey: readFileSync(config('admin/password'), 'utf8').trim(),
+    tls: { ca: readFileSync(config('admin/ca.pem')) },
+  })
+})
+stopAtFirstFailure(() => journals(machines))
+afterAll(() => load.close())
+
+test('the previous build forms a secured cluster', async () => {
+  for (const machine of machines) {
+    await machine.install('previous')
+    await machine.configure('*')
+    await machine.shell(`systemctl enable --now ${UNITS.join(' ')}`)
+  }
+  for (const machine of machines) await machine.waitUntilReady()
+  await load.start()
+})
+
+test('a rolling upgrade completes under load', async () => {
+  const middle = await leader()
+  const [first, last] = machines.filter((machine) => machine !== middle)
+  // With the leader in the middle, a leader of each version gets a follower of the other.
+  for (const machine of [present(first, 'a machine'), middle, present(last, 'a machine')]) {
+    await machine.install('current')
+    for (const unit of UNITS) {
+      await machine.shell(`systemctl stop ${unit}`)
+      expect(await machine.show(unit, 'Result')).toBe('success')
+      await machine.shell(`systemctl start ${unit}`)
     }
-  })
-
-  test('the cluster survives a leader kill', async () => {
-    const leader = present(hosts[Number((await load.leader()).slice(1))], 'the leader')
-    await stop(BROKER, leader, 'SIGKILL')
+    await machine.waitUntilReady()
+    // Stock clients that have a stale route send to a follower, which forwards.
+    for (const host of HOSTS) await eventually(() => load.sendThrough(`${host}:10911`))
     await load.progress()
-    expect(await doctorFindings(environment)).toContainEqual(expect.stringContaining('error: broker-a is missing'))
-    units.start(BROKER, leader)
-    await units.waitUntilReady(leader)
-  })
+  }
+  await load.check('systemd, rolling upgrade')
+})
 
-  test('no acknowledged message was lost', async () => {
-    console.log(`systemd, rolling upgrade and leader killed: ${await load.verify()}`)
-  })
+test('the group recovers from the faults of verify, with the commands of its guide', async () => {
+  const [commands = ''] = codeBlocks('docs/operations/fault-testing.md', 'properties')
+  const file = config('faults.properties')
+  const enter = `sh -c 'nsenter --all --target "$(cat /run/machines/$0)" "$@"' {host}`
+  writeFileSync(file, commands.replaceAll('ssh {host} sudo', enter))
+  const line = `npx raftmq verify --fault kill-leader --rounds 1 --target commands:${file}`
+  await verifyFaults(line, ['kill-leader'], environment)
+  await injectOtherFaults(`commands:${file}`, environment)
+  await load.check('systemd, faults')
+})
 
-  test('doctor finds nothing, until a node is configured differently', async () => {
-    await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))
-    const host = present(hosts[0], 'a host')
-    const { spec } = units.container(BROKER, host)
-    await stop(BROKER, host, 'SIGTERM')
-    // A clock that is one minute ahead.
-    const skew = `--import=data:text/javascript,${encodeURIComponent('const now = Date.now; Date.now = () => now() + 60000')}`
-    site.start({ ...spec, env: { RAFTMQ_BROKER_FILE_RESERVED_TIME: '1', NODE_OPTIONS: skew } })
-    await eventually(() => load.sendThrough(`${host.name}:10911`))
-    await eventually(async () =>
-      expect(await doctorFindings(environment)).toEqual([
-        expect.stringMatching(/^error: the clock of broker-a n0 is at least \d\d\.\d s ahead/),
-        expect.stringMatching(/^warning: fileReservedTime differs/),
-      ]),
-    )
-  })
+test('doctor finds nothing, until a node is stopped or configured differently', async () => {
+  const machine = present(machines[0], 'a machine')
+  await eventually(async () => expect(await findings()).toEqual([]))
+  await machine.shell(`systemctl stop ${BROKER}`)
+  await eventually(async () =>
+    expect(await findings()).toContainEqual(expect.stringContaining('error: broker-a is missing')),
+  )
+  // A clock that is one minute ahead.
+  await machine.shell(`echo 'const now = Date.now; Date.now = () => now() + 60000' >/usr/local/skew.cjs
+    printf 'RAFTMQ_BROKER_FILE_RESERVED_TIME=1\\nNODE_OPTIONS=--require=/usr/local/skew.cjs\\n' >/etc/raftmq/broker-a.env
+    systemctl start ${BROKER}`)
+  await eventually(() => load.sendThrough(`${machine.name}:10911`))
+  await eventually(async () =>
+    expect(await findings()).toEqual([
+      expect.stringMatching(/^error: the clock of broker-a n0 is at least \d\d\.\d s ahead/),
+      expect.stringMatching(/^warning: fileReservedTime differs/),
+    ]),
+  )
+})
 
-  test('the proxy and the console start', async () => {
-    const host = present(hosts[1], 'a host')
-    for (const unit of ['raftmq-proxy', 'raftmq-console']) units.start(unit, host)
-    await units.waitUntilReady(host, '5559/ready')
-    await units.waitUntilReady(host, '8090/healthz')
-    await eventually(() => load.sendThrough(`${host.name}:8080`))
-  })
+test('the proxy and the console start', async () => {
+  const machine = present(machines[1], 'a machine')
+  await machine.shell('systemctl start raftmq-proxy raftmq-console')
+  await machine.waitUntilReady('5559/ready')
+  await machine.waitUntilReady('8090/healthz')
+  await eventually(() => load.sendThrough(`${machine.name}:8080`))
 })

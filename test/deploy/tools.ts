@@ -4,19 +4,13 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 
-interface Plan {
-  /** Whether this process runs in private namespaces, in which it may create hosts. */
-  readonly canRun?: boolean
-  readonly isFull?: boolean
-  /** Whether the stock Java clients have been downloaded. */
-  readonly hasJava?: boolean
-  /** The unpacked image that deploy/Dockerfile produced, with its OCI configuration. */
-  readonly image?: { root: string; User: string; Env: string[]; Entrypoint: string[]; WorkingDir: string }
-  /** A built checkout of the revision to upgrade from. */
-  readonly previous?: string
+/** A directory that the sandbox provides. */
+export function sandbox(name: 'SCRATCH' | 'LOGS' | 'PREVIOUS'): string {
+  const path = process.env[`DEPLOY_${name}`]
+  if (path === undefined) throw new Error('run this with "npm run test:deploy", which starts the engines')
+  return path
 }
 
-export const plan: Plan = JSON.parse(process.env['DEPLOY_TEST_PLAN'] ?? '{}')
 export const repository = fileURLToPath(new URL('../..', import.meta.url))
 
 export const has = (...programs: string[]): boolean =>
@@ -31,11 +25,14 @@ export async function run(command: string, args: readonly string[], env: NodeJS.
   return stdout
 }
 
+/** Runs a command line, as a user would type it. */
+export const shell = (line: string, env?: NodeJS.ProcessEnv): Promise<string> => run('bash', ['-ec', line], env)
+
 export const raftmq = (args: readonly string[], env?: NodeJS.ProcessEnv): Promise<string> =>
   run(process.execPath, ['dist/cli/main.js', ...args], env)
 
 /** Retries `attempt` until it does not throw, and rethrows its last error on timeout. */
-export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = 120_000, pauseMs = 250): Promise<T> {
+export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = 240_000, pauseMs = 250): Promise<T> {
   const deadlineMs = systemClock.monotonicMs() + timeoutMs
   for (;;) {
     try {

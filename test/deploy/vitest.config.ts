@@ -1,6 +1,6 @@
 import { defineConfig } from 'vitest/config'
 
-/** Used by `npm run test:deploy`, which installs the tools and provides the namespaces. */
+/** Used by `npm run test:deploy`, which starts the engines. */
 export default defineConfig({
   test: {
     include: ['test/deploy/*.deploy.ts'],
@@ -8,7 +8,7 @@ export default defineConfig({
     fileParallelism: false,
     execArgv: ['--disable-warning=RaftmqWarning'],
     // Timeouts only catch hangs.
-    testTimeout: 600_000,
-    hookTimeout: 600_000,
+    testTimeout: 1_800_000,
+    hookTimeout: 1_800_000,
   },
 })

@@ -1,0 +1,70 @@
+/** Steps that several suites share. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { beforeEach, expect } from 'vitest'
+import { present } from '../../src/lib/assert.ts'
+import type { Comparison } from '../../src/tools/compare/results.ts'
+import { codeBlocks } from '../docs/pages.ts'
+import { sandbox, shell } from './tools.ts'
+
+/** The first command in the README that contains `text`, without its comment. */
+export function readmeCommand(text: string): string {
+  const lines = codeBlocks('README.md', 'sh').flatMap((block) => block.split('\n'))
+  const found = lines.map((line) => line.replace(/ +#.*/, '')).find((line) => line.includes(text))
+  return present(found, `a command with "${text}" in the README`)
+}
+
+/** For tests that build on each other: after a failure, prints the logs of the servers and skips the rest. */
+export function stopAtFirstFailure(logs: () => Promise<string>): void {
+  let hasFailed = false
+  beforeEach(({ onTestFailed, skip }) => {
+    if (hasFailed) skip('each step builds on the previous ones')
+    onTestFailed(async () => {
+      hasFailed = true
+      console.log(await logs().catch(String))
+    })
+  })
+}
+
+/**
+ * Runs a command line of `npx raftmq verify` or `compare` with consent, and returns its JSON report. Like a user's machine, it has no name
+ * server that knows the pods of a cluster.
+ */
+async function report(tool: 'verify' | 'compare', line: string, env?: NodeJS.ProcessEnv): Promise<string> {
+  const out = join(sandbox('SCRATCH'), tool)
+  const command = `${line.replace('npx raftmq', 'node dist/cli/main.js')} --yes --out ${out}`
+  console.log(await shell(`unshare --mount sh -ec 'mount --bind /dev/null /etc/resolv.conf; ${command}'`, env))
+  return readFileSync(join(out, `${tool}.json`), 'utf8')
+}
+
+/** Runs a command line of `npx raftmq verify --fault`, which must inject `faults` and pass. */
+export async function verifyFaults(line: string, faults: readonly string[], env?: NodeJS.ProcessEnv): Promise<void> {
+  expect(JSON.parse(await report('verify', `${line} --rate 100`, env))).toMatchObject({
+    passed: true,
+    rounds: faults.map((fault) => ({ fault, lost: 0 })),
+  })
+}
+
+/** The README's command that kills the leader five times. */
+export function killLeaderFiveTimes(target: string): Promise<void> {
+  const faults = Array.from({ length: 5 }, () => 'kill-leader')
+  return verifyFaults(readmeCommand(`verify --fault kill-leader --target ${target}`), faults)
+}
+
+/** The faults besides a kill of the leader that every target can inject. */
+export function injectOtherFaults(target: string, env?: NodeJS.ProcessEnv): Promise<void> {
+  const faults = ['pause-leader', 'kill-follower', 'restart-all']
+  return verifyFaults(
+    `npx raftmq verify --fault ${faults.join()} --rounds ${faults.length} --target ${target}`,
+    faults,
+    env,
+  )
+}
+
+/** The README's command that compares the modes, with short measurements. */
+export async function compareModes(target: string): Promise<void> {
+  const line = readmeCommand('compare --quick --target').replace(/(?<=--target )\w+/, target)
+  const { results }: Comparison = JSON.parse(await report('compare', `${line} --seconds 0.5 --rate 200`))
+  expect(results.filter(({ kind }) => kind === 'speed')).toHaveLength(4)
+  expect(results.flatMap((result) => (result.kind === 'speed' ? [] : result.outcomes))).toHaveLength(4)
+}
