@@ -27,7 +27,11 @@ const has = (program) => spawnSync('sh', ['-c', `command -v ${program}`]).status
 const digest = (text) => createHash('sha256').update(text).digest('hex').slice(0, 12)
 
 function run([command, ...args], options) {
-  const { status, error, stderr } = spawnSync(command, args, { stdio: ['ignore', 'ignore', 'pipe'], encoding: 'utf8', ...options })
+  const { status, error, stderr } = spawnSync(command, args, {
+    stdio: ['ignore', 'ignore', 'pipe'],
+    encoding: 'utf8',
+    ...options,
+  })
   if (status !== 0) throw new Error(`${command} failed: ${error?.message ?? stderr.trim().slice(-1000)}`)
 }
 

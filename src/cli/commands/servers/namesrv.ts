@@ -68,7 +68,8 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
   // A remote change to a key that the environment overrides would be lost on restart.
-  const configBlackList = [options.configBlackList, ...environmentKeys(properties)].join(';')
+  // Docker passes variables in any order, and `raftmq doctor` compares this list between name servers.
+  const configBlackList = [options.configBlackList, ...environmentKeys(properties).toSorted()].join(';')
   const namesrv = await startNamesrv({ ...options, configBlackList }, log)
   announce(namesrvBootLine(options.bindAddress, namesrv.port), log)
   await signal.requested
