@@ -17,6 +17,7 @@ const CONSEQUENCES = {
     'users and ACLs are dropped. To keep them, run raftmq metadata export --users while RocketMQ runs, and pass users.json with --users',
   users:
     'these users cannot connect, or have other permissions. To copy them, repeat raftmq mirror create with --copy-users',
+  'dead-letters': 'they stay in the source. To copy them, repeat raftmq mirror create with those topics in --topics',
   'static-topics': 'they become ordinary topics with the physical queues and offsets of this broker',
   'lite-offsets': 'the groups start like new ones, and may receive retained messages again. Let them finish first',
   'tiered-store': 'messages that are only in the tiered store are dropped',
@@ -24,7 +25,7 @@ const CONSEQUENCES = {
   'delay-levels': 'pending and new messages get the delays of the destination. To keep them, set messageDelayLevel',
   'access-control': 'anybody can use the destination. To prevent that, copy these settings to its configuration',
   'broker-name': 'offsets that clients keep locally, POP receipts and recall handles no longer apply',
-  retention: 'the destination deletes these messages, which RocketMQ would have kept or had not deleted yet',
+  retention: 'the destination deletes these messages, which the source would have kept or had not deleted yet',
 } as const
 
 export type FindingKind = keyof typeof CONSEQUENCES
@@ -35,11 +36,12 @@ const isFindingKind = (name: unknown): name is FindingKind =>
 /** What `raftmq migrate` can find. */
 export const OFFLINE_FINDINGS = Object.keys(CONSEQUENCES)
   .filter(isFindingKind)
-  .filter((kind) => kind !== 'users')
+  .filter((kind) => kind !== 'users' && kind !== 'dead-letters')
 
 /** What the commands of a mirror let the operator accept. */
 export const MIRROR_FINDINGS: readonly FindingKind[] = [
   'access-control',
+  'dead-letters',
   'delay-levels',
   'retention',
   'tiered-store',

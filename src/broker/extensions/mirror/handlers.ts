@@ -4,6 +4,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { findingText, MIRROR_FINDINGS } from '../../../lib/findings.ts'
 import type { SourceAccess } from '../../../lib/mirrors.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
@@ -30,7 +31,7 @@ import type { MirrorRunner } from './feature.ts'
 
 export interface MirrorHandlerDeps
   extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'>,
-    SourceFindingsDeps {
+    Omit<SourceFindingsDeps, 'store' | 'topics'> {
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly mirrors: Mirrors
   readonly mirrorRunner: MirrorRunner
@@ -177,6 +178,10 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         nonce: mirrorRunner.nonce,
         canPreview: true,
         unretiredIds: mirrors.all().flatMap(({ id, needsRetirement }) => (needsRetirement ? id : [])),
+        reducedTopics: await collectPaced(deps.clock, deps.topics.namesWithPrefix(''), (topic) => {
+          const queues = deps.topics.get(topic)?.peakQueueNums
+          return queues === undefined ? undefined : { topic, queues }
+        }),
         staticTopics: staticTopics.keys.slice().filter((key) => staticTopics.live(key) !== undefined),
         fenceIds: [...new Set(Array.from(closedTopics.fences(), ([, { id }]) => id))],
       }

@@ -104,6 +104,8 @@ export const mirrorOperations = defineOperations({
       canPreview: maybe(isBoolean),
       /** The mirrors that are promoted here, and whose sources have not dropped the pending messages yet. */
       unretiredIds: maybe(arrayOf(isString)),
+      /** The topics that once had more queues, with that number. */
+      reducedTopics: maybe(arrayOf(shape({ topic: isString, queues: isCount }))),
     }),
     ...toRead,
   }),

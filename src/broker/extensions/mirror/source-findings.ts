@@ -1,20 +1,28 @@
 /** The preflight of a mirror: it reads the settings, topics and users of the running source. */
 import { errorCode } from '../../../lib/errors.ts'
 import { type Finding, Findings } from '../../../lib/findings.ts'
+import { dlqTopic } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
 import type { AclDetails, UserDetails } from '../../foundation/api/shapes.ts'
 import type { Acls, Policy } from '../../foundation/auth/acls.ts'
 import { parsePolicy } from '../../foundation/auth/handlers.ts'
 import type { Users } from '../../foundation/auth/users.ts'
-import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import { canonicalRow, keyParts } from '../../foundation/metadata/table-rows.ts'
+import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
 import { preflight, type PreflightDestination } from './preflight.ts'
-import { describeSource, type MirrorSource } from './source.ts'
-import { selects } from './tables.ts'
+import { describeSource, type MirrorSource, type SourceOffsets } from './source.ts'
+import { chunksOf, selects } from './tables.ts'
 
 export interface SourceFindingsDeps {
   readonly options: PreflightDestination
   readonly users: Pick<Users, 'get'>
   readonly acls: Pick<Acls, 'get'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly store: Pick<MessageStore, 'queueBounds'>
 }
+
+const READS_AT_A_TIME = 64
 
 /** `source` must be located. */
 export async function findingsOf(
@@ -23,13 +31,24 @@ export async function findingsOf(
   patterns: readonly string[],
 ): Promise<Finding[]> {
   const findings = new Findings()
-  const [described, settings, { configs }] = await Promise.all([
+  const [described, settings, { configs }, offsets] = await Promise.all([
     describeSource(source),
     source.settings(),
     source.topics(),
+    source.offsets(),
   ])
   const topics = [...configs.values()].filter(({ topicName }) => selects(patterns, topicName))
   preflight({ isStock: described === undefined, setting: (key) => settings.get(key), topics }, deps.options, findings)
+  const sourceAgeMs = Number(settings.get('fileReservedTime') ?? Infinity) * 3_600_000
+  const limited = topics.flatMap((theirs) => (hasStricterLimit(deps, theirs, sourceAgeMs) ? theirs.topicName : []))
+  findings.list('retention', 'these topics have a limit here that removes messages sooner than at the source', limited)
+  const consumed: SourceOffsets = new Map([...offsets].filter(([key]) => selects(patterns, keyParts(key)[0])))
+  const removed = await removedHere(deps, source, consumed)
+  findings.list('retention', 'the source has unconsumed messages that were removed here', removed)
+  const deadLetters = new Set(Array.from(consumed.keys(), (key) => dlqTopic(keyParts(key)[1])))
+  const unselected = [...deadLetters].filter((topic) => configs.has(topic) && !selects(patterns, topic))
+  const leftBehind = await found(unselected, async (topic) => ((await mayHaveMessages(source, topic)) ? topic : undefined))
+  findings.list('dead-letters', 'consumer groups of these topics have dead letters that are not selected', leftBehind)
   const isEnabledInBoth = (key: 'authenticationEnabled' | 'authorizationEnabled'): boolean =>
     deps.options[key] && settings.get(key)?.toLowerCase() === 'true'
   if (isEnabledInBoth('authenticationEnabled')) {
@@ -44,6 +63,48 @@ export async function findingsOf(
     )
   }
   return findings.all
+}
+
+/** A copy keeps the attributes that its source does not set. */
+function hasStricterLimit({ topics }: SourceFindingsDeps, theirs: TopicConfig, sourceAgeMs: number): boolean {
+  const own = topics.get(theirs.topicName)
+  if (own === undefined) return false
+  const [here, there] = [limitsOf({ attributes: { ...own.attributes, ...theirs.attributes } }), limitsOf(theirs)]
+  const isYounger = here.agePolicy === 'discard' && (here.maxAgeMs ?? Infinity) < (there.maxAgeMs ?? sourceAgeMs)
+  return isYounger || (here.bytesPolicy === 'discard' && (here.maxBytes ?? Infinity) < (there.maxBytes ?? Infinity))
+}
+
+/** The queues that begin here after a message that the source has, and that one of its groups has yet to consume. */
+function removedHere({ store }: SourceFindingsDeps, source: MirrorSource, offsets: SourceOffsets): Promise<string[]> {
+  const behind = new Map<string, { topic: string; queueId: number; committed: number; min: number }>()
+  for (const [key, queues] of offsets) {
+    const [topic] = keyParts(key)
+    for (const [queueId, committed] of queues) {
+      const [name, min] = [`${topic}@${queueId}`, store.queueBounds(topic, queueId)?.min ?? 0]
+      if (committed >= 0 && committed < (behind.get(name)?.committed ?? min)) behind.set(name, { topic, queueId, committed, min })
+    }
+  }
+  return found([...behind.values()], async ({ committed, min, ...queue }) => {
+    const page = await source.read(queue, min - 1, 1)
+    const count = Math.min(min, page.max) - Math.max(committed, page.min)
+    return count > 0 ? `${count} in queue ${queue.queueId} of ${queue.topic}` : undefined
+  })
+}
+
+const mayHaveMessages = (source: MirrorSource, topic: string): Promise<boolean> =>
+  source.read({ topic, queueId: 0 }, 0, 1).then(
+    ({ min, max }) => min < max,
+    (error: unknown) => {
+      if (errorCode(error) !== 'BROKER_NO_PERMISSION') throw error
+      return true
+    },
+  )
+
+async function found<Item>(items: readonly Item[], look: (item: Item) => Promise<string | undefined>): Promise<string[]> {
+  const texts: string[] = []
+  for (const chunk of chunksOf(items, READS_AT_A_TIME))
+    for (const text of await Promise.all(chunk.map(look))) if (text !== undefined) texts.push(text)
+  return texts
 }
 
 const rulesOf = ({ policyType, entries }: Policy): string[] => entries.map((entry) => canonicalRow([policyType, entry]))

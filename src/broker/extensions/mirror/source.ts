@@ -29,6 +29,8 @@ export interface SourcePage extends SourceBounds {
 export interface SourceTopics {
   readonly configs: ReadonlyMap<string, TopicConfig>
   readonly staticTopics: ReadonlySet<string>
+  /** The topics that once had more queues, with that number. Undefined if the source does not record that. */
+  readonly reducedTopics?: ReadonlyMap<string, number> | undefined
 }
 
 /** By `topic@group`, then by queue id. */

@@ -13,7 +13,7 @@ import {
 } from '../../management/definitions/local-changes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import { clampQueueCount, queuesOf, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { FencedSource } from './fenced-source.ts'
@@ -34,6 +34,8 @@ export interface TopicSyncDeps extends FollowerDeps, LocalChangesDeps {
 }
 
 const TOPICS_AT_A_TIME = 64
+/** The search for the removed queues of a topic ends after this many that have never had a message. */
+const EMPTY_QUEUES_MAX = 8
 
 /** Why this group cannot take `topic` from a source, if it cannot. */
 export function obstacleTo(
@@ -104,7 +106,7 @@ export class TopicSync {
       await this.#close(
         usable.flatMap(({ topicName }) => (closedTopics.get(topicName)?.id === mirror.id ? [] : topicName)),
       )
-      for (const problem of await Promise.all(usable.map((config) => this.#define(config))))
+      for (const problem of await Promise.all(usable.map((config) => this.#define(config, source))))
         if (problem !== undefined) problems.push(problem)
       const absent = usable.flatMap(({ topicName }) => (this.#deps.topics.has(topicName) ? [] : topicName))
       if (absent.length > 0) await this.#session.propose(mirrorCommands.open(absent))
@@ -166,7 +168,9 @@ export class TopicSync {
   }
 
   /** Attributes that the source does not have are kept, so that a copy can have its own limits. */
-  async #define({ topicName: topic, attributes, ...theirs }: TopicConfig): Promise<MirrorProblem | undefined> {
+  async #define(definition: TopicConfig, source: SourceTopics): Promise<MirrorProblem | undefined> {
+    const { topicName: topic, attributes, ...theirs } = definition
+    const queues = await this.#storedQueues(definition, source)
     const own = this.#deps.topics.get(topic)
     const isFenced = theirs.readQueueNums === 0 && theirs.writeQueueNums === 0
     const { readQueueNums, writeQueueNums } = isFenced && own !== undefined ? own : theirs
@@ -183,12 +187,17 @@ export class TopicSync {
         name in attributes || own?.attributes[name] === undefined ? [] : [[`-${name}`, ''] as const],
       ),
     ])
-    if (own !== undefined && Object.keys(changes).length === 0 && includes(own, config)) return undefined
+    const lacksQueues = queues > Math.max(readQueueNums, writeQueueNums, own === undefined ? 0 : queuesOf(own))
+    if (own !== undefined && !lacksQueues && Object.keys(changes).length === 0 && includes(own, config)) return undefined
     try {
       // First, or the next leader could take a limit of the source for the copy's own, and keep deleting by it.
       if (names.length > 0) await this.#history.save()
-      this.#session.checkOpen()
-      await this.#local.define(topic, { revision: 0, config: JSON.stringify(config), changes }, BROKER_OWNER)
+      // The copy gets the removed queues as the source did: by having had them.
+      for (const [at, one] of (lacksQueues ? [{ ...config, writeQueueNums: queues }, config] : [config]).entries()) {
+        this.#session.checkOpen()
+        const variant = { revision: 0, config: JSON.stringify(one), changes: at === 0 ? changes : {} }
+        await this.#local.define(topic, variant, BROKER_OWNER)
+      }
       if (before.some((name) => !names.includes(name))) this.#history.update(first, { inherited: names })
       return undefined
     } catch (error) {
@@ -199,6 +208,17 @@ export class TopicSync {
         message: `this group refuses the definition of topic ${topic}: ${reasonOf(error)}`,
       }
     }
+  }
+
+  /** Includes the queues that the source has removed. Their messages are consumed again if their number is restored. */
+  async #storedQueues(config: TopicConfig, { reducedTopics }: SourceTopics): Promise<number> {
+    const { topicName: topic } = config
+    let queues = clampQueueCount(reducedTopics?.get(topic) ?? queuesOf(config))
+    if (reducedTopics !== undefined || this.followers.has(topic)) return queues
+    const { reads, source } = this.#session
+    for (let queueId = queues; queueId < clampQueueCount(queues + EMPTY_QUEUES_MAX); queueId++)
+      if ((await reads.run(() => source.end({ topic, queueId }))) > 0) queues = queueId + 1
+    return queues
   }
 
   /** Returns false if the topic does not exist here. Queues that the source has removed may still get scheduled messages. */
@@ -212,7 +232,7 @@ export class TopicSync {
     this.#merged.set(topic, merged)
     const { contactAtMs = clock.nowMs(), lagMs } = this.#session.mirror.progress
     const sinceMs = this.source === undefined ? contactAtMs - lagMs : clock.nowMs()
-    while (followers.length < Math.max(config.readQueueNums, config.writeQueueNums, config.peakQueueNums ?? 0)) {
+    while (followers.length < queuesOf(config)) {
       const follower = new QueueFollower(
         this.#deps,
         this.#session,

@@ -15,7 +15,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { retriesOfTopic, retryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import { hoursOf } from '../../foundation/metadata/topic-limits.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import { queuesOf, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import { type Contents, messagesIn } from './contents.ts'
@@ -111,7 +111,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
     if (moving >= 0)
       throw brokerError('BROKER_BUSY', `queue ${moving} of topic ${topic} is moving; purge it when it has arrived`)
     if (queueId !== undefined && !deps.isQueueClosed(topic, queueId)) {
-      const queues = Math.max(config.readQueueNums, config.writeQueueNums, config.peakQueueNums ?? 0)
+      const queues = queuesOf(config)
       if (queueId >= queues) throw invalid(`topic ${topic} has ${queues} queues, so it has no queue ${queueId}`)
       const { max = 0 } = store.queueBounds(topic, queueId) ?? {}
       if ((queueOffset ?? 0) > max)

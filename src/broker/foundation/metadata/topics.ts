@@ -35,7 +35,8 @@ const QUEUE_BYTES = 256
 /** The same for a compacted queue, with its row and its first page in the `compaction` table. */
 const COMPACTED_QUEUE_BYTES = 1_536
 
-const queuesOf = ({ readQueueNums, writeQueueNums, peakQueueNums = 0 }: TopicConfig): number =>
+/** Including those that it no longer has, but whose messages may still be stored. */
+export const queuesOf = ({ readQueueNums, writeQueueNums, peakQueueNums = 0 }: TopicConfig): number =>
   Math.max(readQueueNums, writeQueueNums, peakQueueNums)
 
 /** @throws `BROKER_INVALID_PARAMETER` unless `count` is a valid number of queues. */

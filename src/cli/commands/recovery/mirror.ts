@@ -294,9 +294,11 @@ function promotionText({ broker, promotion, progress }: GroupMirror): string {
       ),
     )
   if (!isComplete) {
-    const contact = progress.contactAtMs === undefined ? 'never' : new Date(progress.contactAtMs).toISOString()
+    const { contactAtMs, lagMs } = progress
     lines.push(
-      `last contact with the source: ${contact}; the copy is complete up to ${new Date(atMs - progress.lagMs).toISOString()}`,
+      contactAtMs === undefined
+        ? 'no contact with the source is on record, so it is unknown how much of it the copy has'
+        : `last contact with the source: ${new Date(contactAtMs).toISOString()}; the copy is complete up to ${new Date(Math.min(contactAtMs, atMs - lagMs)).toISOString()}`,
       'consumer offsets are limited to the ends of the queues here',
       'the source may not be fenced: keep applications away from it if it returns',
     )
