@@ -1,6 +1,6 @@
 /** Converts stored records to what a script sees. */
 import { errorMessage } from '../../lib/errors.ts'
-import { decompressBody } from '../../message/compression.ts'
+import { decompressBody, isZlib, ZLIB_BLOCKING_BYTES_MAX } from '../../message/compression.ts'
 import { decodeProperties, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { recordBody, recordProperties, recordSysFlag, recordTopic } from '../../message/record.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
@@ -17,7 +17,7 @@ export function sandboxMessages(records: readonly Buffer[]): SandboxMessage[] {
   for (const record of records) {
     const body = bodyOf(record)
     messages.push({ head: headOf(record), body })
-    bytes += typeof body === 'string' ? BODY_BYTES_MAX : body.length
+    bytes += typeof body === 'string' ? BODY_BYTES_MAX : Math.max(body.length, record.length)
     if (bytes >= JOB_BYTES_MAX) break
   }
   return messages
@@ -37,9 +37,12 @@ function headOf(record: Buffer): string {
 }
 
 function bodyOf(record: Buffer): SandboxMessage['body'] {
+  const [stored, sysFlag] = [recordBody(record, 0), recordSysFlag(record, 0)]
+  if (isZlib(sysFlag) && stored.length > ZLIB_BLOCKING_BYTES_MAX)
+    return `the body is unavailable: it has ${stored.length} bytes of zlib, and the limit is ${ZLIB_BLOCKING_BYTES_MAX}`
   try {
     // Copied, because posting a view to a thread would copy the whole underlying block.
-    return new Uint8Array(decompressBody(recordBody(record, 0), recordSysFlag(record, 0), BODY_BYTES_MAX))
+    return new Uint8Array(decompressBody(stored, sysFlag, BODY_BYTES_MAX))
   } catch (error) {
     return `the body is unavailable: ${errorMessage(error)}`
   }

@@ -167,7 +167,8 @@ export class RemotingSource implements MirrorSource, StockBroker {
     const described = await this.call(mirrorOperations.describeMirrorSource, {}, address).catch(unlessUnsupported)
     // RocketMQ's system topics depend on its version and its settings, and it lets nobody fence them.
     if (described === undefined) for (const topic of await this.#systemTopics(address)) configs.delete(topic)
-    const reducedTopics = described?.reducedTopics && new Map(described.reducedTopics.map((one) => [one.topic, one.queues]))
+    const reducedTopics =
+      described?.reducedTopics && new Map(described.reducedTopics.map((one) => [one.topic, one.queues]))
     return { configs, staticTopics: new Set([...staticTopics, ...(described?.staticTopics ?? [])]), reducedTopics }
   }
 

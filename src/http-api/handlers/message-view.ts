@@ -12,6 +12,9 @@ export const WHOLE_BODY_BYTES = 16 * 1024 * 1024
 /** A few kilobytes can decompress to 64 MiB, so a list stops decompressing after this many bytes. */
 const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
 
+/** A stored byte of a crafted zlib stream takes as long as this many decompressed ones, even if it expands to nothing. */
+const STORED_BYTE_COST = 32
+
 /** Returns the converter for the messages of one list. */
 export function messageViews(maxBytes = PREVIEW_BYTES): (message: ReceivedMessage) => Message {
   let budget = DECOMPRESSED_BYTES_MAX
@@ -20,6 +23,7 @@ export function messageViews(maxBytes = PREVIEW_BYTES): (message: ReceivedMessag
     const view = viewOf(message, budget > 0 ? maxBytes : 0)
     // A failure may have decompressed up to the limit.
     budget -= view.bodyError === null ? view.bodyBytes : DECOMPRESSED_BYTES_MAX / 4
+    budget -= STORED_BYTE_COST * message.storedBodyBytes
     return view
   }
 }

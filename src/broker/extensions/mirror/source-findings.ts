@@ -47,7 +47,9 @@ export async function findingsOf(
   findings.list('retention', 'the source has unconsumed messages that were removed here', removed)
   const deadLetters = new Set(Array.from(consumed.keys(), (key) => dlqTopic(keyParts(key)[1])))
   const unselected = [...deadLetters].filter((topic) => configs.has(topic) && !selects(patterns, topic))
-  const leftBehind = await found(unselected, async (topic) => ((await mayHaveMessages(source, topic)) ? topic : undefined))
+  const leftBehind = await found(unselected, async (topic) =>
+    (await mayHaveMessages(source, topic)) ? topic : undefined,
+  )
   findings.list('dead-letters', 'consumer groups of these topics have dead letters that are not selected', leftBehind)
   const isEnabledInBoth = (key: 'authenticationEnabled' | 'authorizationEnabled'): boolean =>
     deps.options[key] && settings.get(key)?.toLowerCase() === 'true'
@@ -81,7 +83,8 @@ function removedHere({ store }: SourceFindingsDeps, source: MirrorSource, offset
     const [topic] = keyParts(key)
     for (const [queueId, committed] of queues) {
       const [name, min] = [`${topic}@${queueId}`, store.queueBounds(topic, queueId)?.min ?? 0]
-      if (committed >= 0 && committed < (behind.get(name)?.committed ?? min)) behind.set(name, { topic, queueId, committed, min })
+      if (committed >= 0 && committed < (behind.get(name)?.committed ?? min))
+        behind.set(name, { topic, queueId, committed, min })
     }
   }
   return found([...behind.values()], async ({ committed, min, ...queue }) => {
@@ -100,7 +103,10 @@ const mayHaveMessages = (source: MirrorSource, topic: string): Promise<boolean> 
     },
   )
 
-async function found<Item>(items: readonly Item[], look: (item: Item) => Promise<string | undefined>): Promise<string[]> {
+async function found<Item>(
+  items: readonly Item[],
+  look: (item: Item) => Promise<string | undefined>,
+): Promise<string[]> {
   const texts: string[] = []
   for (const chunk of chunksOf(items, READS_AT_A_TIME))
     for (const text of await Promise.all(chunk.map(look))) if (text !== undefined) texts.push(text)

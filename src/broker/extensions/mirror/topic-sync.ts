@@ -188,7 +188,8 @@ export class TopicSync {
       ),
     ])
     const lacksQueues = queues > Math.max(readQueueNums, writeQueueNums, own === undefined ? 0 : queuesOf(own))
-    if (own !== undefined && !lacksQueues && Object.keys(changes).length === 0 && includes(own, config)) return undefined
+    if (own !== undefined && !lacksQueues && Object.keys(changes).length === 0 && includes(own, config))
+      return undefined
     try {
       // First, or the next leader could take a limit of the source for the copy's own, and keep deleting by it.
       if (names.length > 0) await this.#history.save()
