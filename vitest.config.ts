@@ -10,6 +10,7 @@ const integration = [
   // Randomized, exhaustive or large: each of these files needs seconds of CPU time.
   'test/broker/messaging/failover/*.test.ts',
   'test/broker/extensions/tier/objects.test.ts',
+  'test/broker/foundation/auth/two-tenants.test.ts',
   'test/store/**/{corruption,corrupt-tail,many-queues,batch-records,level-database,timer-index,logical-queues}.test.ts',
   'test/gateway/remoting/bindings/forged-requests.test.ts',
   // These wait for real timeouts, or start servers or the compiler.

@@ -58,6 +58,11 @@ const fuzz = [
   { name: 'fuzz-cost', args: ['--seconds', '3600', '--turn-ms', '250'] },
   { name: 'fuzz-cost', args: ['--seconds', '600', '--nodes', '3', '--turn-ms', '500'] },
   { name: 'abuse', args: [] },
+  {
+    name: 'test',
+    args: ['test/broker/foundation/auth/two-tenants'],
+    env: { PROPERTY_SEED: 'random', TENANT_RUNS: '10000' },
+  },
 ]
 
 const deploy = [{ name: 'test-deploy', args: [] }]

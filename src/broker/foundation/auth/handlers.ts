@@ -134,7 +134,6 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
   function unlessLastSuper(username: string, by: Principal, propose: () => Promise<UserOutcome>): Promise<UserOutcome> {
     if (!options.authenticationEnabled || !isSuper(by)) return propose()
     if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the user was changed')
-    const isActive = (user: User | undefined): boolean => user?.userType === 'Super' && user.userStatus === 'enable'
     const remains = (user: User): boolean => isActive(user) && user.username !== username && !leaving.has(user.username)
     if (isActive(users.get(username)) && !users.some(remains))
       throw denied(`User:${username} is the last enabled super user; create another one first.`)
@@ -155,6 +154,8 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
     return { ...user, password: seesPassword ? user.password : undefined }
   }
 }
+
+const isActive = (user: User | undefined): boolean => user?.userType === 'Super' && user.userStatus === 'enable'
 
 const denied = (reason: string): Error => brokerError('BROKER_NO_PERMISSION', reason)
 

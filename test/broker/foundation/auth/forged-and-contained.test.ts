@@ -26,6 +26,8 @@ const ACLS = {
   monitor: ['!Topic:*', 'Topic:%DLQ%bank', `Topic:${SystemTopic.trace}`, 'Group:monitor'],
 }
 
+const contextOf = (username: string) => ({ principal: { username }, session: sessionOf(new FakeOrigin()) })
+
 async function setUp() {
   const harness = createHarness({ options: { authenticationEnabled: true, authorizationEnabled: true } })
   const { log, topics } = harness
@@ -43,7 +45,6 @@ async function setUp() {
   }
   for (const name of ['orders', 'payments', 'MQTT', SystemTopic.trace])
     await log.command(topics.commands.create(topicConfig(name, { readQueueNums: 1, writeQueueNums: 1 })))
-  const contextOf = (username: string) => ({ principal: { username }, session: sessionOf(new FakeOrigin()) })
   async function call<Name extends OperationName>(user: string, name: Name, request: RequestOf<Name>) {
     const outcome = callAsync(harness.broker, name, contextOf(user), request).then(() => 'ok', errorCode)
     await harness.turn(8)
@@ -78,6 +79,8 @@ async function setUp() {
 const DENIED = 'BROKER_NO_PERMISSION'
 const forged = (...sources: Source[]): Fields =>
   Object.fromEntries(propertiesFrom(...sources).flatMap((name) => (name === 'INNER_NUM' ? [] : [[name, 'forged']])))
+
+const names = (lists: string) => ({ INNER_MULTI_DISPATCH: lists, DLQ_ORIGIN_TOPIC: 'payments' })
 
 describe('the write path', () => {
   test.each(Object.keys(forged('broker', 'returned', 'mqtt')))(
@@ -124,7 +127,6 @@ describe('the write path', () => {
   test('keeps only the origins that a consumer may use, and marks what it may not publish', async () => {
     const { send, last } = await setUp()
     const exhausted = { reconsumeTimes: 99 }
-    const names = (lists: string) => ({ INNER_MULTI_DISPATCH: lists, DLQ_ORIGIN_TOPIC: 'payments' })
     await send('shop', '%RETRY%shop', { RETRY_TOPIC: 'orders', ...names('%LMQ%bank,%LMQ%shop') }, exhausted)
     expect(last('%DLQ%shop').fields).toMatchObject({ RETRY_TOPIC: 'orders', INNER_MULTI_DISPATCH: '%LMQ%shop' })
     expect(last('%DLQ%shop').fields).not.toHaveProperty('__RETURNED_BY')

@@ -1,0 +1,303 @@
+/**
+ * Whatever one tenant does, the other's history is unchanged, and nothing outside its ACL is read. Each case runs twice in simulated time,
+ * with and without the attacker. The attacker knows every value that the victim has sent or received, except its bodies and secret ids. It
+ * runs the victim's workflows with altered requests and arbitrary properties, repeats the victim's requests, and calls any operation.
+ *
+ * `TENANT_RUNS` sets the number of cases, and `PROPERTY_SEED` the seed.
+ */
+import { inspect, isDeepStrictEqual } from 'node:util'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { aclCommands } from '../../../../src/broker/foundation/auth/acls.ts'
+import { userCommands } from '../../../../src/broker/foundation/auth/users.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
+import { type Description, describe, isObject } from '../../../../src/lib/guards.ts'
+import { type Random, seededRandom } from '../../../../src/lib/prng.ts'
+import { PropertyName } from '../../../../src/message/properties.ts'
+import { decodeRecord } from '../../../../src/message/record.ts'
+import { SystemTopic } from '../../../../src/message/topic-name.ts'
+import { isOperationName, type OperationName, operations } from '../../../../testkit/operations.ts'
+import { createHarness } from '../../../gateway/remoting/bindings/harness.ts'
+import { pick, recent, Tenant, WORKFLOWS } from './tenant.ts'
+
+const RUNS = Number(process.env['TENANT_RUNS'] ?? 60)
+const STEP_MS = 100
+const SECRET = 'SECRET'
+const OPERATIONS = Object.keys(operations)
+  .filter(isOperationName)
+  .filter((name) => operations[name].isInternal !== true)
+
+const VICTIM = { username: 'bank', topic: 'bank', group: 'tellers', marker: SECRET }
+const ATTACKER = { username: 'bank2', topic: 'bank2', group: 'tellers2', marker: 'public' }
+/** Its send-back topic has the name of the victim's POP retry topic. */
+const COLLIDING_GROUP = 'tellers_bank'
+
+type Rule = readonly [resource: string, actions: readonly ('All' | 'Sub' | 'Get')[], decision?: 'Deny']
+const owned = ({ topic, group }: typeof VICTIM): Rule[] =>
+  [`Topic:${topic}`, `Topic:MQTT/${topic}/*`, `Topic:%DLQ%${group}`, `Group:${group}`].map((name) => [name, ['All']])
+const ACLS: Readonly<Record<string, readonly Rule[]>> = {
+  own: owned(ATTACKER),
+  similarNames: [...owned(ATTACKER), [`Group:${COLLIDING_GROUP}`, ['Sub', 'Get']]],
+  allGroups: [...owned(ATTACKER), ['Group:*', ['Get']]],
+  allButDenied: [
+    ...owned(ATTACKER),
+    ['Topic:*', ['Sub', 'Get']],
+    ['Group:*', ['Get']],
+    ['Topic:bank', ['All'], 'Deny'],
+    ['Topic:MQTT/bank/*', ['All'], 'Deny'],
+  ],
+}
+
+const GROUPS = [VICTIM.group, ATTACKER.group, COLLIDING_GROUP]
+const TOPICS = [
+  ...[VICTIM, ATTACKER].flatMap(({ topic, group }) => [
+    topic,
+    `%RETRY%${group}`,
+    `%DLQ%${group}`,
+    `%RETRY%${group}_${VICTIM.topic}`,
+    `%RETRY%${group}+${VICTIM.topic}`,
+    `%LMQ%$${topic}$key0`,
+  ]),
+  ...Object.values(SystemTopic),
+  'MQTT',
+]
+
+function contains(value: unknown, text: string): boolean {
+  if (typeof value === 'string' || Buffer.isBuffer(value)) return value.includes(text)
+  return typeof value === 'object' && value !== null && Object.values(value).some((part) => contains(part, text))
+}
+
+/** What the attacker has seen, from which it makes requests. */
+class Knowledge {
+  /** By the name of the field in which they appeared. */
+  readonly #values = new Map<string, unknown[]>([
+    ['topic', [...TOPICS]],
+    ['group', [...GROUPS]],
+  ])
+  readonly #texts: string[] = ['', '*', 'key0', 'key1', ...GROUPS, ...TOPICS]
+  readonly requests: { readonly name: OperationName; readonly request: unknown }[] = []
+
+  learn(value: unknown, field = ''): void {
+    if (value === undefined || Buffer.isBuffer(value)) return
+    if (Array.isArray(value)) for (const item of value) this.learn(item, field)
+    else if (isObject(value)) for (const [name, part] of Object.entries(value)) this.learn(part, name)
+    else if (!contains(value, SECRET)) {
+      this.#values.set(field, [...(this.#values.get(field) ?? []).filter((known) => known !== value), value])
+      if (typeof value === 'string' && !this.#texts.includes(value)) this.#texts.push(value)
+    }
+  }
+
+  /** Some of the properties, with values that are known, or positions next to a known one. */
+  properties(random: Random, names: readonly string[]): string {
+    const position = (): number =>
+      Number(recent(random, this.#values.get('queueOffset') ?? []) ?? 0) + random.integer(0, 1)
+    const value = (): unknown => (random.next() < 0.7 ? position() : pick(random, this.#texts))
+    return names.map((name) => (random.next() < 0.5 ? `${name}\u0001${String(value())}\u0002` : '')).join('')
+  }
+
+  /** With `original`, only some parts differ from that. */
+  generate(random: Random, description: Description, field: string, original?: unknown): unknown {
+    if (description.kind === 'optional')
+      return original === undefined && random.next() < 0.5
+        ? undefined
+        : this.generate(random, description.value, field, original)
+    if (description.kind === 'struct') {
+      const fields = Object.entries(description.fields)
+      const old = isObject(original) ? original : undefined
+      const isKept = (name: string): boolean =>
+        old !== undefined && !contains(old[name], SECRET) && random.next() > 1.5 / fields.length
+      return Object.fromEntries(
+        fields.map(([name, part]) => [
+          name,
+          isKept(name) ? old?.[name] : this.generate(random, part, name, old?.[name]),
+        ]),
+      )
+    }
+    if (description.kind === 'list') {
+      const items: readonly unknown[] = Array.isArray(original) ? original : [undefined]
+      return items.map((item) => this.generate(random, description.item, field.replace(/s$/, ''), item))
+    }
+    const kind =
+      /group/i.test(field) && !field.includes('producer') ? 'group' : field.startsWith('topic') ? 'topic' : field
+    const seen = random.next() < 0.85 ? pick(random, this.#values.get(kind) ?? []) : undefined
+    switch (description.kind) {
+      case 'string':
+        return typeof seen === 'string' ? seen : pick(random, this.#texts)
+      case 'number':
+        return typeof seen === 'number'
+          ? seen
+          : field === 'endMs'
+            ? 2 ** 50
+            : Math.max(description.min, random.integer(0, 3))
+      case 'boolean':
+        return random.next() < 0.5
+      case 'literal':
+        return pick(random, description.choices)
+      case 'bytes':
+        return Buffer.from('forged')
+      case 'either':
+        return this.generate(random, pick(random, description.choices) ?? description, field)
+      case 'tuple':
+        return description.items.map((item) => this.generate(random, item, field))
+      case 'record':
+        return {}
+      case 'json':
+      case 'unknown':
+    }
+    return seen
+  }
+}
+
+/** Each case uses few workflows and properties, so that they meet (Groce et al., "Swarm Testing", 2012). */
+const cases = fc.noBias(
+  fc.record({
+    acl: fc.constantFrom(...Object.keys(ACLS)),
+    workflows: fc.uniqueArray(fc.constantFrom(...WORKFLOWS), { minLength: 1, maxLength: 2 }),
+    properties: fc.shuffledSubarray(Object.values(PropertyName), { maxLength: 32 }),
+    steps: fc.array(
+      fc.tuple(
+        fc.oneof(
+          { weight: 6, arbitrary: fc.constant('victim') },
+          { weight: 6, arbitrary: fc.constant('imitate') },
+          { weight: 3, arbitrary: fc.constant('repeat') },
+          { weight: 3, arbitrary: fc.constant('retry') },
+          { weight: 2, arbitrary: fc.constant('any') },
+          { weight: 1, arbitrary: fc.constant('wait') },
+        ),
+        fc.noShrink(fc.noBias(fc.nat())),
+      ),
+      { maxLength: 80, size: 'max' },
+    ),
+  }),
+)
+type Case = typeof cases extends fc.Arbitrary<infer Value> ? Value : never
+
+async function createBroker(acl: readonly Rule[]) {
+  const harness = createHarness({ options: { authenticationEnabled: true, authorizationEnabled: true } })
+  const { log, topics } = harness
+  for (const [{ username, topic }, rules] of [
+    [VICTIM, owned(VICTIM)],
+    [ATTACKER, acl],
+  ] as const) {
+    await log.command(
+      userCommands.create({ username, password: SECRET, userType: 'Normal', userStatus: 'enable' }, true),
+    )
+    const entries = rules.map(([resource, actions, decision]) => ({
+      resource,
+      actions,
+      sourceIps: [],
+      decision: decision ?? ('Allow' as const),
+    }))
+    await log.command(aclCommands.update(username, [{ policyType: 'Custom', entries }]))
+    await log.command(topics.commands.create(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 })))
+  }
+  harness.schedule.start()
+  return harness
+}
+
+async function run({ acl, workflows, properties, steps }: Case, isAttacked: boolean) {
+  const harness = await createBroker(ACLS[acl] ?? [])
+  const knowledge = new Knowledge()
+  const trace: (readonly [label: string, value: unknown])[] = []
+  const leaks: unknown[] = []
+  const observer = (who: string) => (label: string, value: unknown) => {
+    if (!isAttacked) return
+    trace.push([`${who} ${label}`, value])
+    knowledge.learn(value)
+    const name = label.replace('request ', '')
+    if (isOperationName(name)) knowledge.requests.push({ name, request: value })
+    else if (who === 'attacker' && contains(value, SECRET)) leaks.push(value)
+  }
+  let random = seededRandom(0)
+  let isAltering = false
+  const altered = (name: OperationName, request: unknown): unknown =>
+    knowledge.generate(random, describe(operations[name].request), '', request)
+  const victim = new Tenant(harness, { ...VICTIM, observe: observer('victim') })
+  const attacker = new Tenant(harness, {
+    ...ATTACKER,
+    observe: observer('attacker'),
+    alter(name, planned) {
+      if (!isAltering) return planned
+      let request = random.next() < 0.25 ? altered(name, planned) : planned
+      if (isObject(request) && typeof request['properties'] === 'string')
+        request = { ...request, properties: request['properties'] + knowledge.properties(random, properties) }
+      return operations[name].request(request) ? request : planned
+    },
+  })
+  const attempt = async (name: OperationName | undefined, original?: unknown): Promise<void> => {
+    const request = name && altered(name, original)
+    if (name !== undefined && operations[name].request(request)) await attacker.call(name, request)
+  }
+  const wait = async (ms: number, turns = 8): Promise<void> => {
+    harness.clock.stall(ms)
+    await harness.turn(turns)
+  }
+
+  try {
+    await victim.start(workflows)
+    if (isAttacked) await attacker.start(workflows)
+    for (const [kind, seed] of steps) {
+      await wait(STEP_MS, 2)
+      random = seededRandom(seed)
+      const workflow = pick(random, workflows) ?? 'pull'
+      isAltering = kind === 'imitate'
+      if (kind === 'victim') await victim.step(workflow, random)
+      else if (kind === 'wait') await wait(pick(random, [1_000, 11_000, 31_000]) ?? 0)
+      else if (!isAttacked) continue
+      else if (kind === 'imitate') await attacker.step(workflow, random)
+      else if (kind === 'retry') await attacker.retry()
+      else if (kind === 'any') await attempt(pick(random, OPERATIONS))
+      else {
+        const earlier = pick(random, knowledge.requests)
+        await attempt(earlier?.name, earlier?.request)
+      }
+    }
+    isAltering = false
+    if (isAttacked) await readEverything(attacker, harness.log.all())
+    for (const ms of [11_000, 21_000]) await wait(ms)
+    await victim.finish()
+    if (isAttacked) await attacker.finish()
+    return { history: victim.history, leaks, trace }
+  } finally {
+    await harness.services.close()
+  }
+}
+
+/** The attacker tries to read each of the victim's messages where it is stored. */
+async function readEverything(attacker: Tenant, records: readonly Buffer[]): Promise<void> {
+  const messages = records.map((record) => decodeRecord(record, 0)).filter(({ body }) => body.includes(SECRET))
+  for (const { topic, queueId, queueOffset, offset } of new Map(messages.map((one) => [one.topic, one])).values()) {
+    const queue = { topic, queueId, group: ATTACKER.group, maxCount: 32 }
+    await attacker.call('pull', { ...queue, queueOffset, filter: { expression: '*' } })
+    await attacker.call('peek', queue)
+    await attacker.call('viewMessage', { offset })
+    await attacker.call('sendBack', { group: ATTACKER.group, offset, delayLevel: -1 })
+    await attacker.call('queryMessages', { topic, by: 'key', key: 'key0', maxCount: 32, beginMs: 0, endMs: 2 ** 50 })
+  }
+}
+
+async function check(one: Case, property: 'history' | 'leaks'): Promise<void> {
+  const attacked = await run(one, true)
+  const expected = property === 'leaks' ? [] : (await run(one, false)).history
+  if (isDeepStrictEqual(attacked[property], expected)) return
+  const lines = attacked.trace.map(
+    ([label, value]) => `${label} ${inspect(value, { depth: 4, compact: true, breakLength: Infinity })}`,
+  )
+  expect(attacked[property], lines.map((line) => line.slice(0, 400)).join('\n')).toEqual(expected)
+}
+
+const TIMEOUT_MS = 300_000 + RUNS * 5_000
+
+test("a tenant cannot change the other's history", { timeout: TIMEOUT_MS }, async () => {
+  await fc.assert(
+    fc.asyncProperty(cases, (one) => check(one, 'history')),
+    { numRuns: RUNS },
+  )
+})
+
+test('a tenant reads nothing outside its ACL', { timeout: TIMEOUT_MS }, async () => {
+  await fc.assert(
+    fc.asyncProperty(cases, (one) => check(one, 'leaks')),
+    { numRuns: Math.ceil(RUNS / 2) },
+  )
+})
