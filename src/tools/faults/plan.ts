@@ -21,6 +21,9 @@ export const ACTIONS: Readonly<Record<Fault, FaultAction>> = {
   'restart-all': 'kill',
 }
 
+/** The first poll only finds the nodes. One late response does not make a group degraded. */
+const MAX_POLLS = 4
+
 export type LossLimits = Readonly<Record<`max${'Unflushed' | 'Unreplicated'}${'Ms' | 'Bytes'}`, number>>
 
 export interface FaultPlan {
@@ -56,10 +59,11 @@ export async function planFaults({ clock, access, target, faults, ...deps }: Pla
     const [broker = ''] = names
     if (names.length > 1) throw new Error(`choose a broker group with --broker: ${names.join(', ')}`)
     const watcher = new GroupWatcher(clock, connection, broker)
-    // The first round finds the nodes, and the second asks them.
-    await watcher.poll()
-    await watcher.poll()
-    const view = watcher.view(-Infinity)
+    let view = watcher.view(-Infinity)
+    for (let polls = 0; polls < MAX_POLLS && degradation(view, 0).length > 0; polls++) {
+      await watcher.poll()
+      view = watcher.view(-Infinity)
+    }
     const refuseIf = (problems: readonly string[]): void => {
       if (problems.length > 0)
         throw new Error(`${broker} is degraded, so a fault could stop it: ${problems.join('; ')}. See raftmq status.`)
