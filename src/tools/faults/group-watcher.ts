@@ -1,9 +1,12 @@
 /** Asks each node of a broker group for its state, so that one that hangs does not delay the news from the others. */
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
-import { Admin } from '../../client/index.ts'
+import { succeeded } from '../../client/core/broker-client.ts'
+import { decodeResponse } from '../../client/core/responses.ts'
 import { type BrokerView, brokerView, type NodeReading, type Runtime } from '../../http-api/core/broker-view.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { KvTable } from '../../remoting/bodies/broker.ts'
+import { RequestCode } from '../../remoting/codes.ts'
 
 interface Watched {
   /** The last response. */
@@ -13,7 +16,17 @@ interface Watched {
   /** Why a later request failed. */
   error: string | undefined
   pending: Promise<void> | undefined
+  /** For a stock node: when it is next asked for its runtime information. Infinity while that request is pending. */
+  refreshMs?: number
 }
+
+/**
+ * A stock broker scans its whole timer wheel to report its runtime information, which can take seconds. So it is asked rarely, and
+ * a cheap request shows in between that the same process still responds.
+ */
+const STOCK_REFRESH_MS = 3_000
+const STOCK_TIMEOUT_MS = 10_000
+const PING = { code: RequestCode.GET_MIN_OFFSET, header: { topic: 'TBW102', queueId: 0 } }
 
 /** Differs after a restart. */
 export const processOf = (address: string, runtime: Runtime): string =>
@@ -21,7 +34,7 @@ export const processOf = (address: string, runtime: Runtime): string =>
 
 export class GroupWatcher {
   readonly #clock: Clock
-  readonly #admin: Admin
+  readonly #connection: AdminConnection
   readonly #broker: string
   readonly #nodes = new Map<string, Watched>()
   /** By address, as the name server last listed them. */
@@ -30,7 +43,7 @@ export class GroupWatcher {
 
   constructor(clock: Clock, connection: AdminConnection, broker: string) {
     this.#clock = clock
-    this.#admin = new Admin(connection)
+    this.#connection = connection
     this.#broker = broker
   }
 
@@ -67,7 +80,7 @@ export class GroupWatcher {
 
   async #list(): Promise<void> {
     // Without a name server, the nodes that are already known are still asked.
-    const groups = await this.#admin.brokers().catch(() => undefined)
+    const groups = await this.#connection.brokers().catch(() => undefined)
     if (groups === undefined) return
     const addresses = groups.find(({ brokerName }) => brokerName === this.#broker)?.addresses ?? []
     this.#brokerIds = new Map(Array.from(addresses, ([brokerId, address]) => [address, brokerId]))
@@ -78,10 +91,32 @@ export class GroupWatcher {
 
   #ask(address: string, node: Watched): Promise<void> {
     const askedMs = this.#clock.monotonicMs()
-    node.pending ??= this.#admin.runtimeInfo(address).then(
-      (runtime) => void Object.assign(node, { runtime, askedMs, error: undefined, pending: undefined }),
+    const isStock = node.runtime?.has('raftmq.role') === false
+    const ask = async (): Promise<void> => {
+      if (!isStock || node.error !== undefined) node.runtime = await this.#runtime(address, node)
+      else await this.#connection.invoke(address, PING)
+    }
+    node.pending ??= ask().then(
+      () => void Object.assign(node, { askedMs, error: undefined, pending: undefined }),
       (error: unknown) => void Object.assign(node, { error: errorMessage(error), pending: undefined }),
     )
+    if (isStock && node.error === undefined && askedMs >= (node.refreshMs ?? 0)) {
+      this.#runtime(address, node).then(
+        (runtime) => void (node.runtime = runtime),
+        () => undefined,
+      )
+    }
     return node.pending
+  }
+
+  async #runtime(address: string, node: Watched): Promise<Runtime> {
+    const options = node.runtime?.has('raftmq.role') === true ? {} : { timeoutMs: STOCK_TIMEOUT_MS }
+    node.refreshMs = Infinity
+    try {
+      const response = await this.#connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, options)
+      return decodeResponse(KvTable, succeeded(response).body).table
+    } finally {
+      node.refreshMs = this.#clock.monotonicMs() + STOCK_REFRESH_MS
+    }
   }
 }

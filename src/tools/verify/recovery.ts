@@ -26,6 +26,8 @@ export interface RecoveryEvidence {
 /** A group that acknowledged nothing in the last seconds of the load, nor any send that was then in flight, is silent. */
 export const FINAL_WINDOW_MS = 3_000
 const POLL_INTERVAL_MS = 500
+/** A busy stock broker needs seconds to report its runtime information. */
+const RESPONSE_TIMEOUT_MS = 10_000
 
 /** Call it when the sends in flight have settled, with the time at which sending ended. It waits up to `timeoutMs` for missing nodes. */
 export type AwaitRecovery = (endMs: number, timeoutMs: number, signal?: AbortSignal) => Promise<RecoveryEvidence>
@@ -62,7 +64,13 @@ async function respondingNodes(
       brokers.map(async (name) => {
         const addresses = new Set(groups.find(({ brokerName }) => brokerName === name)?.addresses.values())
         const outcomes = await Promise.allSettled(
-          Array.from(addresses, (address) => connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO })),
+          Array.from(addresses, (address) =>
+            connection.invoke(
+              address,
+              { code: RequestCode.GET_BROKER_RUNTIME_INFO },
+              { timeoutMs: RESPONSE_TIMEOUT_MS },
+            ),
+          ),
         )
         return outcomes.filter(({ status }) => status === 'fulfilled').length
       }),
