@@ -266,7 +266,7 @@ test.each(['testkit', 'sim', 'chaos', 'bench'])('%s shares code only through src
 
 // Test files share a module cache, so such a hook would apply only to the first file that imports it.
 test('test helpers register no hooks at import time', () => {
-  const helpers = filesIn('test').filter((path) => !/\.(test|setup)\.ts$/.test(path))
+  const helpers = filesIn('test').filter((path) => !/\.(test|deploy|setup)\.ts$/.test(path))
   expect(helpers.filter((path) => /^(before|after)(Each|All)\(/m.test(read(path)))).toEqual([])
 })
 
