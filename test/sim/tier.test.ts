@@ -448,6 +448,32 @@ describe('a store that loses objects', () => {
     ])
   })
 
+  test.each([
+    ['a pack', 0, 10],
+    ['a slow store', 400, 10],
+    ['the middle of a pack', 0, 100_000],
+  ])('finds damage before the last page in %s, and uploads the messages again', async (_name, delayMs, position) => {
+    const { define, send, seal, wait, expire, readAll, store, state, findings } = await tieredGroup()
+    await define('Old')
+    await wait(3_000)
+    // Uploads wait, so that one pack takes several segments.
+    store.fault = DOWN
+    const bodies = Array.from({ length: 12 }, (_, at) => body(at))
+    for (const text of bodies) await send('Old', text)
+    await seal()
+    store.fault = () => undefined
+    await wait(12_000)
+    const packs = store.keys.flatMap((key) => store.objects.get(key)?.data ?? [])
+    const largest = present(packs.sort((a, b) => a.length - b.length).at(-1), 'a pack')
+    expect(largest.length).toBeGreaterThan(140_000)
+    largest.fill(0xff, position, position + 16)
+    store.fault = () => (delayMs > 0 ? { delayMs } : undefined)
+    for (let round = 0; round < 6; round++) await expire()
+    store.fault = () => undefined
+    expect((await state()).logStart).toBeGreaterThan(240_000)
+    expect([await readAll('Old'), await findings()]).toEqual([bodies, []])
+  })
+
   test('an emptied store gets what the log still has once it is confirmed, and the rest is reported', async () => {
     const { store, expire, wait, pull, state, findings } = await partlyExpired()
     const { logStart, prefix } = await state()

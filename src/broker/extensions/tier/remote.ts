@@ -5,6 +5,7 @@
 import { setMaxListeners } from 'node:events'
 import type { Clock } from '../../../lib/clock.ts'
 import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { pace } from '../../../lib/pacing.ts'
 import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { ByteRange, ObjectStore } from '../../../object-store/object-store.ts'
@@ -43,6 +44,7 @@ const REQUEST_TIMEOUT_MS = 30_000
 const CHECK_PERIOD_MS = 5_000
 const RECHECK_MS = 2_000
 const PAGES_PER_READ = 16
+const SUSPECTS_MAX = 1_024
 /** The work of moving and checksumming a page (`pacing.ts`). */
 const PAGE_UNITS = 150
 /** A failure stays in the status this long, unless the activity succeeds. */
@@ -59,6 +61,7 @@ export class Remote {
   readonly #deps: RemoteDeps
   readonly #closed = new AbortController()
   readonly #lastFailures = new Map<Activity, { readonly reason: string; readonly atMs: number }>()
+  readonly #suspects = new Set<string>()
   #store: Promise<ObjectStore> | undefined
   #checked: { readonly subject: string; readonly access: StoreAccess; readonly atMs: number } | undefined
   #isChecking = false
@@ -173,9 +176,25 @@ export class Remote {
       if (bytes !== undefined) return bytes
       throw tierErrors.create('TIER_CORRUPT', `${store.url}/${key} has a wrong checksum after byte ${position}`)
     } catch (error) {
-      if (isDamagedObject(error)) this.damagedReads++
+      if (!isDamagedObject(error)) throw error
+      this.damagedReads++
+      this.#suspects.add(key)
+      evictOldest(this.#suspects, SUSPECTS_MAX)
       throw error
     }
+  }
+
+  /** Reads every page of an object, a few at a time. Rejects like `pages`. */
+  async verify(ref: Pick<ObjectRef, 'key' | 'length'>): Promise<void> {
+    const pages = pageCount(ref.length)
+    for (let page = 0; page < pages; page += PAGES_PER_READ)
+      await this.#retried(() => this.pages(ref, page, Math.min(pages, page + PAGES_PER_READ)))
+    this.#suspects.delete(ref.key)
+  }
+
+  /** Whether a read has found the object missing or corrupt since it last passed `verify`. */
+  isSuspect({ key }: ObjectRef): boolean {
+    return this.#suspects.has(key)
   }
 
   /** Reads a range without the cache, for background work. */
@@ -206,8 +225,7 @@ export class Remote {
     })
     this.transferredBytes.upload += storedLength(length)
     await this.confirm()
-    for (let page = 0; page < pages; page += PAGES_PER_READ)
-      await this.#retried(() => this.pages({ key, length }, page, Math.min(pages, page + PAGES_PER_READ)))
+    await this.verify({ key, length })
     return attempts === 1
   }
 

@@ -1,7 +1,7 @@
 /**
  * The leader's part of tiered storage. One worker, so that its changes never overlap, selects the tiered topics, uploads them and
  * prunes the objects. Garbage is collected beside it. The log start is held back until its messages are in the manifest, and
- * their objects have just been seen in the store.
+ * their objects have been read from the store again.
  */
 import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
