@@ -25,6 +25,8 @@ export const OpenBackupResponseHeader = defineHeader({
   snapshotBytes: required(integer),
   logBytes: required(integer),
   hasPasswords: required(flag),
+  externalMessages: optional(integer),
+  externalStore: optional(name),
 })
 
 export const ReadBackupRequestHeader = defineHeader({ id: required(name), position: required(integer) })

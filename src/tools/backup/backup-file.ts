@@ -12,6 +12,7 @@
  */
 import { createHash } from 'node:crypto'
 import { open } from 'node:fs/promises'
+import type { ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
 import { checkReceived } from '../../broker/foundation/replication/received-entries.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { between, type Guarded, isString, maybe, shape } from '../../lib/guards.ts'
@@ -57,6 +58,9 @@ export const BackupHeader = shape({
   crc: count,
   snapshotBytes: count,
   logBytes: count,
+  /** How many messages were only in tiered storage, and where. From feature level 2 on. */
+  externalMessages: maybe(count),
+  externalStore: maybe(isString),
 })
 export type BackupHeader = Guarded<typeof BackupHeader>
 
@@ -220,7 +224,8 @@ async function sourceOf(stored: StoredBackup): Promise<ByteSource> {
 }
 
 export interface VerifiedBackup
-  extends Pick<BackupHeader, 'broker' | 'chain' | 'createdMs' | 'featureLevel' | 'startIndex' | 'index'> {
+  extends ExternalMessages,
+    Pick<BackupHeader, 'broker' | 'chain' | 'createdMs' | 'featureLevel' | 'startIndex' | 'index'> {
   /** Identifies the contents. For a file, it is their SHA-256 without encryption, in hex. */
   readonly checksum: string
 }

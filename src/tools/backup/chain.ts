@@ -7,7 +7,8 @@
  * There is no catalog and no lock: the keys say what can be restored, and the logs of concurrent runs may overlap. A key only
  * repeats fields of the object's header, against which it is checked when the object is read.
  *
- * This module decides from the keys alone.
+ * This module decides from the listing alone. The log orders the backups of a group, because the times in the keys are those of a
+ * clock that may have been wrong.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { present } from '../../lib/assert.ts'
@@ -22,11 +23,13 @@ export interface ChainObject extends KeyFields {
   readonly kind: 'snapshot' | 'log'
   readonly key: string
   readonly bytes: number
+  /** By the clock of the store. Infinity if it is unknown. */
+  readonly modifiedMs: number
 }
 
 export interface Chain {
   readonly broker: string
-  /** The time of its first object and a hash of the Raft group's id, so names sort by age. */
+  /** The time of its first object and a hash of the Raft group's id. */
   readonly name: string
   /** Ascending by `startIndex`. */
   readonly objects: readonly ChainObject[]
@@ -53,7 +56,7 @@ export const isoTime = (timeMs: number): string => new Date(timeMs).toISOString(
 
 export const groupTagOf = (clusterId: string): string =>
   createHash('sha256').update(clusterId).digest('hex').slice(0, 8)
-export const groupTag = (chain: Chain): string => chain.name.slice(-8)
+export const groupTag = (chain: string): string => chain.slice(-8)
 export const chainName = (createdMs: number, tag: string): string =>
   `${isoTime(createdMs).replaceAll(/[-:.]/g, '')}-${tag}`
 
@@ -74,7 +77,7 @@ export function newObject(
   const kind = snapshotBytes > 0 ? 'snapshot' : 'log'
   const name = [createdMs, commitIndex, startIndex, index, randomBytes(4).toString('hex')].join('-')
   const key = `${ROOT}${escaped(broker)}/${chain}/${name}.${kind}`
-  return { broker, chain, kind, key, createdMs, commitIndex, startIndex, index }
+  return { broker, chain, kind, key, createdMs, commitIndex, startIndex, index, modifiedMs: Infinity }
 }
 
 export interface ChainFilter {
@@ -83,11 +86,11 @@ export interface ChainFilter {
   readonly signal?: AbortSignal | undefined
 }
 
-/** The chains by broker, oldest first. Other objects are ignored. Rejects with `OBJECT_*`. */
+/** The chains by broker and name. Other objects are ignored. Rejects with `OBJECT_*`. */
 export async function listChains(store: ObjectStore, filter: ChainFilter = {}): Promise<Chain[]> {
   const chains = new Map<string, Chain & { readonly objects: ChainObject[] }>()
   const directory = filter.broker === undefined ? ROOT : `${ROOT}${escaped(filter.broker)}/`
-  for await (const { key, bytes } of store.list(directory, filter)) {
+  for await (const { key, bytes, modifiedMs } of store.list(directory, filter)) {
     const [, segment, name = '', ...fields] = KEY.exec(key) ?? []
     if (segment === undefined || name !== (filter.chain ?? name)) continue
     const chain = chains.get(`${segment}/${name}`) ?? { broker: unescaped(segment), name, objects: [] }
@@ -100,6 +103,7 @@ export async function listChains(store: ObjectStore, filter: ChainFilter = {}): 
       kind,
       key,
       bytes,
+      modifiedMs,
       createdMs,
       commitIndex,
       startIndex,
@@ -127,17 +131,70 @@ export function spansOf({ objects }: Chain): Span[] {
 
 export const isSnapshot = ({ kind }: ChainObject): boolean => kind === 'snapshot'
 
+/** Orders the objects of one group. Those with the same commit index restore the same state. */
+export const inLogOrder = (a: ChainObject, b: ChainObject): number =>
+  a.commitIndex - b.commitIndex || a.createdMs - b.createdMs
+
 /** The objects whose moment the span's log reaches, oldest first. The others belong to a run that has not finished. */
 const momentsOf = ({ objects, index }: Span): ChainObject[] =>
-  objects.filter(({ commitIndex }) => commitIndex <= index).sort((a, b) => a.createdMs - b.createdMs)
+  objects.filter(({ commitIndex }) => commitIndex <= index).sort(inLogOrder)
 
-function coverageOfSpan(span: Span): Coverage | undefined {
-  const moments = momentsOf(span)
-  const [first, last] = [moments.find(isSnapshot), moments.at(-1)]
-  return first && last && { fromMs: first.createdMs, untilMs: last.createdMs }
+/** Restorable moments of a span between which the clock did not go back. */
+interface Period extends Coverage {
+  readonly span: Span
+  readonly moments: readonly ChainObject[]
 }
 
-export const coverageOf = (chain: Chain): Coverage[] => spansOf(chain).flatMap((span) => coverageOfSpan(span) ?? [])
+function periodsOf(chain: Chain): Period[] {
+  return spansOf(chain).flatMap((span) => {
+    const periods: { span: Span; moments: ChainObject[]; fromMs: number; untilMs: number }[] = []
+    for (const moment of momentsOf(span)) {
+      const [last, { createdMs }] = [periods.at(-1), moment]
+      if (last !== undefined && last.untilMs <= createdMs) {
+        last.moments.push(moment)
+        last.untilMs = createdMs
+      } else if (last !== undefined || isSnapshot(moment))
+        periods.push({ span, moments: [moment], fromMs: createdMs, untilMs: createdMs })
+    }
+    return periods
+  })
+}
+
+export const coverageOf = (chain: Chain): Coverage[] =>
+  periodsOf(chain).map(({ fromMs, untilMs }) => ({ fromMs, untilMs }))
+
+interface Latest {
+  readonly latest: ChainObject
+  /** Set if this one may be later instead. */
+  readonly rival: ChainObject | undefined
+}
+
+/**
+ * The latest of some objects of one broker. The log decides within a group, unless the clocks of both the broker and the store contradict
+ * it: indexes are used again if a group loses entries, or is restored twice from one backup. The indexes of different groups say nothing,
+ * so there both clocks must agree.
+ */
+export function latestOf(objects: readonly ChainObject[]): Latest | undefined {
+  const byTime = (a: ChainObject, b: ChainObject): number => a.createdMs - b.createdMs
+  const ends = new Map(objects.toSorted(inLogOrder).map((object) => [groupTag(object.chain), object]))
+  const latest = [...ends.values()].sort(byTime).at(-1)
+  if (latest === undefined) return undefined
+  const isRival = ({ chain, createdMs, modifiedMs }: ChainObject): boolean =>
+    chain !== latest.chain &&
+    modifiedMs > latest.modifiedMs &&
+    (groupTag(chain) !== groupTag(latest.chain) || createdMs > latest.createdMs)
+  return { latest, rival: objects.filter(isRival).sort(byTime).at(-1) }
+}
+
+/** The latest complete backup in the chains of one broker. */
+export const latestBackup = (chains: readonly Chain[]): Latest | undefined =>
+  latestOf(chains.flatMap((chain) => periodsOf(chain).at(-1)?.moments.at(-1) ?? []))
+
+const describe = ({ chain, commitIndex, createdMs }: ChainObject): string =>
+  `chain ${chain} (commit index ${commitIndex}, dated ${isoTime(createdMs)})`
+
+export const formatDoubt = (latest: ChainObject, rival: ChainObject): string =>
+  `the latest backup may be that of ${describe(latest)} or that of ${describe(rival)}`
 
 export const formatCoverage = ({ fromMs, untilMs }: Coverage): string => `${isoTime(fromMs)} to ${isoTime(untilMs)}`
 
@@ -159,62 +216,146 @@ export interface RestorePlan {
   /** The entries up to `minIndex` were committed by that time, and those after `maxIndex` were not. Their store times decide between. */
   readonly minIndex: number
   readonly maxIndex: number
+  /** Set if a wrong clock has affected the choice. */
+  readonly warning: string | undefined
+}
+
+/** The backups of a period before and after a time. They are the same if it is the time of a backup. */
+interface Bracket {
+  readonly period: Period
+  readonly before: ChainObject
+  readonly after: ChainObject
+}
+
+function bracketsOf(periods: readonly Period[], timeMs: number): Bracket[] {
+  return periods.flatMap((period) => {
+    const at = period.moments.findLastIndex(({ createdMs }) => createdMs <= timeMs)
+    const before = period.moments[at]
+    const after = before?.createdMs === timeMs ? before : period.moments[at + 1]
+    return before === undefined || after === undefined ? [] : { period, before, after }
+  })
+}
+
+/** A wrong clock can make one time mean several states. The backups that are closest to it then decide, and the result has a warning. */
+function chooseBracket(brackets: readonly Bracket[]): [Bracket | undefined, warning?: string] {
+  const exact = brackets.filter(({ before, after }) => before === after)
+  if (exact.length > 0) return [exact.sort((a, b) => inLogOrder(a.before, b.before)).at(-1)]
+  const isConsistent = brackets.every((a) => brackets.every((b) => a.before.commitIndex <= b.after.commitIndex))
+  if (isConsistent) return [brackets.at(-1)]
+  const widthMs = ({ before, after }: Bracket): number => after.createdMs - before.createdMs
+  const ranges = brackets.map(({ before, after }) => `${before.commitIndex} to ${after.commitIndex}`)
+  return [
+    brackets.toSorted((a, b) => widthMs(a) - widthMs(b))[0],
+    `a clock was wrong, so this time occurs at commit indexes ${ranges.join(', and ')}; using the backups that are closest to it`,
+  ]
+}
+
+/** The time of the latest backup. @throws `BACKUP_NOT_FOUND`. */
+function latestTime(chains: readonly Chain[], what: string): number {
+  const { latest, rival } = present(latestBackup(chains), 'the latest of the complete backups')
+  if (rival === undefined) return latest.createdMs
+  const message = `the order of the backups of ${what} is in doubt: ${formatDoubt(latest, rival)}; choose --chain ${latest.chain} or --chain ${rival.chain}`
+  throw backupErrors.create('BACKUP_NOT_FOUND', message)
 }
 
 /**
- * Plans a restore from the chains of one broker, by default to the latest time. The plan for a given time is not changed by
- * later backups, so that all nodes of a group get the same log. @throws `BACKUP_NOT_FOUND`.
+ * Plans a restore from the chains of one broker, by default to the latest backup. The plan for a given time is not changed by
+ * later backups, unless the clock goes back, so that all nodes of a group get the same log. @throws `BACKUP_NOT_FOUND`.
  */
 export function planRestore(chains: readonly Chain[], what: string, requestedMs?: number): RestorePlan {
-  const spans = chains.flatMap((chain) =>
-    spansOf(chain).flatMap((span) => {
-      const coverage = coverageOfSpan(span)
-      return coverage === undefined ? [] : { chain, span, ...coverage }
-    }),
-  )
-  if (spans.length === 0) throw backupErrors.create('BACKUP_NOT_FOUND', `there is no complete backup of ${what}`)
-  const timeMs = requestedMs ?? spans.reduce((latest, { untilMs }) => Math.max(latest, untilMs), 0)
-  const chosen = spans.findLast(({ fromMs, untilMs }) => fromMs <= timeMs && timeMs <= untilMs)
+  const periods = chains.flatMap(periodsOf)
+  if (periods.length === 0) throw backupErrors.create('BACKUP_NOT_FOUND', `there is no complete backup of ${what}`)
+  const timeMs = requestedMs ?? latestTime(chains, what)
+  const [chosen, ambiguity] = chooseBracket(bracketsOf(periods, timeMs))
   if (chosen === undefined) {
-    const ranges = spans.map(formatCoverage).join(', and ')
+    const ranges = periods.map(formatCoverage).join(', and ')
     throw backupErrors.create('BACKUP_NOT_FOUND', `the backups of ${what} cover ${ranges}, but not ${isoTime(timeMs)}`)
   }
+  const { period, before, after } = chosen
   // A restored group and its original have one name, and both may be running.
-  const rival = spans.find(
-    ({ chain, fromMs, untilMs }) =>
-      groupTag(chain) !== groupTag(chosen.chain) && fromMs <= timeMs && untilMs >= chosen.fromMs,
-  )
+  const rival = periods
+    .flatMap(({ moments, fromMs, untilMs }) =>
+      fromMs <= timeMs && untilMs >= period.fromMs ? moments.slice(0, 1) : [],
+    )
+    .find(({ chain }) => groupTag(chain) !== groupTag(before.chain))
   if (rival !== undefined) {
-    const message = `two groups that ran at the same time have backups of ${what}: choose --chain ${rival.chain.name} or --chain ${chosen.chain.name}`
+    const message = `two groups that ran at the same time have backups of ${what}: choose --chain ${rival.chain} or --chain ${before.chain}`
     throw backupErrors.create('BACKUP_NOT_FOUND', message)
   }
-  const moments = momentsOf(chosen.span)
-  const earlier = moments.filter(({ createdMs }) => createdMs <= timeMs)
+  const earlier = momentsOf(period.span).filter((moment) => inLogOrder(moment, before) <= 0)
   const snapshot = present(earlier.findLast(isSnapshot), 'the snapshot of a covered time')
-  const minIndex = earlier.reduce((highest, { commitIndex }) => Math.max(highest, commitIndex), 0)
-  const next = earlier.at(-1)?.createdMs === timeMs ? undefined : moments[earlier.length]
-  const maxIndex = Math.max(minIndex, next?.commitIndex ?? 0)
+  const [minIndex, maxIndex] = [before.commitIndex, after.commitIndex]
   const logs: ChainObject[] = []
-  for (const object of chosen.span.objects) {
+  for (const object of period.span.objects) {
     const reached = logs.at(-1)?.index ?? snapshot.index
     if (reached < maxIndex && object.index > reached) logs.push(object)
   }
-  return { timeMs, snapshot, logs, minIndex, maxIndex }
+  const misdated = requestedMs === undefined ? periods.find(({ untilMs }) => untilMs > timeMs) : undefined
+  const warning =
+    misdated === undefined
+      ? ambiguity
+      : `a clock was wrong: an earlier backup is dated ${isoTime(misdated.untilMs)}; using the one with the highest commit index`
+  return { timeMs, snapshot, logs, minIndex, maxIndex, warning }
+}
+
+/** For how long backups are kept, and the time by the clock of this host. */
+interface Expiry {
+  readonly nowMs: number
+  readonly keepMs: number
 }
 
 /**
- * The objects that no restore to `cutoffMs` or later needs, in an order of deletion that leaves no gap if it is interrupted.
- * The latest state of each broker stays restorable, however old it is.
+ * The time up to which backups are old, by one clock. Age is counted back from the last of `times` that is not after `untilMs`. The
+ * longest pause between two backups does not count, because a jump of the clock looks the same, and all clocks may be those of one host.
  */
-export function prunable(chains: readonly Chain[], cutoffMs: number): ChainObject[] {
-  const latest = new Map(
-    chains.filter((chain) => coverageOf(chain).length > 0).map(({ broker, name }) => [broker, name]),
+function oldUntilMs(times: readonly number[], untilMs: number, keepMs: number): number {
+  const past = times.filter((timeMs) => timeMs <= untilMs).sort((a, b) => b - a)
+  let longestMs = 0
+  for (const [at, timeMs] of past.entries()) {
+    longestMs = Math.max(longestMs, (past[at - 1] ?? timeMs) - timeMs)
+    if ((past[0] ?? timeMs) - timeMs - longestMs > keepMs) return timeMs
+  }
+  return -Infinity
+}
+
+/**
+ * The objects of one broker that are old by the clocks of both the broker and the store, and follow no recent one in the log. An object
+ * that is dated in the future is as old as those after it.
+ */
+function oldObjects(objects: readonly ChainObject[], latest: ChainObject, { nowMs, keepMs }: Expiry): Set<ChainObject> {
+  const clocks = (['createdMs', 'modifiedMs'] as const).map((field) => {
+    const untilMs = Math.min(nowMs, latest[field])
+    const times = objects.map((object) => object[field])
+    return { field, untilMs, oldMs: oldUntilMs(times, untilMs, keepMs) }
+  })
+  const isOld = (object: ChainObject): boolean => clocks.every(({ field, oldMs }) => object[field] <= oldMs)
+  const isRecent = (object: ChainObject): boolean =>
+    clocks.some(({ field, oldMs, untilMs }) => oldMs < object[field] && object[field] <= untilMs)
+  const tags = new Set(objects.map(({ chain }) => groupTag(chain)))
+  return new Set(
+    [...tags].flatMap((tag) => {
+      const group = objects.filter(({ chain }) => groupTag(chain) === tag).sort(inLogOrder)
+      const recent = group.findIndex(isRecent)
+      const earlier = recent < 0 ? group : group.slice(0, recent)
+      return earlier.slice(0, earlier.findLastIndex(isOld) + 1)
+    }),
   )
-  const isOld = ({ createdMs }: ChainObject): boolean => createdMs < cutoffMs
+}
+
+/**
+ * The objects of one broker that no restore to a time within the period needs, in an order of deletion that leaves no gap if it is
+ * interrupted. The latest backup stays restorable, however old it is, and everything does while it is in doubt which that is.
+ */
+export function prunable(chains: readonly Chain[], expiry: Expiry): ChainObject[] {
+  const { latest, rival } = latestBackup(chains) ?? {}
+  if (latest === undefined || rival !== undefined) return []
+  const all = chains.flatMap(({ objects }) => objects)
+  const old = oldObjects(all, latest, expiry)
+  const isOld = (object: ChainObject): boolean => old.has(object)
   return chains.flatMap((chain) => {
     const logs = chain.objects.filter((object) => !isSnapshot(object))
     const snapshots = chain.objects.filter(isSnapshot)
-    if (chain.name < (latest.get(chain.broker) ?? '') && chain.objects.every(isOld))
+    if (chain.name !== latest.chain && chain.objects.every(isOld))
       return [...snapshots.slice(1), ...logs.toReversed(), ...snapshots.slice(0, 1)]
     const moments = spansOf(chain).flatMap(momentsOf)
     const base = moments.findLast((object) => isSnapshot(object) && isOld(object))
@@ -223,7 +364,7 @@ export function prunable(chains: readonly Chain[], cutoffMs: number): ChainObjec
     const isNeeded = (log: ChainObject): boolean =>
       log === moments.at(-1) || log.index > Math.max(base.index, log.startIndex)
     return [
-      ...snapshots.filter(({ createdMs }) => createdMs < base.createdMs),
+      ...snapshots.filter((snapshot) => inLogOrder(snapshot, base) < 0),
       ...logs.filter((log) => isOld(log) && !isNeeded(log)).sort((a, b) => a.index - b.index),
     ]
   })

@@ -10,7 +10,7 @@ export const backupErrors = defineErrors({
     retriable: false,
   },
   BACKUP_NOT_FOUND: {
-    doc: 'The store has no backup of the group, or none that covers the requested time, or backups of several groups with that name do. Nothing was restored.',
+    doc: 'The store has no backup of the group, or none that covers the requested time, or backups of several groups with that name do, or it is in doubt which backup is the latest. Nothing was restored.',
     retriable: false,
   },
   BACKUP_REFUSED: {

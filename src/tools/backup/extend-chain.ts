@@ -1,4 +1,5 @@
 /** Backs up a running broker group to an object store, by continuing its chain or by starting one. */
+import type { ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
 import { leaderAddress } from '../../client/admin/base/connection.ts'
 import { Admin } from '../../client/index.ts'
@@ -8,10 +9,11 @@ import {
   type Chain,
   type ChainObject,
   chainName,
-  coverageOf,
   groupTag,
   groupTagOf,
+  inLogOrder,
   isSnapshot,
+  latestOf,
   listChains,
   newObject,
   spansOf,
@@ -30,7 +32,7 @@ export interface ExtendChainDeps extends DownloadDeps, ChainAccess {
   readonly logObjectBytes?: number
 }
 
-export interface ChainBackup {
+export interface ChainBackup extends ExternalMessages {
   readonly broker: string
   readonly chain: string
   readonly isNewChain: boolean
@@ -68,9 +70,9 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   const written: ChainObject[] = []
   let [isNewChain, needsSnapshot, hasSnapshot, bytes] = [false, false, false, 0]
   /** The moments of this run that the log has not reached yet. */
-  let moments: BackupHeader[] = []
+  let moments: (BackupHeader & Pick<Download, 'external'>)[] = []
 
-  const store = async ({ header, logStartOffset, encode }: Download): Promise<ChainObject> => {
+  const store = async ({ header, external, logStartOffset, encode }: Download): Promise<ChainObject> => {
     const isSnapshotNow = header.snapshotBytes > 0
     const reason = cursor && isSnapshotNow ? breakOf(cursor, header, needsSnapshot) : undefined
     if (reason !== undefined && isNewChain)
@@ -84,7 +86,7 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
     // log is larger, so snapshots never make up most of what is transferred.
     hasSnapshot ||= isSnapshotNow
     needsSnapshot = !hasSnapshot && logStartOffset - cursor.snapshot.startOffset > cursor.snapshot.snapshotBytes
-    moments.push(header)
+    moments.push({ ...header, external })
     return put(deps, newObject(header, cursor.chain), encode({ ...header, chain: cursor.chain }))
   }
 
@@ -107,6 +109,7 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
       createdMs: reached.createdMs,
       index: reached.commitIndex,
       bytes,
+      ...reached.external,
     }
     await checkStored(deps, backup, written, chains)
     return backup
@@ -119,7 +122,7 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
  */
 async function checkStored(
   { store, signal }: ChainAccess,
-  { broker, chain, createdMs }: ChainBackup,
+  { broker, chain, index }: ChainBackup,
   written: readonly ChainObject[],
   before: readonly Chain[],
 ): Promise<void> {
@@ -128,8 +131,8 @@ async function checkStored(
   const isStored = ({ key, bytes }: ChainObject): boolean => sizes.get(key) === bytes
   const isRestorable = chains
     .filter(({ name }) => name === chain)
-    .flatMap(coverageOf)
-    .some(({ fromMs, untilMs }) => fromMs <= createdMs && createdMs <= untilMs)
+    .flatMap(spansOf)
+    .some((span) => span.index >= index && span.objects.some((each) => isSnapshot(each) && each.commitIndex <= index))
   const isSameStore = before.length === 0 || before.some(({ objects }) => objects.some(isStored))
   if (isRestorable && isSameStore && written.every(isStored)) return
   throw damaged(
@@ -151,7 +154,10 @@ async function resume(deps: ExtendChainDeps, chains: readonly Chain[], tag: stri
   const startNewChain = (reason: string): undefined => {
     onNewChain?.(reason)
   }
-  const chain = chains.findLast((each) => groupTag(each) === tag)
+  // The chain that was started last, even if a concurrent run has since extended one that it was meant to replace.
+  const own = chains.filter(({ name }) => groupTag(name) === tag)
+  const { latest, rival = latest } = latestOf(own.flatMap(({ objects }) => objects.toSorted(inLogOrder)[0] ?? [])) ?? {}
+  const chain = own.find(({ name }) => name === rival?.chain)
   if (chain === undefined && chains.length === 0) return startNewChain(`${store.url} has no backup of ${broker}`)
   if (chain === undefined) return startNewChain(`${broker} was restored or replaced after its backups in ${store.url}`)
   const span = spansOf(chain).at(-1)

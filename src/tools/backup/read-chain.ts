@@ -11,7 +11,7 @@ import {
   type OnProgress,
   type ReadBackup,
 } from './backup-file.ts'
-import { type Chain, type ChainObject, coverageOf, gapsOf, isSnapshot, type RestorePlan } from './chain.ts'
+import { type Chain, type ChainObject, gapsOf, isSnapshot, latestBackup, type RestorePlan } from './chain.ts'
 import type { Passphrase } from './encryption.ts'
 import { damaged } from './errors.ts'
 
@@ -88,12 +88,18 @@ export class ChainReader {
 }
 
 /** Reads every object, and resolves with what is wrong. Rejects if the store fails. */
-export async function verifyChain(access: ChainAccess, chain: Chain, onProgress?: OnProgress): Promise<string[]> {
+export async function verifyChain(
+  access: ChainAccess,
+  chain: Chain,
+  onProgress?: OnProgress,
+  onHeader?: (header: BackupHeader) => void,
+): Promise<string[]> {
   const problems = gapsOf(chain)
   const reader = new ChainReader(access, chain.objects, onProgress)
   for (const object of chain.objects) {
     try {
-      await reader.read(object)
+      const header = await reader.read(object)
+      onHeader?.(header)
     } catch (error) {
       if (errorCode(error) === 'BACKUP_PASSPHRASE') return [...problems, errorMessage(error)]
       if (!isObjectDamage(error)) throw error
@@ -115,11 +121,11 @@ export async function verifySuccessors(
 ): Promise<string[]> {
   if (deleted.length === 0) return []
   const keys = new Set(deleted.map(({ key }) => key))
-  const latest = chains.findLast((chain) => coverageOf(chain).length > 0)
+  const latest = latestBackup(chains)?.latest.chain
   const problems: string[] = []
   for (const chain of chains) {
     const objects = chain.objects.filter(({ key }) => !keys.has(key))
-    const isSuccessor = objects.length < chain.objects.length || chain === latest
+    const isSuccessor = objects.length < chain.objects.length || chain.name === latest
     if (objects.length === 0 || !isSuccessor) continue
     for (const problem of await verifyChain(access, { ...chain, objects }, progress?.()))
       problems.push(`${chain.broker}, chain ${chain.name}: ${problem}`)
@@ -144,12 +150,25 @@ export function readPlan(access: ChainAccess, { timeMs, snapshot, logs, minIndex
       }
       return sink.frames(wanted)
     }
+    let { externalMessages, externalStore } = base
     for (const log of logs) {
       if (index === lastIndex) break
-      featureLevel = Math.max(featureLevel, (await reader.read(log, { ...DISCARD, frames })).featureLevel)
+      const header = await reader.read(log, { ...DISCARD, frames })
+      featureLevel = Math.max(featureLevel, header.featureLevel)
+      ;({ externalMessages, externalStore } = header)
     }
     // It does not depend on which of several overlapping logs were read.
     const checksum = createHash('sha256').update(`${base.checksum} ${index} ${crc}`).digest('hex')
-    return { broker, chain, createdMs: timeMs, featureLevel, startIndex, index, checksum }
+    return {
+      broker,
+      chain,
+      createdMs: timeMs,
+      featureLevel,
+      startIndex,
+      index,
+      checksum,
+      externalMessages,
+      externalStore,
+    }
   }
 }

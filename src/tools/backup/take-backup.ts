@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { open, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import type { BackupRequest } from '../../broker/foundation/maintenance/backups.ts'
+import type { BackupRequest, ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
 import { type AdminConnection, leaderAddress } from '../../client/admin/base/connection.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
 import { clientErrors } from '../../client/core/errors.ts'
@@ -43,8 +43,12 @@ export async function takeBackup(deps: DownloadDeps & BackupFile): Promise<Verif
   for (const name of [path, partial]) checkAbsent(name)
   const file = await open(partial, 'wx', PRIVATE_FILE)
   try {
+    let external: ExternalMessages
     try {
-      await download(deps, {}, passphraseFrom(passphrase), ({ header, encode }) => writeFile(file, encode(header)))
+      external = await download(deps, {}, passphraseFrom(passphrase), async (received) => {
+        await writeFile(file, received.encode(received.header))
+        return received.external
+      })
       await file.sync()
     } finally {
       await file.close()
@@ -53,7 +57,7 @@ export async function takeBackup(deps: DownloadDeps & BackupFile): Promise<Verif
     checkAbsent(path)
     await rename(partial, path)
     await nodeFileSystem.fsyncDirectory(dirname(resolve(path)))
-    return backup
+    return { ...backup, ...external }
   } finally {
     await rm(partial, { force: true })
   }
@@ -66,6 +70,8 @@ function checkAbsent(path: string): void {
 
 export interface Download {
   readonly header: BackupHeader
+  /** Also at feature level 1, whose header has no place for it. */
+  readonly external: ExternalMessages
   /** Where the node's log starts. */
   readonly logStartOffset: number
   /** The bytes to store, which begin with `header`. They can be read once. */
@@ -82,9 +88,10 @@ export async function download<T>(
   const address = leaderAddress(group)
   const request = async (code: number, header: HeaderRecord) =>
     succeeded(await connection.invoke(address, { code, header }, { timeoutMs: REQUEST_TIMEOUT_MS, signal }))
-  const { id, hasPasswords, logStartOffset, ...header } = OpenBackupResponseHeader.decode(
-    (await request(RaftmqCode.OPEN_BACKUP, { ...selection })).fields,
-  )
+  const { id, hasPasswords, logStartOffset, externalMessages, externalStore, ...fields } =
+    OpenBackupResponseHeader.decode((await request(RaftmqCode.OPEN_BACKUP, { ...selection })).fields)
+  const external = { externalMessages, externalStore }
+  const header = fields.featureLevel >= 2 ? { ...fields, ...external } : fields
   if (hasPasswords && passphrase === undefined) onPlainPasswords?.()
   const total = header.snapshotBytes + header.logBytes
   const onProgress = progress?.('copying')
@@ -102,7 +109,7 @@ export async function download<T>(
     return passphrase === undefined ? chunks : encrypted(chunks, passphrase)
   }
   try {
-    return await write({ header, logStartOffset, encode })
+    return await write({ header, external, logStartOffset, encode })
   } finally {
     // A failure to close is harmless, because the node releases the backup when it expires.
     await connection

@@ -1,4 +1,5 @@
 /** Tiered storage: topics that outlive the log in an object store (docs/operations/retention.md). */
+import { collectPaced } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import type { Backups } from '../../foundation/maintenance/backups.ts'
@@ -17,7 +18,7 @@ import { ACTIVITIES, StoreAccess, type TierReport } from './report.ts'
 export type TierDeps = Omit<TierServiceDeps & RemoteDeps, 'remote'> &
   Pick<BasicDeps, 'listen'> & {
     readonly store: Pick<MessageStore, 'addOlderMessages'>
-    readonly backups: Pick<Backups, 'beforeOpen'>
+    readonly backups: Pick<Backups, 'beforeOpen' | 'findExternal'>
     readonly logHolds: Pick<LogHolds, 'addPin'>
     readonly retentionPolicy: Pick<RetentionPolicy, 'extend'>
     readonly peers: Pick<Peers, 'handle' | 'sendRequest' | 'ids'>
@@ -51,6 +52,10 @@ function createTier(deps: TierDeps) {
     return all.some((access) => StoreAccess(access) && MISCONFIGURED.has(access.state))
   }
 
+  function* queues(): Generator<{ readonly topic: string; readonly queueId: number }> {
+    for (const [topic] of tieredTopics.all()) for (const queueId of store.queueIds(topic)) yield { topic, queueId }
+  }
+
   const report = (): TierReport => ({
     ...remote.access,
     failures: remote.problems,
@@ -72,6 +77,14 @@ function createTier(deps: TierDeps) {
     // restore.
     if (manifest.current?.logId !== (replica.clusterId ?? '')) await proposals.command(beginCommand(deps))
     await proposals.command(manifestCommands.hold(options.tierBackupHoldHours * HOUR_MS))
+  }
+  deps.backups.findExternal = async () => {
+    const counts = await collectPaced(deps.clock, queues(), ({ topic, queueId }) =>
+      Math.max(0, store.localMin(topic, queueId) - (store.queueBounds(topic, queueId)?.min ?? Infinity)),
+    )
+    const externalMessages = sum(counts)
+    if (externalMessages === 0) return { externalMessages }
+    return { externalMessages, externalStore: [remote.access.url, manifest.current?.prefix].filter(Boolean).join('/') }
   }
   peers.handle(METHOD, () => Promise.resolve({ meta: remote.access }))
   store.addOlderMessages(new TierReader({ ...deps, remote, cache }))

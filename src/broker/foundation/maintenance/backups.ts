@@ -42,6 +42,12 @@ export interface BackupSource {
   close(): void
 }
 
+/** The messages that a backup only refers to, because they have left the log, and where they are. */
+export interface ExternalMessages {
+  readonly externalMessages?: number | undefined
+  readonly externalStore?: string | undefined
+}
+
 export interface BackupDeps {
   /** `barrier` resolves when everything that was committed before its call is applied. */
   readonly openBackup: (request: BackupRequest, barrier: () => Promise<unknown>) => Promise<BackupSource>
@@ -68,6 +74,8 @@ const READ_BYTES = 1024 * 1024
 export class Backups {
   /** Runs on the leader before an admitted backup is opened, to protect data that the backup only refers to. */
   beforeOpen: (() => Promise<void>) | undefined
+  /** Runs after a backup is opened, so that it misses nothing that left the log before. */
+  findExternal: () => Promise<ExternalMessages> = () => Promise.resolve({ externalMessages: 0 })
   readonly #deps: BackupDeps
   readonly #open = new Map<string, OpenBackup>()
   #count = 0
@@ -86,10 +94,13 @@ export class Backups {
       const id = `${Math.floor(clock.nowMs())}-${++this.#count}`
       const backup: OpenBackup = { source: undefined, expiry: undefined, isReading: false }
       this.#open.set(id, backup)
+      let external: ExternalMessages
       try {
         await this.beforeOpen?.()
         backup.source = await openBackup(request, () => leadership.readBarrier())
+        external = await this.findExternal()
       } catch (error) {
+        backup.source?.close()
         this.#open.delete(id)
         throw error
       }
@@ -120,6 +131,7 @@ export class Backups {
         logStartOffset,
         snapshotBytes,
         logBytes,
+        ...external,
       }
     },
 

@@ -36,6 +36,8 @@ export const maintenanceOperations = defineOperations({
       snapshotBytes: isInteger,
       logBytes: isInteger,
       hasPasswords: isBoolean,
+      externalMessages: maybe(isInteger),
+      externalStore: maybe(isString),
     }),
     runsOn: 'node',
     permissions: onCluster('Update'),

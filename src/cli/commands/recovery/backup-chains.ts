@@ -1,5 +1,6 @@
 /** `raftmq backup list`, `verify` and `prune`. They need only the store, not a cluster. */
 import type { Command } from 'commander'
+import type { ExternalMessages } from '../../../broker/foundation/maintenance/backups.ts'
 import type { ObjectStore } from '../../../object-store/object-store.ts'
 import {
   type Chain,
@@ -7,8 +8,10 @@ import {
   type ChainObject,
   coverageOf,
   formatCoverage,
+  formatDoubt,
   gapsOf,
   isoTime,
+  latestBackup,
   listChains,
   prunable,
 } from '../../../tools/backup/chain.ts'
@@ -17,7 +20,7 @@ import { backupErrors } from '../../../tools/backup/errors.ts'
 import { bytesOf, verifyChain, verifySuccessors } from '../../../tools/backup/read-chain.ts'
 import { positiveArgument } from '../../support/arguments.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
-import { chainOption, isStore, STORE_HELP, withStore } from '../../support/backup-store.ts'
+import { chainOption, isStore, noteExternal, STORE_HELP, withStore } from '../../support/backup-store.ts'
 import {
   type ClientIo,
   formatBytes,
@@ -100,13 +103,20 @@ const verify: Action = async (store, chains, flags, io) => {
   const restorable = new Set(chains.filter((chain) => coverageOf(chain).length > 0).map(({ broker }) => broker))
   const summaries = []
   for (const chain of chains) {
-    const problems = await verifyChain(access, chain, byteProgress(io)('verifying'))
+    // The most that a restore to any time depends on. It is unknown if an object does not record it, and no other has any.
+    let external: ExternalMessages = { externalMessages: 0 }
+    const problems = await verifyChain(access, chain, byteProgress(io)('verifying'), (header) => {
+      const [{ externalMessages, externalStore }, most] = [header, external.externalMessages ?? 0]
+      if (externalMessages === undefined ? most === 0 : externalMessages > most)
+        external = { externalMessages, externalStore }
+    })
     if (!restorable.has(chain.broker)) problems.push('its first backup is not complete')
     const summary = summaryOf(chain, problems)
-    summaries.push(summary)
+    summaries.push({ ...summary, ...external })
     const times = summary.coverage.map(formatCoverage).join(', ') || 'no time yet'
     for (const line of problems.length > 0 ? problems : [`intact, covers ${times}`])
       if (flags.json !== true) printStatus(io, `${chain.broker}, chain ${chain.name}: ${line}`)
+    noteExternal(io, chain.broker, external)
   }
   if (flags.json === true) await printJson(io, summaries)
   const failed = summaries.filter(({ problems }) => problems.length > 0).length
@@ -116,14 +126,20 @@ const verify: Action = async (store, chains, flags, io) => {
 }
 
 const prune: Action = async (store, chains, flags, io) => {
-  const cutoffMs = Math.max(0, Math.floor(io.clock.nowMs() - flags.keepDays * DAY_MS))
+  const expiry = { nowMs: io.clock.nowMs(), keepMs: flags.keepDays * DAY_MS }
+  const cutoffMs = Math.max(0, Math.floor(expiry.nowMs - expiry.keepMs))
   const access = { store, passphrase: passphraseFrom(await passphraseOf(flags, io)), signal: io.interrupted() }
   const objects: ChainObject[] = []
   const problems: string[] = []
   // A group that fails does not stop the pruning of the others.
   for (const broker of new Set(chains.map((chain) => chain.broker))) {
     const own = chains.filter((chain) => chain.broker === broker)
-    const old = prunable(own, cutoffMs)
+    const { latest, rival } = latestBackup(own) ?? {}
+    if (latest !== undefined && rival !== undefined) {
+      const fix = 'delete the directory of the chain that you do not need'
+      printStatus(io, `warning: keeping all backups of ${broker}, because ${formatDoubt(latest, rival)}; ${fix}`)
+    }
+    const old = prunable(own, expiry)
     const found = await verifySuccessors(access, own, old, () => byteProgress(io)('verifying'))
     problems.push(...found.slice(0, PROBLEMS_SHOWN))
     for (const object of found.length === 0 ? old : []) {

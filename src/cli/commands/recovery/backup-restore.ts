@@ -20,9 +20,9 @@ import { loadBrokerConfiguration } from '../../../process/broker-configuration.t
 import { systemRandom } from '../../../lib/prng.ts'
 import { runningPeer } from '../../support/accepts-connections.ts'
 import { timeArgument } from '../../support/arguments.ts'
-import { chainOption, isStore, STORE_HELP, withStore } from '../../support/backup-store.ts'
+import { chainOption, isStore, noteExternal, STORE_HELP, withStore } from '../../support/backup-store.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
-import { type ClientIo, jsonOption, reportChange, stderrLog } from '../../support/client-io.ts'
+import { type ClientIo, jsonOption, printStatus, reportChange, stderrLog } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
 
 interface RestoreFlags extends PassphraseFlags {
@@ -67,6 +67,7 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
       return withStore(source, async (store) => {
         const what = `brokerName ${broker} in ${store.url}${chain === undefined ? '' : `, chain ${chain}`}`
         const plan = planRestore(await listChains(store, { broker, chain }), what, time?.getTime())
+        if (plan.warning !== undefined) printStatus(io, `warning: ${plan.warning}`)
         const read = readPlan({ store, passphrase: passphraseFrom(passphrase) }, plan)
         return use({ path: store.url, read }, flags, io)
       })
@@ -98,6 +99,7 @@ async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo):
     ...backup,
     members,
   })
+  noteExternal(io, backup.broker, backup)
 }
 
 async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
@@ -128,6 +130,7 @@ async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo
     backup.members.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
   const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}\nmembers, from ${origin}: ${formatMembers(backup.members)}`
   await reportChange(io, flags, line, { command: 'backup restore', ...locationOf(path, backup), node, dir, ...backup })
+  noteExternal(io, backup.broker, backup)
 }
 
 /** A node restored into a running group would vote without entries that it has acknowledged. */

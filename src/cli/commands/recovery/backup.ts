@@ -8,7 +8,7 @@ import { passphraseFrom } from '../../../tools/backup/encryption.ts'
 import { type ChainBackup, extendChain } from '../../../tools/backup/extend-chain.ts'
 import { takeBackup } from '../../../tools/backup/take-backup.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
-import { isStore, STORE_HELP, withStore } from '../../support/backup-store.ts'
+import { isStore, noteExternal, STORE_HELP, withStore } from '../../support/backup-store.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -79,6 +79,7 @@ async function toFile(connection: AdminConnection, path: string, flags: BackupFl
   })
   const line = `backed up ${backup.broker} at commit index ${backup.index} to ${path}${passphrase === undefined ? '' : ', encrypted'}`
   await reportChange(io, flags, line, { command: 'backup create', file: path, ...backup })
+  noteExternal(io, backup.broker, backup)
 }
 
 /** A group that fails does not stop the backups of the others. */
@@ -109,6 +110,7 @@ async function toStore(
       const added = `${formatBytes(bytes)}${deps.passphrase === undefined ? '' : ', encrypted,'} to chain ${chain}`
       if (flags.json !== true)
         printStatus(io, `backed up ${broker} at commit index ${index}, as of ${isoTime(createdMs)}: added ${added}`)
+      noteExternal(io, broker, backup)
     } catch (error) {
       if (deps.signal.aborted) throw error
       failures.push(`${group.brokerName} was not backed up: ${errorMessage(error)}`)

@@ -7,7 +7,7 @@ import { pendingMessages } from '../../../../src/client/admin/messages/pending-m
 import { Access, Admin, AdminConnection, Producer, TransactionProducer } from '../../../../src/client/index.ts'
 import { startCluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
-import { systemClock } from '../../../../src/lib/clock.ts'
+import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { arrayOf, isCount, isString, shape } from '../../../../src/lib/guards.ts'
 import { RaftmqCode, RequestCode } from '../../../../src/remoting/codes.ts'
 import { DISCARD } from '../../../../src/tools/backup/backup-file.ts'
@@ -18,7 +18,6 @@ import { MemoryStore } from '../../../../testkit/object-store/memory-store.ts'
 import { hasS3, startS3 } from '../../../../testkit/object-store/s3-server.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
-import { terminal } from '../../../support/terminal.ts'
 import {
   alone,
   consume,
@@ -90,6 +89,14 @@ async function moment(): Promise<string> {
   const timeMs = Date.now()
   await vi.waitFor(() => expect(Date.now()).toBeGreaterThan(timeMs), { interval: 1 })
   return new Date(timeMs).toISOString()
+}
+
+/** By default, keeps about a millisecond. */
+const prune = (store: string, keepDays = '0.00000001') => raftmq(['backup', 'prune', store, '--keep-days', keepDays])
+
+/** Makes the present backups old, which only later ones can do. */
+async function age(backUp: () => Promise<unknown>): Promise<void> {
+  for (let runs = 0; runs < 2; runs++) await sleep(systemClock, 20).then(backUp)
 }
 
 const filesOf = (store: string): string[] =>
@@ -185,20 +192,16 @@ test(
     await backUp(store)
     await expireUntil(4)
     await send('5')
-    const { createdMs, ...after } = await backUp(store)
+    const after = await backUp(store)
     expect(after.chain).toBe(chain)
     expect(after.bytes).toBeLessThan(100_000)
     expect(filesOf(store).filter((path) => path.endsWith('.snapshot'))).toHaveLength(2)
     const earlier = await startRestored(store, {}, '--time', beforeRetention)
     expect(await readAll(earlier, 'readers', '4')).toEqual(['0', '1', '2', '3', '4'])
 
-    const prune = (nowMs: number) => {
-      const at = terminal()
-      const io = { ...at.io, clock: { ...systemClock, nowMs: () => nowMs + 86_400_000 } }
-      return raftmq(['backup', 'prune', store, '--keep-days', '1'], { ...at, io })
-    }
-    expect((await prune(Date.parse(beforeRetention))).notes).toMatch('deleted 0 objects')
-    expect((await prune(createdMs + 1)).notes).toMatch('deleted 3 objects (2.8 MB)')
+    expect((await prune(store, '1')).notes).toMatch('deleted 0 objects')
+    await age(() => backUp(store))
+    expect((await prune(store)).notes).toMatch(/deleted \d objects \(2.8 MB\)/)
     expect((await raftmq(['backup', 'verify', store])).notes).toMatch(`chain ${chain}: intact`)
     const latest = await startRestored(store)
     expect(await readAll(latest, 'readers', '5')).toEqual(['4', '5'])
@@ -212,7 +215,8 @@ test(
     expect((await restore(store, { brokerName: 'broker-a' }, '--time', inGap)).error).toMatch(
       /cover .*, and .*, but not/,
     )
-    await prune(Date.now() + 1)
+    await age(() => backUp(store))
+    await prune(store)
     expect((await raftmq(['backup', 'list', store])).out.trim().split('\n').slice(1)).toEqual([
       expect.stringContaining(afterGap.chain),
     ])
@@ -296,22 +300,34 @@ test('reports a backup only if the store in which it began has all of it', SLOW,
   await backUp(mountPoint, '--require-existing')
 })
 
+test('continues a chain whose backups are dated later than the clock of the broker', SLOW, async () => {
+  const { connection, send } = await source()
+  const [group, store] = [await connection.brokerOf('broker-a'), new MemoryStore(systemClock)]
+  const run = () => extendChain({ connection, group, store, passphrase: undefined, isIncremental: true })
+  await run()
+  // Every time begins with a 1, in the key and in the header.
+  for (const [key, { data, modifiedMs }] of new Map(store.objects)) {
+    const text = data.toString('latin1', 0, data.length - 32).replace('"createdMs":1', '"createdMs":2')
+    store.objects.delete(key)
+    store.objects.set(key.replace(/\/1(?=\d+-)/, '/2'), { data: sealed(text), modifiedMs })
+  }
+  await send('later')
+  expect(await expectRestorable(store, await run())).toHaveLength(1)
+})
+
 test('prunes a backup only after reading the one that replaces it', SLOW, async () => {
-  const { namesrv } = await source()
+  const { namesrv, backUp } = await source()
   const store = temporaryDirectory()
   for (let runs = 0; runs < 2; runs++) await raftmq(['backup', 'create', store, '-n', namesrv])
+  await age(() => backUp(store))
   const files = filesOf(store)
   const newest = present(files.at(-1), 'an object of the second chain')
   const bytes = readFileSync(newest)
-  const prune = () => {
-    const at = terminal()
-    const io = { ...at.io, clock: { ...systemClock, nowMs: () => Date.now() + 2 * 86_400_000 } }
-    return raftmq(['backup', 'prune', store, '--keep-days', '1'], { ...at, io })
-  }
   writeFileSync(newest, bytes.subarray(0, -1))
-  expect([(await prune()).error, filesOf(store)]).toEqual([expect.stringContaining('failed verification'), files])
+  expect([(await prune(store)).error, filesOf(store)]).toEqual([expect.stringContaining('failed verification'), files])
   writeFileSync(newest, bytes)
-  expect([(await prune()).error, filesOf(store)]).toEqual([undefined, files.slice(2)])
+  expect((await prune(store)).error).toBeUndefined()
+  expect(files.slice(0, 4).map((file) => filesOf(store).includes(file))).toEqual([false, false, true, true])
 })
 
 test('detects missing, modified, renamed and foreign objects', SLOW, async () => {
@@ -385,7 +401,18 @@ test(
     await admin.compactTopic('Compacted')
     await admin.purgeTopic('Purged')
     await expireLog(namesrv, () => backUp(store))
-    expect(await backUp(store)).toMatchObject({ chain })
+    const dependency = expect.stringMatching(
+      /depends on tiered storage for \d messages .*\/tier\/broker-a-.* nor checked/,
+    )
+    expect(await backUp(store)).toMatchObject({ chain, externalMessages: 2, notes: dependency })
+    const file = join(temporaryDirectory(), 'backup')
+    for (const args of [
+      ['create', file, '-n', namesrv],
+      ['restore', file, '--check'],
+      ['verify', store],
+    ])
+      expect(await raftmq(['backup', ...args])).toMatchObject({ error: undefined, notes: dependency })
+    expect(await restore(store, { brokerName: 'broker-a' }, '--check')).toMatchObject({ notes: dependency })
 
     const restored = await startRestored(store, properties, '--time', time)
     const copy = opened(new Admin({ namesrv: restored }))
@@ -432,7 +459,11 @@ async function expireLog(namesrv: string, beforeDeletion: () => Promise<unknown>
 function withOtherHistory(object: Buffer, field = 'startCrc'): Buffer {
   const text = object.toString('latin1', 0, object.length - 32)
   const changed = text.replace(new RegExp(`(?<="${field}":\\d*)\\d(?!\\d)`), (digit) => String(Number(digit) ^ 1))
-  const bytes = Buffer.from(changed, 'latin1')
+  return sealed(changed)
+}
+
+function sealed(text: string): Buffer {
+  const bytes = Buffer.from(text, 'latin1')
   return Buffer.concat([bytes, createHash('sha256').update(bytes).digest()])
 }
 
