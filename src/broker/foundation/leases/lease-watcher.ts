@@ -8,6 +8,7 @@
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { Liveness, type LivenessDeps } from '../../../lib/liveness.ts'
+import { workMeter } from '../../../lib/pacing.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { FeatureLevel } from '../metadata/feature-level.ts'
@@ -44,6 +45,7 @@ const RECORD_PERIOD_MS = 1_000
 const IDS_PER_COMMAND = 2_000
 /** Limits the writes after an election in a group with many leases. The others follow in later periods. */
 const BEGUN_PER_PERIOD = 5 * IDS_PER_COMMAND
+const UNITS_PER_LEASE = 2
 
 export class LeaseWatcher<Lease extends object> {
   readonly #deps: LeaseWatcherDeps
@@ -122,17 +124,30 @@ export class LeaseWatcher<Lease extends object> {
     return this.#liveness.silentMs(lease)
   }
 
-  /** A lease is recorded from half of its timeout, which no live holder reaches, or at once if it is inherited. */
   #record(): void {
-    const { leaseSilences, featureLevel } = this.#deps
-    const { name, idOf, peers, timeoutMs } = this.#kind
+    const { featureLevel } = this.#deps
     const watch = this.#watch
     const elapsedMs = Math.floor(this.#liveness.runningMs - this.#recordedMs)
     if (watch === undefined || watch.isRecording || elapsedMs < RECORD_PERIOD_MS || featureLevel.current < 2) return
+    this.#recordedMs += elapsedMs
+    watch.isRecording = true
+    // If this fails, the records stay shorter than the silences, which is safe.
+    void this.#recordAll(watch, elapsedMs)
+      .catch(rethrowBug)
+      .finally(() => (watch.isRecording = false))
+  }
+
+  /** A lease is recorded from half of its timeout, which no live holder reaches, or at once if it is inherited. */
+  async #recordAll(watch: Watch<Lease>, elapsedMs: number): Promise<void> {
+    const { leaseSilences, clock } = this.#deps
+    const { name, idOf, peers, timeoutMs } = this.#kind
+    const spend = workMeter(clock)
     const begun: Silence[] = []
     const continuing = new Set<string>()
     let isAging = false
     for (const lease of peers()) {
+      const pause = spend(UNITS_PER_LEASE)
+      if (pause !== undefined) await pause
       const [id, silentMs] = [idOf(lease), Math.floor(this.silentMs(lease))]
       const recordedMs = watch.silent.get(id) === lease ? leaseSilences.silentMs(name, id) : undefined
       if (recordedMs !== undefined) isAging ||= recordedMs <= timeoutMs(lease)
@@ -144,17 +159,15 @@ export class LeaseWatcher<Lease extends object> {
       continuing.add(id)
     }
     for (const id of [...leaseSilences.ids(name), ...watch.silent.keys()]) {
+      const pause = spend()
+      if (pause !== undefined) await pause
       if (continuing.has(id)) continue
       watch.silent.delete(id)
       watch.ended.add(id)
     }
-    this.#recordedMs += elapsedMs
-    if (!isAging && begun.length + watch.ended.size === 0) return
-    watch.isRecording = true
-    // If this fails, the records stay shorter than the silences, which is safe.
-    void this.#propose(watch, elapsedMs, begun)
-      .catch(rethrowBug)
-      .finally(() => (watch.isRecording = false))
+    // A holder may have renewed its lease during a pause.
+    const stillSilent = begun.filter(([id]) => watch.silent.has(id))
+    if (isAging || stillSilent.length + watch.ended.size > 0) await this.#propose(watch, elapsedMs, stillSilent)
   }
 
   /** Removes the records of the silences that have ended, and lengthens the others only if that fits in the same command. */

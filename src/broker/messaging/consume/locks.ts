@@ -104,8 +104,11 @@ export class LockLeases implements Lifecycle {
   }
 
   #releaseExpired(leases: readonly LockLease[]): void {
-    for (const lease of leases) this.#expireIfDue(lease)
-    const keys = leases.flatMap(({ key, state }) => (state === 'expired' ? key : [])).slice(0, RELEASES_PER_CHECK)
+    const keys: string[] = []
+    for (const lease of leases) {
+      this.#expireIfDue(lease)
+      if (lease.state === 'expired' && keys.push(lease.key) >= RELEASES_PER_CHECK) break
+    }
     if (keys.length > 0 && !this.#release.isRunning())
       void this.#release.attempt(() => this.#deps.locks.revoke(...keys))
   }
