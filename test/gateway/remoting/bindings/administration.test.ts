@@ -485,6 +485,18 @@ describe('node information', () => {
   })
 })
 
+test.each([
+  [18, topicList],
+  [225, groupList],
+])('request %i rejects a list of more than 4,096 items', async (code, listOf) => {
+  const reply = await createHarness().sendRequest(
+    code,
+    {},
+    listOf(...Array.from({ length: 4_097 }, (_, at) => `n${at}`)),
+  )
+  expect(reply).toMatchObject({ code: 29, remark: 'a list may have 4096 topics or groups, got 4097; split it' })
+})
+
 function topicList(...names: string[]): string {
   return JSON.stringify({ topicConfigList: names.map((topicName) => ({ topicName, attributes: {} })) })
 }
