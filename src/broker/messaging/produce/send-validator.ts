@@ -133,10 +133,10 @@ const BATCH_BODY_FLAGS = SysFlag.innerBatch | SysFlag.needUnwrap | SysFlag.compr
 const BATCH_ID_LENGTH_MAX = 1_024
 /**
  * Sends that need `resolveTopic` are validated after their connection's time slice, all in one turn. Pacing them would let later sends
- * overtake them, so those of one owner are limited: to about 4,000 small messages, or 4 MiB of batches.
+ * overtake them, so those of one owner are limited: to about 4,000 small messages, 512 new topics, or 4 MiB of batches.
  */
 const RESOLVING_UNITS_MAX = 32_768
-const SEND_UNITS = 8
+const [SEND_UNITS, CREATION_UNITS] = [8, 56]
 const NO_PROPERTIES = Buffer.alloc(0)
 
 interface PreparedBatch extends PreparedSend {
@@ -152,6 +152,8 @@ export class SendValidator {
   readonly #suffix: Buffer
   /** By owner, the cost of the sends that are in `resolveTopic`. */
   readonly #resolvingUnits = new Map<string, number>()
+  /** The topics whose creation one of those sends is charged for. */
+  readonly #newTopics = new Set<string>()
 
   constructor(deps: SendValidatorDeps) {
     this.#deps = deps
@@ -191,7 +193,9 @@ export class SendValidator {
       throw withoutStack(() =>
         brokerError('BROKER_BUSY', `too many sends of ${owner} are waiting for their topics; retry later`),
       )
-    const units = this.#unitsOf(request, range)
+    const creates = !topics.has(request.topic) && !this.#newTopics.has(request.topic)
+    if (creates) this.#newTopics.add(request.topic)
+    const units = this.#unitsOf(request, range) + (creates ? CREATION_UNITS : 0)
     this.#resolvingUnits.set(owner, pending + units)
     try {
       await this.preview(request, range)
@@ -199,6 +203,7 @@ export class SendValidator {
       if (refusal !== undefined) throw refusal
       return await this.#resolve(request, this.#deps.autoCreate, owner)
     } finally {
+      if (creates) this.#newTopics.delete(request.topic)
       const left = (this.#resolvingUnits.get(owner) ?? 0) - units
       if (left > 0) this.#resolvingUnits.set(owner, left)
       else this.#resolvingUnits.delete(owner)

@@ -148,6 +148,11 @@ describe('SEND_TO_MANY_QUEUES', () => {
     expect(await codes()).toEqual([0, 0, 0])
   })
 
+  test('creates at most 512 topics at a time', async () => {
+    const body = partsOf(...Array.from({ length: 514 }, (_, at) => [`NEW${at}`, 0, 'a'] as const))
+    expect(codesOf(await withTopics().sendRequest(CODE, HEADER, body), 514).slice(511)).toEqual([0, 2, 2])
+  })
+
   test('auto-creates topics', async () => {
     const harness = withTopics()
     const reply = await harness.sendRequest(CODE, HEADER, partsOf(['NEW', 1, 'a'], ['T', 0, 'b'], ['NEW', 1, 'c']))
