@@ -207,7 +207,7 @@ export const grpcActions: readonly Action[] = [
     (g) => g.object({}),
     (_, client) =>
       exchange(client, 'ReceiveMessage', {
-        group: { name: `${client.topic}-reader` },
+        group: { name: `${client.topic}-grpc` },
         messageQueue: { topic: { name: client.topic }, id: -1 },
         batchSize: 32,
         invisibleDuration: { seconds: 60 },

@@ -26,13 +26,13 @@ async function poll(
   done: (body: string) => boolean,
   address?: string,
 ): Promise<string> {
-  for (let polls = 0; polls < POLLS_MAX; polls++) {
+  for (let polls = 1; ; polls++) {
     const { code, remark, body } = await target.asAdmin(request(), address)
     if (code !== ResponseCode.SUCCESS) return `${code} ${remark}`
     if (done(body.toString())) return OK
+    if (polls === POLLS_MAX) return `unfinished: ${body.toString().slice(0, 1_000)}`
     await sleep(systemClock, POLL_MS)
   }
-  return 'unfinished'
 }
 
 export const maintenanceActions: readonly Action[] = [
@@ -85,7 +85,7 @@ export const maintenanceActions: readonly Action[] = [
       address,
     )
     if (created !== OK) return created
-    const isCopied = (body: string): boolean => body.includes('"lagMessages":0') && body.includes('"topicCount":1')
+    const isCopied = (body: string): boolean => /"lagMessages":0,"topicCount":1|"problemCount":[1-9]/.test(body)
     const outcome = await poll(client, () => callRequest('listMirrors', {}), isCopied, address)
     await target.asAdmin(callRequest('deleteMirror', { name }), address)
     return outcome

@@ -167,7 +167,11 @@ export class Runner {
 
 function setupOf({ attributes, queues }: Input, topic: string): Request[] {
   const lite = attributes.includes('LITE') ? { '+lite.bind.topic': topic, '+lite.sub.wildcard': 'true' } : {}
-  const groupConfigList = [{ groupName: topic, retryMaxTimes: 1, attributes: lite }, { groupName: `${topic}-reader` }]
+  const groupConfigList = [
+    { groupName: topic, retryMaxTimes: 1, attributes: lite },
+    { groupName: `${topic}-reader` },
+    { groupName: `${topic}-grpc` },
+  ]
   return [
     {
       code: RequestCode.UPDATE_AND_CREATE_TOPIC,

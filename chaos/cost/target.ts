@@ -82,7 +82,12 @@ export class Target {
       ...silentLog,
       error: (fields, message) => this.errors.push(`standby: ${message} ${JSON.stringify(fields)}`),
     }
-    return (this.#standby ??= startCluster({ nodes: 1, dir: join(this.#dir, 'standby'), log }))
+    return (this.#standby ??= startCluster({
+      nodes: 1,
+      dir: join(this.#dir, 'standby'),
+      properties: { fileReservedTime: '8760' },
+      log,
+    }))
   }
 
   async close(): Promise<void> {
