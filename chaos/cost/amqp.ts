@@ -217,8 +217,16 @@ function receive({ topic, kind, selector, credit, settlement }: Receive, client:
   const filter = types.described(types.wrap_ulong(SELECTOR_FILTER), types.wrap(selector))
   const source = composite(
     'source',
-    ...[topic, kind === 'durable' ? 2 : 0, none, none, none, none, kind === 'browser' ? symbol('copy') : none],
-    ...[selector === none ? none : symbolMap([['jms-selector', filter]]), none, none],
+    topic,
+    kind === 'durable' ? 2 : 0,
+    none,
+    none,
+    none,
+    none,
+    kind === 'browser' ? symbol('copy') : none,
+    selector === none ? none : symbolMap([['jms-selector', filter]]),
+    none,
+    none,
     kind === 'shared'
       ? symbols('topic', 'shared')
       : symbols(kind === 'queue' || kind === 'browser' ? 'queue' : 'topic'),

@@ -33,6 +33,10 @@ interface Elite {
 
 const Saved = z.array(z.tuple([z.string(), z.object({ score: z.number(), runMs: z.number(), input: InputSchema })]))
 
+// Maintenance mostly waits.
+const fitnessOf = ({ score, runMs, input }: Elite): number =>
+  score / (1 + runMs / CHEAP_RUN_MS + 2 * input.steps.filter(({ action }) => roleOf(action) === 'maintain').length)
+
 export class Corpus {
   readonly #file: string
   /** By objective, action and whether it succeeded. */
@@ -74,9 +78,6 @@ export class Corpus {
   #best(random: Random, prefix: string, decay: number): Input | undefined {
     const elites = [...this.#elites].filter(([key]) => key.startsWith(prefix)).map(([, elite]) => elite)
     if (elites.length === 0) return undefined
-    // Maintenance mostly waits.
-    const fitnessOf = ({ score, runMs, input }: Elite): number =>
-      score / (1 + runMs / CHEAP_RUN_MS + 2 * input.steps.filter(({ action }) => roleOf(action) === 'maintain').length)
     const entrants = Array.from({ length: TOURNAMENT }, () => pick(random, elites))
     const best = entrants.reduce((a, b) => (fitnessOf(b) > fitnessOf(a) ? b : a))
     best.score *= decay

@@ -11,8 +11,19 @@ const TIERED = '+reserve.time=8760'
 const COMPACTED = '+cleanup.policy=COMPACTION'
 const LITE = '+message.type=LITE'
 const TOPIC_KINDS = [
-  ...['', '', '', '', TIERED, COMPACTED, LITE, '+queue.type=BatchCQ', '+message.type=PRIORITY', '+message.type=FIFO'],
-  ...['+deduplication.window.ms=60000', '+retention.bytes=65536', `+queue.type=BatchCQ,${COMPACTED}`],
+  '',
+  '',
+  '',
+  '',
+  TIERED,
+  COMPACTED,
+  LITE,
+  '+queue.type=BatchCQ',
+  '+message.type=PRIORITY',
+  '+message.type=FIFO',
+  '+deduplication.window.ms=60000',
+  '+retention.bytes=65536',
+  `+queue.type=BatchCQ,${COMPACTED}`,
 ]
 /** The kinds of topic that actions need. */
 const NEEDED_KINDS = [
@@ -73,6 +84,13 @@ export const tokensOf = ({ steps }: Input): string[] =>
     .flatMap(({ gene }) => (gene.kind === 'text' ? gene.runs.filter(([, count]) => count > 1) : []))
     .map(([open]) => open)
 
+const isProperties = (gene: Gene): boolean => gene.kind === 'encoded' && gene.encoding === 'properties'
+
+const itemsOf = (gene: Gene): readonly Item[] =>
+  gene.kind === 'encoded' && gene.gene.kind === 'list' ? gene.gene.items : []
+
+const lastField = (path: string): string => path.slice(path.lastIndexOf('.'))
+
 export class Breeder {
   readonly #random: Random
 
@@ -126,9 +144,6 @@ export class Breeder {
 
   /** Puts the texts of a parser's input in the places where requests have such texts. Message properties are added to those of the request. */
   graft(input: Input, { steps: [donor] }: Input): Input {
-    const isProperties = (gene: Gene): boolean => gene.kind === 'encoded' && gene.encoding === 'properties'
-    const itemsOf = (gene: Gene): readonly Item[] =>
-      gene.kind === 'encoded' && gene.gene.kind === 'list' ? gene.gene.items : []
     let { steps } = input
     for (const given of donor?.gene.kind === 'object' ? Object.values(donor.gene.fields) : []) {
       steps = steps.map((step) => {
@@ -208,10 +223,9 @@ export class Breeder {
     const fresh = actions.get(step.action)?.generate(new Generator(random, attributes))
     if (site === undefined || fresh === undefined) return step
     // The same field of a new request, or of any request of the other input, such as the properties of a single message for a batch.
-    const field = (path: string): string => path.slice(path.lastIndexOf('.'))
     const donors = [fresh, ...others.map(({ gene }) => gene)]
       .flatMap((gene) => [...sitesOf(gene)])
-      .filter(({ gene, path }) => gene.kind === site.gene.kind && field(path) === field(site.path))
+      .filter(({ gene, path }) => gene.kind === site.gene.kind && lastField(path) === lastField(site.path))
     const donor = donors.length === 0 ? site.gene : pick(random, donors).gene
     return { ...step, gene: site.replace(chance(random, 0.2) ? donor : this.#mutateGene(site.gene, donor)) }
   }
@@ -242,7 +256,8 @@ export class Breeder {
     const { runs, grammar, bytesMax } = gene
     const at = random.integer(1, Math.max(1, runs.length - 2))
     const run = runs.length > 2 ? runs[at] : undefined
-    if (roll < (weightOf(grammar) < 1 ? 0.9 : 0.15)) return { ...gene, runs: runs.with(-1, anySeed(random, grammar)) }
+    if (roll < (weightOf(grammar) < 1 ? 0.9 : 0.15))
+      return { ...gene, runs: [...runs.slice(0, -1), anySeed(random, grammar)] }
     if (run === undefined || (roll < 0.4 && runs.length < 8))
       return { ...gene, runs: runs.toSpliced(random.integer(1, runs.length - 1), 0, anyRun(random, grammar, bytesMax)) }
     if (roll < 0.5) return { ...gene, runs: runs.toSpliced(at, 1) }
@@ -275,14 +290,16 @@ function* simplerGenes(gene: Gene): Iterable<Gene> {
   }
 }
 
+const timesText = (count: number): string => (count > 1 ? `*${count}` : '')
+
 /** A gene in one line: `text*count` is repetition. */
 export function summaryOf(gene: Gene): string {
-  const times = (count: number): string => (count > 1 ? `*${count}` : '')
   if (gene.kind === 'choice' || gene.kind === 'number') return JSON.stringify(gene.value)
   if (gene.kind === 'encoded') return summaryOf(gene.gene)
-  if (gene.kind === 'list') return `[${gene.items.map(([item, count]) => summaryOf(item) + times(count)).join(', ')}]`
+  if (gene.kind === 'list')
+    return `[${gene.items.map(([item, count]) => summaryOf(item) + timesText(count)).join(', ')}]`
   if (gene.kind === 'text')
-    return gene.runs.flatMap(([open, count]) => (open === '' ? [] : JSON.stringify(open) + times(count))).join('+')
+    return gene.runs.flatMap(([open, count]) => (open === '' ? [] : JSON.stringify(open) + timesText(count))).join('+')
   const fields = Object.entries(gene.fields).filter(([name]) => !gene.omitted.includes(name))
   return `{${fields.map(([name, field]) => `${name}: ${summaryOf(field)}`).join(', ')}}`
 }

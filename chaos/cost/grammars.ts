@@ -401,13 +401,11 @@ const COMMON_PROPERTIES = [
   .concat('a', 'a', 'JMS_TYPES', 'JMSXGroupID', 'MQTT_TOPIC')
 const OTHER_PROPERTIES = [
   ...Object.values(PropertyName),
-  ...[
-    'AMQP_SECTIONS',
-    'AMQP_BODY',
-    'JMSExpiration',
-    'MQTT_HEADER_BYTES',
-    'MQTT_USER_PROPERTIES',
-    'MQTT_RETAIN',
-    'MQTT_QOS',
-  ],
+  'AMQP_SECTIONS',
+  'AMQP_BODY',
+  'JMSExpiration',
+  'MQTT_HEADER_BYTES',
+  'MQTT_USER_PROPERTIES',
+  'MQTT_RETAIN',
+  'MQTT_QOS',
 ]

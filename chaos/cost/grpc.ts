@@ -178,6 +178,12 @@ interface Message {
 
 const gzipped = memoized((body: Buffer) => gzipSync(body, { level: 1 }))
 
+const compress = (one: Message): Message => ({
+  ...one,
+  body: gzipped(one.body),
+  systemProperties: { ...one.systemProperties, bodyEncoding: Encoding.GZIP },
+})
+
 export const grpcActions: readonly Action[] = [
   ...methodDefinitions().map(({ name }) => {
     const generate = requests[name]
@@ -193,11 +199,6 @@ export const grpcActions: readonly Action[] = [
     { role: 'store', bytesMax: 64 << 20 },
     (g) => messages(g, g.encoded('bytes', g.text('inflated', { max: 4_000_000 }))),
     (list, client) => {
-      const compress = (one: Message): Message => ({
-        ...one,
-        body: gzipped(one.body),
-        systemProperties: { ...one.systemProperties, bodyEncoding: Encoding.GZIP },
-      })
       return exchange(client, 'SendMessage', { messages: list.map(compress) })
     },
   ),

@@ -35,6 +35,8 @@ async function poll(
   }
 }
 
+const isCopied = (body: string): boolean => /"lagMessages":0,"topicCount":1|"problemCount":[1-9]/.test(body)
+
 export const maintenanceActions: readonly Action[] = [
   // The first delay level, and the shortest timers and invisibilities, end after a second.
   maintenance('wait', 4, () => sleep(systemClock, 1_200).then(() => OK)),
@@ -85,7 +87,6 @@ export const maintenanceActions: readonly Action[] = [
       address,
     )
     if (created !== OK) return created
-    const isCopied = (body: string): boolean => /"lagMessages":0,"topicCount":1|"problemCount":[1-9]/.test(body)
     const outcome = await poll(client, () => callRequest('listMirrors', {}), isCopied, address)
     await target.asAdmin(callRequest('deleteMirror', { name }), address)
     return outcome

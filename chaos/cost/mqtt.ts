@@ -45,6 +45,8 @@ const connectPacket = (clientId: string, more: Partial<IConnectPacket> = {}): Bu
     ...more,
   })
 
+const reason = (code = 0): string | undefined => (code < FIRST_ERROR ? undefined : `reason ${code}`)
+
 /** Acknowledges every message that it receives. */
 class MqttWire extends Wire {
   #connected: Promise<string> | undefined
@@ -78,7 +80,6 @@ class MqttWire extends Wire {
     const [type, flags, [at]] = [head.readUInt8(0) >> 4, head.readUInt8(0) & 15, varint(head, 1)]
     const reply = (first: number, idAt: number): void =>
       this.write(Buffer.of(first, 2, head[idAt] ?? 0, head[idAt + 1] ?? 0))
-    const reason = (code = 0): string | undefined => (code < FIRST_ERROR ? undefined : `reason ${code}`)
     if (type === Type.connack) this.settle('connack', reason(head[at + 1]) ?? OK)
     if (type === Type.publish && (flags & 6) !== 0)
       reply((flags & 4) === 0 ? 0x40 : 0x50, at + 2 + head.readUInt16BE(at))

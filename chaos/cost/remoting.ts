@@ -370,11 +370,23 @@ const reader = (name: string, code: number, header: (topic: string) => HeaderRec
 
 const readers = [
   reader('pull', RequestCode.PULL_MESSAGE, () => ({
-    ...{ queueId: 0, queueOffset: 0, maxMsgNums: 32, sysFlag: 4, subscription: '*', expressionType: 'TAG' },
-    ...{ commitOffset: 0, suspendTimeoutMillis: 0, subVersion: 0 },
+    queueId: 0,
+    queueOffset: 0,
+    maxMsgNums: 32,
+    sysFlag: 4,
+    subscription: '*',
+    expressionType: 'TAG',
+    commitOffset: 0,
+    suspendTimeoutMillis: 0,
+    subVersion: 0,
   })),
   reader('pop', RequestCode.POP_MESSAGE, () => ({
-    ...{ queueId: -1, maxMsgNums: 32, invisibleTime: 60_000, pollTime: 0, bornTime: Date.now(), initMode: 0 },
+    queueId: -1,
+    maxMsgNums: 32,
+    invisibleTime: 60_000,
+    pollTime: 0,
+    bornTime: Date.now(),
+    initMode: 0,
   })),
 ]
 

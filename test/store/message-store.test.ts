@@ -45,7 +45,7 @@ describe('the message store', () => {
   test("spreads a client's reads of a large message over several turns", async () => {
     const harness = await StoreHarness.create(3)
     harness.send({ ...of('a', 0), bodyBytes: 30_000 })
-    const [{ offset = 0 } = {}] = await harness.store.units('a', 0, { from: 0, count: 1 })
+    const offset = (await harness.store.units('a', 0, { from: 0, count: 1 }))[0]?.offset ?? 0
     let read = 0
     const reads = Array.from({ length: 40 }, async () => {
       if ((await harness.store.recordAt(offset, 'shop')) !== undefined) read++
