@@ -32,13 +32,14 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
   const events = eventsQuery.data?.items.filter((event) => event.broker === broker.broker) ?? []
   const elections = events.filter(({ type }) => type === 'leaderElected')
   const latest = points.at(-1)
+  const losses = broker.losses.filter(({ messages }) => messages !== 0)
   const up = broker.nodes.filter((node) => node.up).length
   const plot = { points, fromMs: nowMs - rangeMs, toMs: nowMs, marks: elections.map(({ atMs }) => ({ atMs })) }
   return (
     <>
-      {broker.losses.length > 0 && (
+      {losses.length > 0 && (
         <Warning title={t('Acknowledged messages may have been lost')}>
-          {broker.losses.slice(-3).map((loss) => (
+          {losses.slice(-3).map((loss) => (
             <div key={loss.term}>{lossText(loss)}</div>
           ))}
           {t('Run "raftmq lost list" to inspect the messages that the former leader saved.')}
@@ -158,7 +159,10 @@ function describe(event: ClusterEvent): readonly [tone: string, text: string] {
     nodeSlow: ['warning', t('{node} is slow to respond', { node })],
     nodeResponded: ['good', t('{node} responded after {time}', { node, time: duration(event.durationMs) })],
     modeChanged: ['accent', t('Mode changed to {mode}', { mode: modeLabel(event.mode) })],
-    lossDeclared: ['bad', `${t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`],
+    lossDeclared:
+      event.loss?.messages === 0
+        ? ['good', lossText(event.loss)]
+        : ['bad', `${t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`],
   } as const
   return descriptions[event.type]
 }

@@ -132,11 +132,25 @@ export async function withFaultSession(
     } finally {
       if (local === undefined) await target.heal()
     }
+  } catch (error) {
+    if (lock === undefined && flags.dryRun !== true) await removeJunitReports(flags.out, files)
+    throw error
   } finally {
     // The supervisor heals what this connection injected.
     local?.close()
     await lock?.release()
   }
+}
+
+/** A CI system would publish the report of an earlier run for one that was refused. A run that holds the lock replaces it itself. */
+async function removeJunitReports(out: string, files: readonly string[]): Promise<void> {
+  const paths = files
+    .flatMap((file) => (file.endsWith('.xml') ? join(out, file) : []))
+    .filter((path) => existsSync(path))
+  const lock = paths.length === 0 ? undefined : await nodeFileSystem.lock(out).catch(() => undefined)
+  if (lock === undefined) return
+  for (const path of paths) rmSync(path, { force: true })
+  await lock.release()
 }
 
 async function ask(io: ClientIo): Promise<void> {

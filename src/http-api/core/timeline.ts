@@ -108,7 +108,8 @@ export class GroupTimeline {
       .find(({ runtime }) => runtime?.get('raftmq.clusterId'))
       ?.runtime?.get('raftmq.clusterId')
     // A group that was founded again counts its terms from the start.
-    if (clusterId !== undefined && clusterId !== this.#clusterId) [this.#clusterId, this.#term] = [clusterId, 0]
+    if (clusterId !== undefined && clusterId !== (this.#clusterId ?? clusterId)) this.#term = 0
+    this.#clusterId = clusterId ?? this.#clusterId
     const elections = witnesses.flatMap(({ runtime, readAtMs }) =>
       ElectionList.decode(Buffer.from(runtime?.get('raftmq.elections') ?? '[]')).map(({ term, leader, ageMs }) => ({
         term,

@@ -1,5 +1,5 @@
 /** Turns the results into advice on which mode to choose. */
-import { isWithinNoise, median } from '../report/statistics.ts'
+import { isWithinNoise, median, MIN_SAMPLES } from '../report/statistics.ts'
 import { formatNumber } from '../report/text.ts'
 import { remaining } from './plan.ts'
 import type { Comparison } from './results.ts'
@@ -28,7 +28,7 @@ export function recommend(comparison: Comparison): Recommendation {
     return { headline: 'No recommendation yet: the comparison is incomplete.', details: [] }
   }
   const faults = safest.faults.reduce((sum, fault) => sum + safest[fault].outcomes.length, 0)
-  const isFastest = others.every((other) => gains(other, safest).length === 0)
+  const isFastest = others.every((other) => gains(other, safest).length === 0 && isCompared(other, safest))
   const rate = `${formatNumber(parameters.ratePerSecond)} messages/s`
   const safety =
     faults === 0
@@ -70,7 +70,8 @@ function alternative(summary: SetupSummary, safest: SetupSummary): string {
   const name = modeName(summary.setup)
   const benefits = gains(summary, safest)
   const { fault, lost, windowMs } = worstFault(summary)
-  const isCompared = [summary, safest].every(({ p50Ms, acksPerSecond }) => p50Ms.length * acksPerSecond.length > 0)
+  const isConclusive = isCompared(summary, safest)
+  const noGain = isConclusive ? 'was not measurably faster' : 'has too few measurements to tell whether it is faster'
   const observed =
     summary.faults.length === 0
       ? 'It'
@@ -79,11 +80,14 @@ function alternative(summary: SetupSummary, safest: SetupSummary): string {
         : `It lost ${formatNumber(lost)} acknowledged ${lost === 1 ? 'message' : 'messages'} when ${WHEN[fault]}, and`
   return (
     `${name.charAt(0).toUpperCase()}${name.slice(1)} ` +
-    `${benefits.length === 0 ? 'was not measurably faster' : benefits.join(' and ')}. ` +
+    `${benefits.length === 0 ? noGain : benefits.join(' and ')}. ` +
     `${observed} may lose the last ${formatNumber(windowMs)} ms of sends.` +
-    (benefits.length === 0 && isCompared ? ' Do not choose it here.' : '')
+    (benefits.length === 0 && isConclusive ? ' Do not choose it here.' : '')
   )
 }
+
+const isCompared = (...setups: readonly SetupSummary[]): boolean =>
+  setups.every(({ p50Ms, acksPerSecond }) => Math.min(p50Ms.length, acksPerSecond.length) >= MIN_SAMPLES)
 
 /** The improvements over `safest` that exceed the noise. */
 function gains(summary: SetupSummary, safest: SetupSummary): readonly string[] {

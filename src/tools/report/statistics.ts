@@ -27,7 +27,7 @@ export function spreadOf(values: readonly number[]): Spread {
 }
 
 /** With four samples each, two equal distributions have disjoint ranges in 3% of runs. */
-const MIN_SAMPLES = 4
+export const MIN_SAMPLES = 4
 /** Samples from one run share its conditions, so their range understates the variation between runs. */
 const MIN_RELATIVE_DIFFERENCE = 0.1
 

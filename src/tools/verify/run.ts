@@ -17,7 +17,7 @@ import { formatNumber } from '../report/text.ts'
 import { type RecoveryEvidence, watchRecovery } from './recovery.ts'
 import { allowedLoss, boundCheck, roundResults, roundsCheck } from './round-results.ts'
 import { sendStatistics } from './send-statistics.ts'
-import { type Check, judge, resultOf } from './verdict.ts'
+import { availabilityCheck, type Check, judge, resultOf } from './verdict.ts'
 import type { Verification } from './verification.ts'
 
 export interface VerifyDeps {
@@ -129,6 +129,10 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       more: {
         safety: [...(allowed === undefined ? [] : [boundCheck(rounds, lostElsewhere)]), replicasCheck(replicas)],
         recovery: [
+          availabilityCheck(
+            Object.entries(statistics.downMs).filter(([broker]) => broker !== faults?.plan.broker),
+            endMs - startMs,
+          ),
           gapCheck(statistics.gaps[0]?.lengthMs, maxGapMs),
           ...(faults === undefined ? [] : [roundsCheck(rounds, faults.rounds)]),
         ],

@@ -12,6 +12,8 @@ export interface Outage {
 export interface SendStatistics {
   /** The longest gaps between acknowledgements, longest first: at least one, and up to 20 of 500 ms or more. */
   readonly gaps: readonly Outage[]
+  /** By broker group, for how long its gaps exceeded 3 s, the default timeout of a send. Groups without such a gap are left out. */
+  readonly downMs: Readonly<Record<string, number>>
   /** Counts per `stepMs`. A lost message counts at the time of its acknowledgement. */
   readonly timeline: {
     readonly stepMs: number
@@ -24,6 +26,7 @@ export interface SendStatistics {
 }
 
 const NOTABLE_GAP_MS = 500
+const TOLERATED_GAP_MS = 3_000
 const MAX_GAPS = 20
 const MAX_STEPS = 400
 const STEP_UNIT_MS = 250
@@ -43,11 +46,13 @@ export async function sendStatistics(
   }
   const errors = new Map<string, number>()
   const lastAckMs = new Map<string, number>()
+  const downMs = new Map<string, number>()
   let gaps: readonly Outage[] = []
   const endGap = (broker: string, atMs: number): void => {
     const fromMs = lastAckMs.get(broker) ?? startMs
     lastAckMs.set(broker, atMs)
     const lengthMs = Math.round(atMs - fromMs)
+    if (lengthMs > TOLERATED_GAP_MS) downMs.set(broker, (downMs.get(broker) ?? 0) + lengthMs - TOLERATED_GAP_MS)
     if (lengthMs < NOTABLE_GAP_MS && lengthMs <= (gaps[0]?.lengthMs ?? -1)) return
     gaps = [...gaps, { broker, atMs: Math.round(fromMs - startMs), lengthMs }]
       .sort((a, b) => b.lengthMs - a.lengthMs)
@@ -66,7 +71,7 @@ export async function sendStatistics(
     }
   }
   for (const [broker, atMs] of lastAckMs) if (atMs < endMs) endGap(broker, endMs)
-  return { gaps, timeline, errors: Object.fromEntries(errors) }
+  return { gaps, downMs: Object.fromEntries(downMs), timeline, errors: Object.fromEntries(errors) }
 }
 
 const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -73,6 +73,20 @@ export const checkName = (kind: FindingKind): string => (kind === 'overBound' ? 
 
 export const resultOf = (isOk: boolean): Check['result'] => (isOk ? 'ok' : 'VIOLATION')
 
+/** The share of acknowledged sends hides a group that is down, because producers move to the others. `downMs` is by group. */
+export function availabilityCheck(downMs: readonly (readonly [broker: string, ms: number])[], loadMs: number): Check {
+  const percent = 100 - MIN_ACKNOWLEDGED_PERCENT
+  const down = downMs.flatMap(([broker, ms]) =>
+    ms * 100 > loadMs * percent ? `${broker} for ${formatNumber(ms)} ms` : [],
+  )
+  return {
+    name: 'groups down during the load',
+    found: down.length === 0 ? '0' : down.join(', '),
+    result: resultOf(down.length === 0),
+    meaning: `acknowledged nothing for over ${percent}% of the time, not counting the first 3 s of a gap or the group of --fault`,
+  }
+}
+
 export function judge(evidence: Evidence): Verdict {
   const { report, readError, sends, silentBrokers, nodes, missingNodes, more, allowedLost = 0, doubt = null } = evidence
   const tally: Readonly<Record<string, number>> = report.counts

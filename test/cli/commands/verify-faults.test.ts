@@ -2,7 +2,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { register } from '../../../src/cli/commands/measure/verify.ts'
@@ -181,7 +181,11 @@ describe.runIf(process.platform !== 'win32')('a single node', { timeout: TIMEOUT
       '--recovery-timeout=10',
       '--read-timeout=1',
     ]
-    expect((await verify(cluster, ['--fault=kill-leader', ...args])).error).toContain('too few voters (1)')
+    const earlier = join(temporaryDirectory(), 'verify.xml')
+    writeFileSync(earlier, 'the report of an earlier run')
+    const refused = await verify(cluster, ['--fault=kill-leader', ...args, '--out', dirname(earlier)])
+    expect(refused.error).toContain('too few voters (1)')
+    expect(existsSync(earlier)).toBe(false)
     const { error, read, result } = await verify(cluster, ['--fault=restart-all', ...args])
     expect(error).toContain('round 1 had no recovery within 10 s')
     expect(result()).toMatchObject({ safety: { status: 'inconclusive' }, recovery: { status: 'failed' } })

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { HistoryEvent } from '../../../src/tools/history/events.ts'
 import { sendStatistics } from '../../../src/tools/verify/send-statistics.ts'
+import { availabilityCheck } from '../../../src/tools/verify/verdict.ts'
 
 const acks = (broker: string, times: readonly number[]): HistoryEvent[] =>
   times.map((atMs) => {
@@ -23,5 +24,19 @@ test('reports the gaps of each broker group, including one that never ends', asy
     stepMs: 250,
     acknowledged: [3, 0, 0, 1, 0, 1, 1, 2],
     lost: [0, 0, 0, 1, 0, 0, 0, 0],
+  })
+})
+
+test('a group that is down for much of the load fails recovery, however many sends the others acknowledge', async () => {
+  const everySecond = Array.from({ length: 26 }, (_, at) => at * 1_000)
+  const events = [
+    ...acks('healthy', everySecond),
+    ...acks('failed-over', everySecond.toSpliced(5, 3)),
+    ...acks('frozen', everySecond.toSpliced(2, 19)),
+  ]
+  const { downMs } = await sendStatistics(events, { startMs: 0, endMs: 25_000, lost: [] })
+  expect(availabilityCheck(Object.entries(downMs), 25_000)).toMatchObject({
+    found: 'frozen for 17,000 ms',
+    result: 'VIOLATION',
   })
 })

@@ -96,7 +96,7 @@ export class ModeKeeper implements Lifecycle {
     throw brokerError(
       'BROKER_REJECTED',
       `the group has other producers: in the last minute, it stored messages in ${others.slice(0, TOPICS_SHOWN).join(', ')}${more}; ` +
-        'stop them, or put their messages at risk with --force',
+        'stop them and wait a minute, or put their messages at risk with --force',
     )
   }
 
