@@ -80,6 +80,8 @@ export const PropertyName = {
   TRAN_BEGIN_MS: 'TRAN_BEGIN_MS',
   /** A RaftMQ extension: the user who supplied the content of this retry, and may not publish it to the topics that it names. */
   RETURNED_BY: '__RETURNED_BY',
+  /** A RaftMQ extension: this retry or dead letter lacks a property of its original, which left no room to record its origin. */
+  PROPERTIES_DROPPED: '__PROPERTIES_DROPPED',
 } as const
 
 /** Separates the keys in `KEYS`. */

@@ -55,6 +55,7 @@ const PROPERTIES: Readonly<Record<Source, readonly string[]>> = {
     Name.DUP_INFO,
     Name.FORWARD_QUEUE_ID,
     Name.REDIRECT,
+    Name.PROPERTIES_DROPPED,
     JmsProperty.types,
     JmsProperty.domain,
     JmsProperty.origin,

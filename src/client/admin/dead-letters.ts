@@ -1,10 +1,12 @@
 /** Lists and resends the messages in a consumer group's dead-letter topic, `%DLQ%group`. */
 import * as z from 'zod/mini'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { isString, shape } from '../../lib/guards.ts'
 import { boolean, string } from '../../lib/value-types.ts'
+import { liteQueueName } from '../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
-import { dlqTopic, retryTopic } from '../../message/topic-name.ts'
+import { dlqTopic, isSendForbidden, retryTopic } from '../../message/topic-name.ts'
 import { clientErrors, confirmed } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
@@ -68,6 +70,10 @@ export const RESEND_GROUP = 'raftmq_dlq'
 
 const NOT_PUBLISHED = 'a consumer without permission to publish supplied the content, and the topic has no such message'
 
+/** Bound the report of skipped letters, whose content a producer chooses. */
+const REPORTED_IDS_MAX = 100
+const REPORTED_LENGTH_MAX = 200
+
 /** Delivery-specific properties that are stripped before resending. */
 const deliveryProperties: ReadonlySet<string> = new Set([
   ...propertiesFrom('broker'),
@@ -117,10 +123,11 @@ export class DeadLetters {
   }
 
   /**
-   * Resends dead letters one at a time through `send`, records the progress and returns the number resent. If `send`
-   * rejects, the error is rethrown and earlier messages remain resent.
-   * @throws `CLIENT_OPTION` if a requested ID is not found; `CLIENT_PAYLOAD`, after resending the rest, if some bodies
-   * are corrupt, or with `toTopic` are a consumer's copy of a message that the topic does not have; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
+   * Resends dead letters one at a time through `send`, records the progress and returns the number resent. A letter that
+   * cannot be resent is skipped and stays in the dead-letter topic. Any other error of `send` is rethrown, and earlier messages remain resent.
+   * @throws `CLIENT_OPTION` if a requested ID is not found; `CLIENT_PAYLOAD`, after resending the rest, if some letters are corrupt or
+   * not valid for a send, or with `toTopic` name a topic that does not exist or are a consumer's copy of a message that the topic does not
+   * have; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
    */
   async resend(send: (message: ResendMessage) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
     checkFunction('send', send)
@@ -131,7 +138,7 @@ export class DeadLetters {
     const remainingIds = ids === undefined ? undefined : new Set(ids)
     if (remainingIds === undefined) await new Admin(this.#connection).createGroup(RESEND_GROUP)
     let count = 0
-    const skipped = new Map<string, { readonly count: number; readonly firstId: string }>()
+    const skipped = new Map<string, { count: number; readonly ids: string[]; readonly detail: string | undefined }>()
     try {
       for await (const letter of this.list()) {
         const { message } = letter
@@ -143,16 +150,13 @@ export class DeadLetters {
             `the dead letters of lite group ${this.#group} cannot go to it alone; ${remedy}`,
           )
         }
-        const body = bodyOf(message)
-        const source = toTopic && body !== undefined ? await this.#published(letter, body) : message
-        if (body === undefined || source === undefined) {
-          const reason = body === undefined ? 'of a corrupt body' : NOT_PUBLISHED
-          const { count: before = 0, firstId = message.messageId } = skipped.get(reason) ?? {}
-          skipped.set(reason, { count: before + 1, firstId })
-        } else {
-          const result = await send(this.#toResendMessage({ ...letter, message: source }, body, toTopic))
-          if (isSendResult(result)) confirmed(result)
-          count += 1
+        const failure = await this.#resendOne(letter, send, toTopic)
+        if (failure === undefined) count += 1
+        else {
+          const same = skipped.get(failure.reason) ?? { count: 0, ids: [], detail: failure.detail }
+          same.count += 1
+          if (same.ids.length < REPORTED_IDS_MAX) same.ids.push(message.messageId.slice(0, REPORTED_LENGTH_MAX))
+          skipped.set(failure.reason, same)
         }
         // Commit after every message: an interruption can duplicate one message but never skips any.
         const position = { queue: queueOf(message), queueOffset: message.queueOffset + 1 }
@@ -166,10 +170,43 @@ export class DeadLetters {
       throw clientErrors.create('CLIENT_OPTION', `message ${missing} is not a dead letter of group ${this.#group}`)
     }
     if (skipped.size === 0) return count
-    const reasons = [...skipped].map(
-      ([reason, one]) => `${one.count} skipped because ${reason} (first: ${one.firstId})`,
-    )
-    throw clientErrors.create('CLIENT_PAYLOAD', `${count} resent; ${reasons.join('; ')}`)
+    const reasons = [...skipped].map(([reason, one]) => {
+      const detail = one.detail === undefined ? '' : `; the first: ${one.detail}`
+      return `${one.count} skipped because ${reason} (${one.ids.join(', ')}${one.count > one.ids.length ? ', …' : ''}${detail})`
+    })
+    const remedy = `they remain in ${dlqTopic(this.#group)}, and only a resend by ID tries them again`
+    throw clientErrors.create('CLIENT_PAYLOAD', `${count} resent; ${reasons.join('; ')}; ${remedy}`)
+  }
+
+  /** Resolves with the reason if this letter cannot be resent. Rejects if the failure may be temporary or affect all letters. */
+  async #resendOne(
+    letter: DeadLetter,
+    send: (message: ResendMessage) => Promise<unknown>,
+    toTopic: boolean,
+  ): Promise<{ readonly reason: string; readonly detail?: string } | undefined> {
+    const body = bodyOf(letter.message)
+    if (body === undefined) return { reason: 'of a corrupt body' }
+    try {
+      const source = toTopic ? await this.#published(letter, body) : letter.message
+      if (source === undefined) return { reason: NOT_PUBLISHED }
+      const result = await send(this.#toResendMessage({ ...letter, message: source }, body, toTopic))
+      if (isSendResult(result)) confirmed(result)
+      return undefined
+    } catch (error) {
+      const detail = errorMessage(error).slice(0, REPORTED_LENGTH_MAX)
+      if (errorCode(error) === 'CLIENT_MESSAGE_ILLEGAL')
+        return { reason: 'the message is not valid for a send', detail }
+      if (toTopic && (await this.#isUnusable(letter.topic, error)))
+        return { reason: 'the topic accepts no sends', detail }
+      throw error
+    }
+  }
+
+  /** Whether `error` means that the topic does not exist, or is not one that producers send to. */
+  async #isUnusable(topic: string, error: unknown): Promise<boolean> {
+    const code = errorCode(error)
+    if (code !== 'CLIENT_NO_ROUTE' && code !== 'CLIENT_REJECTED') return false
+    return isSendForbidden(topic) || (await this.#connection.route(topic)) === undefined
   }
 
   /**
@@ -195,7 +232,10 @@ export class DeadLetters {
     // send.
     const properties = { [PropertyName.ORIGIN_MESSAGE_ID]: message.offsetMessageId, ...Object.fromEntries(kept) }
     const { flag } = message
-    if (toTopic) return { topic, body, flag, properties, ...(liteTopic !== undefined && { liteTopic }) }
+    // A message that was passed on from a lite topic to an ordinary one has a key too, but is not listed under it.
+    const listings = message.property(PropertyName.INNER_MULTI_DISPATCH)?.split(',') ?? []
+    const isLite = liteTopic !== undefined && listings.includes(liteQueueName(topic, liteTopic))
+    if (toTopic) return { topic, body, flag, properties, ...(isLite && { liteTopic }) }
     const retry = { ...properties, [PropertyName.RETRY_TOPIC]: topic }
     const resent = { topic: retryTopic(this.#group), body, flag, properties: retry }
     const popTime = message.property(PropertyName.FIRST_POP_TIME)

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { DeadLetters, type ResendMessage } from '../../../src/client/admin/dead-letters.ts'
+import { clientErrors } from '../../../src/client/core/errors.ts'
 import { SysFlag } from '../../../src/message/sys-flag.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
@@ -21,10 +22,39 @@ test('resend reports a corrupt dead letter and continues with the rest', async (
   const send = ({ body }: { body: Buffer }): Promise<void> => Promise.resolve(void sent.push(body.toString()))
   await expect(letters.resend(send)).rejects.toMatchObject({
     code: 'CLIENT_PAYLOAD',
-    message: '1 resent; 1 skipped because of a corrupt body (first: A)',
+    message:
+      '1 resent; 1 skipped because of a corrupt body (A); they remain in %DLQ%G, and only a resend by ID tries them again',
   })
   expect(sent).toEqual(['good'])
   expect(await letters.resend(send)).toBe(0)
+})
+
+test('resend continues after a letter that cannot be sent, and stops at a failure that may pass', async () => {
+  const fake = opened(await FakeCluster.start())
+  for (const topic of ['%DLQ%G', 'T']) fake.createTopic(topic, 1)
+  fake.fault = ({ code }) => (code === RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP ? { code: 0 } : undefined)
+  for (const id of ['A', 'B']) fake.put('%DLQ%G', 0, 'illegal', from(id))
+  fake.put('%DLQ%G', 0, 'no topic', `${from('C')}-deleted`)
+  fake.put('%DLQ%G', 0, 'passed on', `${from('D')}\u0002__LITE_TOPIC\u0001k`)
+  const letters = new DeadLetters(opened(new AdminConnection({ namesrv: fake.namesrv })), 'G')
+  const sent: string[] = []
+  let isRefusing = false
+  const send = async ({ topic, body, liteTopic }: ResendMessage): Promise<void> => {
+    await Promise.resolve()
+    if (isRefusing) throw clientErrors.create('CLIENT_REJECTED', 'disk full')
+    if (topic !== 'T') throw clientErrors.create('CLIENT_NO_ROUTE', 'no route')
+    if (body.toString() === 'illegal' || liteTopic !== undefined)
+      throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'too large')
+    sent.push(body.toString())
+  }
+  const resend = () => letters.resend(send, { toTopic: true })
+  await expect(resend()).rejects.toThrow(/^1 resent; 2 skipped .*\(A, B; the first: too large\); 1 skipped .*\(C; /)
+  fake.put('%DLQ%G', 0, 'later', from('E'))
+  isRefusing = true
+  await expect(resend()).rejects.toMatchObject({ code: 'CLIENT_REJECTED' })
+  isRefusing = false
+  expect(await resend()).toBe(1)
+  expect(sent).toEqual(['passed on', 'later'])
 })
 
 test('reports the original topic of a message dead-lettered from a stock POP retry topic', async () => {

@@ -8,12 +8,14 @@
  * | `MQTT` | No `Deny` on any MQTT topic; likewise for sending |
  * | A retry topic | The permission on the topic of each message that is returned |
  * | A dead-letter topic or light message queue | No `Deny` on the topic of any message that is returned |
+ * | A retry or dead letter that has lost the name of its topic | No `Deny` on any topic |
  */
 import { isLmq } from '../../../message/logical-queues.ts'
 import { popOriginOf, retriedTopic } from '../../../message/pop-retries.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
-import type { RecordDraft } from '../../../message/record.ts'
+import { PROPERTIES_BYTES_MAX, type RecordDraft } from '../../../message/record.ts'
+import { UNKNOWN_SENDER } from '../../../message/retry-properties.ts'
 import { isDlqTopic, isRetryTopic, isSendForbidden, MQTT_TOPIC, SystemTopic } from '../../../message/topic-name.ts'
 import { type Action, onTopic, type Permission } from '../api/permissions.ts'
 import { covers, type Resource } from './resource.ts'
@@ -29,13 +31,18 @@ export const isShared = (topic: string): boolean =>
 const within = (topic: string, restricted: Restricted): Resource[] =>
   restricted().filter((resource) => !covers(resource, 'Topic', topic) && !isRetryTopic(resource.name))
 
+const nameOf = ({ pattern, name }: Resource): string => (pattern === 'literal' ? name : `${name}*`)
+
+/** Release 0.1.0 left out RETRY_TOPIC if it did not fit, which can happen only above this size. */
+const FULL_PROPERTIES_BYTES = PROPERTIES_BYTES_MAX - 512
+
 /** What `permission` also needs if it is for a shared topic. */
 export function forSharedTopic({ type, name, actions }: Permission, restricted: Restricted): Permission[] {
   const isMqtt = name === MQTT_TOPIC
   if (type !== 'Topic' || !(actions.includes('Sub') || (isMqtt && actions.includes('Pub'))) || !isShared(name))
     return []
   const names = within(name, restricted)
-    .map((resource) => (resource.pattern === 'literal' ? resource.name : `${resource.name}*`))
+    .map(nameOf)
     .filter((other) => !isMqtt || other.startsWith(`${MQTT_TOPIC}/`))
   // Only the rules for all topics match the name `*`.
   return [...(isSendForbidden(name) ? ['*'] : []), ...names].flatMap((other) => onTopic(other, ...actions))
@@ -58,9 +65,15 @@ export function forMessage(
   const named = isCopy ? findProperty(properties, PropertyName.RETRY_TOPIC) : topic
   const origin = named && retriedTopic(topic, named)
   const consumed = isRetryTopic(topic) ? (popOriginOf({ topic, properties })?.topic ?? origin) : undefined
+  const isOriginLost =
+    origin === undefined
+      ? properties.length > FULL_PROPERTIES_BYTES
+      : isRetryTopic(origin) && findProperty(properties, PropertyName.RETURNED_BY) === UNKNOWN_SENDER
+  const candidates =
+    isOriginLost && (consumed === undefined || isRetryTopic(consumed)) ? within(via, restricted).map(nameOf) : []
   const isRestricted =
     origin !== undefined && within(consumed ?? via, restricted).some((one) => covers(one, 'Topic', origin))
-  return [consumed, isRestricted ? origin : undefined].flatMap((name) =>
+  return [consumed, isRestricted ? origin : undefined, ...candidates].flatMap((name) =>
     name === undefined ? [] : onTopic(name, ...actions),
   )
 }

@@ -3,6 +3,7 @@ import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName, removeProperty, setPropertyIfFits } from '../../../message/properties.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
 import type { RecordDraft, StoredMessage } from '../../../message/record.ts'
+import { setRequiredProperty, UNKNOWN_SENDER } from '../../../message/retry-properties.ts'
 import { dlqTopic, isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
@@ -47,19 +48,23 @@ export function markDiverted(properties: Map<string, string>): void {
 const setFirst = (properties: Buffer, name: string, value: string): Buffer =>
   findProperty(properties, name) === undefined ? setPropertyIfFits(properties, name, value) : properties
 
-/** Only a retry or a dead letter keeps its RETRY_TOPIC. Elsewhere it is a producer's, which release 0.1.0 stored as it was sent. */
+/**
+ * Records the origin of a message from `topic`, however full its properties are. Only a retry or a dead letter keeps its RETRY_TOPIC.
+ * Elsewhere it is a producer's, which release 0.1.0 stored as it was sent.
+ */
 export function withRetryTopic(properties: Buffer, topic: string): Buffer {
-  const isKept = isRetryTopic(topic) || isDlqTopic(topic)
-  return setFirst(
-    isKept ? properties : removeProperty(properties, PropertyName.RETRY_TOPIC),
-    PropertyName.RETRY_TOPIC,
-    topic,
-  )
+  const { RETRY_TOPIC, RETURNED_BY } = PropertyName
+  const isRetry = isRetryTopic(topic)
+  if ((isRetry || isDlqTopic(topic)) && findProperty(properties, RETRY_TOPIC) !== undefined) return properties
+  const named = setRequiredProperty(properties, RETRY_TOPIC, topic)
+  // The broker's own retries have an origin. The name of a retry topic suggests one, but proves nothing.
+  const isUnmarked = isRetry && findProperty(named, RETURNED_BY) === undefined
+  return isUnmarked ? setRequiredProperty(named, RETURNED_BY, UNKNOWN_SENDER) : named
 }
 
 /**
- * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). A property that
- * does not fit is left out, because the message must be able to leave its queue.
+ * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). Except for the
+ * origin, a property that does not fit is left out, because the message must be able to leave its queue.
  */
 export function failureProperties(message: StoredMessage, delayLevel: number, popTimeMs: number | undefined): Buffer {
   const { ORIGIN_GROUP, ORIGIN_MESSAGE_ID, WAIT, DELAY, FIRST_POP_TIME } = PropertyName

@@ -9,6 +9,7 @@ import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '.
 import { draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
+import { setRequiredProperty } from '../../../message/retry-properties.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
@@ -158,14 +159,14 @@ export class PopRevival {
   }
 }
 
-/** Records the group, topic and time of the first pop, as far as the size limit for properties allows. */
+/** Records the group and topic, and the time of the first pop if it fits. */
 function propertiesOf(
   { properties: own }: StoredMessage,
   { topic, group, popTimeMs }: Pick<Checkpoint, 'topic' | 'group' | 'popTimeMs'>,
 ): Buffer {
   const { POP_CK, ORIGIN_GROUP, FIRST_POP_TIME } = PropertyName
-  // ORIGIN_GROUP is added first so that it fits, because it decides who receives the message (`retry-topics.ts`).
-  const properties = withRetryTopic(setPropertyIfFits(removeProperty(own, POP_CK), ORIGIN_GROUP, group), topic)
+  // ORIGIN_GROUP decides who receives the message (`retry-topics.ts`).
+  const properties = withRetryTopic(setRequiredProperty(removeProperty(own, POP_CK), ORIGIN_GROUP, group), topic)
   const isFirst = findProperty(own, FIRST_POP_TIME) === undefined
   return isFirst ? setPropertyIfFits(properties, FIRST_POP_TIME, String(popTimeMs)) : properties
 }

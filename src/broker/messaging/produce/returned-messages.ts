@@ -42,7 +42,10 @@ export function withAuthorizedOrigin(
   else properties.delete(PropertyName.INNER_MULTI_DISPATCH)
   if (kept.length < named.length) properties.delete(PropertyName.INNER_MULTI_QUEUE_OFFSET)
 
-  if (origin !== undefined && ![origin, ...kept.filter(isLightQueue)].every((name) => may('Pub', name)))
+  // A copy without an origin gets the name of its retry topic as one, and such a name stands for another topic in each group that it is
+  // returned to: `%RETRY%a_b_c` for `b_c` in group `a`, and for `c` in group `a_b`.
+  const isAmbiguous = origin === undefined || isRetryTopic(origin)
+  if (isAmbiguous || ![origin, ...kept.filter(isLightQueue)].every((name) => may('Pub', name)))
     properties.set(PropertyName.RETURNED_BY, JSON.stringify(requester.principal.username))
   return { ...request, properties: propertyText(properties) }
 }

@@ -19,7 +19,7 @@ import { deadLetterOf, failureProperties } from '../delivery/dead-letters.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
-import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
+import { type DelayLevels, delayedIfFits } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'
@@ -120,6 +120,6 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       preparedTransactionOffset: 0,
       properties: failureProperties(message, delayLevel, popTimeMs),
     })
-    return delayLevel > 0 ? delayedDraft(draft, delayLevel) : draft
+    return delayLevel > 0 ? delayedIfFits(draft, delayLevel) : draft
   }
 }

@@ -2,6 +2,7 @@
  * Delay levels (RocketMQ messageDelayLevel). A delayed message is stored in a system topic, with its destination in
  * properties.
  */
+import { errorCode } from '../../../lib/errors.ts'
 import { checkPropertiesBytes } from '../../../message/properties.ts'
 import { draftFrom, realDestination, withRealDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
@@ -46,6 +47,16 @@ export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
   const properties = withRealDestination(draft.properties, draft)
   checkPropertiesBytes(properties.length + GROWTH_BYTES)
   return { ...draft, topic: SystemTopic.schedule, queueId: delayQueueId(level), properties }
+}
+
+/** Like `delayedDraft`, for a retry: it is better delivered at once than never, or without one of its properties. */
+export function delayedIfFits(draft: RecordDraft, level: number): RecordDraft {
+  try {
+    return delayedDraft(draft, level)
+  } catch (error) {
+    if (errorCode(error) === 'MESSAGE_BAD_PROPERTIES') return draft
+    throw error
+  }
 }
 
 /**

@@ -8,11 +8,13 @@ import { errorCode } from '../../../../src/lib/errors.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { isExpired } from '../../../../src/message/jms-properties.ts'
 import { decodeProperties, propertyText } from '../../../../src/message/properties.ts'
+import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
 import { SysFlag } from '../../../../src/message/sys-flag.ts'
 import { SystemTopic } from '../../../../src/message/topic-name.ts'
 import { propertiesFrom, type Source } from '../../../../src/message/trust.ts'
 import { callAsync, type OperationName, operations, type RequestOf } from '../../../../testkit/operations.ts'
 import { createHarness, FakeOrigin } from '../../../gateway/remoting/bindings/harness.ts'
+import { wait } from '../../../gateway/remoting/bindings/topic-harness.ts'
 
 type Fields = Readonly<Record<string, string>>
 
@@ -138,6 +140,16 @@ describe('the write path', () => {
     await send('reader', '%RETRY%reader', { RETRY_TOPIC: 'payments' }, exhausted)
     expect(last('%DLQ%reader').fields).toMatchObject({ RETRY_TOPIC: 'payments', __RETURNED_BY: '"reader"' })
   })
+
+  test.each([
+    ['%RETRY%shop-g_payments', {}],
+    ['%RETRY%shop-h', { RETRY_TOPIC: '%RETRY%shop-g_payments' }],
+  ])('marks a copy in %s whose origin depends on the group that returns it', async (topic, fields) => {
+    const { call, send, last } = await setUp()
+    await send('shop', topic, fields)
+    await call('root', 'sendBack', { group: 'shop-g', offset: last(topic).offset, delayLevel: -1 })
+    expect(last('%DLQ%shop-g').fields['__RETURNED_BY']).toBe('"shop"')
+  })
 })
 
 describe('a topic that holds the messages of others', () => {
@@ -175,6 +187,26 @@ describe('a topic that holds the messages of others', () => {
     expect(await reads('monitor', '%DLQ%bank')).toEqual(['ok'])
     // Its own retry of the dead letter must not need the permission on payments.
     expect(last('%DLQ%monitor').fields['RETRY_TOPIC']).toBe('%DLQ%bank')
+  })
+
+  test('a message with full properties is retried, revived and dead-lettered with its origin', async () => {
+    const { harness, call, send, last, reads } = await setUp()
+    await send('root', 'payments', { z: 'z' })
+    const z = 'z'.repeat(PROPERTIES_BYTES_MAX + 1 - last('payments').properties.length)
+    expect(await send('root', 'payments', { z })).toBe('ok')
+    for (const topic of ['payments', '%RETRY%bank']) {
+      const request = { group: 'bank', offset: last(topic).offset, delayLevel: 0, maxReconsumeTimes: 1 }
+      expect(await call('root', 'sendBack', request)).toBe('ok')
+      if (topic === 'payments') expect(last('%RETRY%bank').reconsumeTimes).toBe(1)
+    }
+    expect(last('%DLQ%bank').fields).toMatchObject({ RETRY_TOPIC: 'payments', z })
+    expect(await reads('wide', '%DLQ%bank')).toEqual([DENIED])
+
+    const group = 'g'.repeat(100)
+    await call('root', 'pop', { topic: 'payments', group, queueId: 0, maxCount: 32, invisibleMs: 1_000 })
+    await wait(harness, 3_000)
+    const revived = { RETRY_TOPIC: 'payments', ORIGIN_GROUP: group, __PROPERTIES_DROPPED: 'true' }
+    expect(last(`%RETRY%${group}_payments`).fields).toMatchObject(revived)
   })
 
   test('a light message queue does not return the messages of a denied parent topic', async () => {
