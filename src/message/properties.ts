@@ -230,12 +230,22 @@ export function findProperty(bytes: Buffer, name: string): string | undefined {
   const expected = Buffer.from(name)
   let valueStart = -1
   let valueStop = -1
-  eachProperty(bytes, 0, bytes.length, (start, nameEnd, valueEnd) => {
+  eachProperty(bytes, firstCandidate(bytes, expected), bytes.length, (start, nameEnd, valueEnd) => {
     if (!sameBytes(bytes, start, nameEnd, expected)) return
     valueStart = nameEnd + 1
     valueStop = valueEnd
   })
   return valueStart < 0 ? undefined : bytes.toString('utf8', valueStart, valueStop)
+}
+
+/** Below this size, visiting every pair is faster than a native search. */
+const NATIVE_SEARCH_BYTES_MIN = 256
+
+/** The start of a pair before which `name` does not occur. Copying a message looks for a dozen names, most of them absent or last. */
+function firstCandidate(bytes: Buffer, name: Buffer): number {
+  if (bytes.length < NATIVE_SEARCH_BYTES_MIN) return 0
+  const at = bytes.indexOf(name)
+  return at < 0 ? bytes.length : bytes.lastIndexOf(VALUE_END, at) + 1
 }
 
 /** Returns a copy of `bytes` with a pair appended. Throws `MESSAGE_BAD_PROPERTIES`. */
@@ -248,15 +258,17 @@ export function appendProperty(bytes: Buffer, name: string, value: string): Buff
 
 /** Removes all pairs with this name. Returns `bytes` itself if there are none. */
 export function removeProperty(bytes: Buffer, name: string): Buffer {
+  if (findProperty(bytes, name) === undefined) return bytes
   const expected = Buffer.from(name)
-  const kept: Buffer[] = []
-  let isFound = false
+  const kept = Buffer.allocUnsafe(bytes.length)
+  let length = 0
   eachProperty(bytes, 0, bytes.length, (start, nameEnd, valueEnd) => {
-    if (sameBytes(bytes, start, nameEnd, expected)) isFound = true
-    else kept.push(bytes.subarray(start, valueEnd), SEPARATOR)
+    if (sameBytes(bytes, start, nameEnd, expected)) return
+    // A view or a native copy for each of thousands of short pairs would take milliseconds.
+    for (let at = start; at < valueEnd; at++) kept[length++] = bytes[at] ?? 0
+    kept[length++] = VALUE_END
   })
-  if (!isFound) return bytes
-  return kept.length === 0 ? EMPTY : Buffer.concat(kept)
+  return length === 0 ? EMPTY : kept.subarray(0, length)
 }
 
 /** Sets `name` to `value`, replacing existing pairs. Throws `MESSAGE_BAD_PROPERTIES`. */
@@ -284,8 +296,6 @@ export function checkPropertiesBytes(bytes: number): number {
     `properties of ${bytes} bytes exceed the limit of ${PROPERTIES_BYTES_MAX}`,
   )
 }
-
-const SEPARATOR = Buffer.of(VALUE_END)
 
 function pair(name: string, value: string): string {
   if (name.length === 0 || hasSeparator(name)) {

@@ -28,6 +28,9 @@ export function realDestination({ properties }: Pick<RecordDraft, 'properties'>)
   return topic === undefined || !(queueId >= 0) ? undefined : { topic, queueId }
 }
 
+/** What it costs at most to store a copy of a message with edited properties, in the units of `pace`. */
+export const copyUnits = ({ properties, body }: RecordDraft): number => (properties.length >> 4) + (body.length >> 10)
+
 /** Creates a draft from a draft or stored message, applying `overrides`. */
 export function draftFrom(from: RecordDraft, overrides: Partial<RecordDraft> = {}): RecordDraft {
   const { topic, queueId, flag, sysFlag, bornTimestampMs, bornHost, storeHost, reconsumeTimes, body } = from

@@ -32,6 +32,8 @@ export const RECORD_MAGIC_V2 = 0xdaa320ab
 export const BATCH_MAGIC_BIT = 0x01000000
 /** Java reads the properties length as a signed short. */
 export const PROPERTIES_BYTES_MAX = 32_767
+/** The latest time that gateways deliver. Protocol Buffers, .NET and Python end with the year 9999, in any time zone. */
+export const READABLE_TIME_MS_MAX = Date.UTC(9999, 11, 30)
 /** Size of a record with two IPv4 hosts and an empty body, topic and properties. */
 export const RECORD_BYTES_MIN = 91
 

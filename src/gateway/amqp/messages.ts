@@ -18,7 +18,7 @@ import {
   deadlineMsOf,
 } from '../../message/jms-properties.ts'
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
-import type { StoredMessage } from '../../message/record.ts'
+import { READABLE_TIME_MS_MAX, type StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
 import { isDlqTopic } from '../../message/topic-name.ts'
 import {
@@ -234,14 +234,19 @@ export function toAmqp(stored: StoredMessage, failures: number, nowMs: number, p
   ])
 }
 
-/** A dead letter names its original topic, which also exempts it from deduplication if the client sends it again. */
+/**
+ * Each name occurs once: a producer may list one many times, which would multiply its value and make the map invalid. A dead letter
+ * names its original topic, which also exempts it from deduplication if the client sends it again.
+ */
 function applicationProperties({ topic }: StoredMessage, properties: Properties): TypedProperty[] {
-  const [name, typed] = [PropertyName.RETRY_TOPIC, typedProperties(properties)]
+  const typed = new Map(typedProperties(properties).map((property) => [property.name, property]))
+  const name = PropertyName.RETRY_TOPIC
   const text = isDlqTopic(topic) ? properties.get(name) : undefined
-  return text === undefined ? typed : [...typed.filter((other) => other.name !== name), { name, type: 'string', text }]
+  if (text !== undefined) typed.set(name, { name, type: 'string', text })
+  return [...typed.values()]
 }
 
-const timestamp = (ms: number) => (ms > 0 && Number.isSafeInteger(ms) ? types.wrap_timestamp(ms) : undefined)
+const timestamp = (ms: number) => (ms > 0 ? types.wrap_timestamp(Math.min(ms, READABLE_TIME_MS_MAX)) : undefined)
 
 /** The annotations and properties of a message from a RocketMQ client. */
 function nativeSections({ bornTimestampMs }: StoredMessage, properties: Properties, isText: boolean): Buffer {

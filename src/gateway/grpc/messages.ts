@@ -4,7 +4,7 @@ import { compressionTypeOf } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { type MessageTypeName, messageTypeOf, parsePriority } from '../../message/message-type.ts'
 import { KEY_SEPARATOR, type Properties, PropertyName } from '../../message/properties.ts'
-import type { Host, StoredMessage } from '../../message/record.ts'
+import { type Host, READABLE_TIME_MS_MAX, type StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
 import {
   COMPRESSION_PROPERTY,
@@ -15,7 +15,16 @@ import {
 } from '../../message/paced-compression.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import { type CallContext, type GrpcOptions, type HandlerDeps, liteTopicOf } from './context.ts'
-import { DigestType, Encoding, fromMs, type Message, MessageType, type SystemProperties, toMs } from './protocol.ts'
+import {
+  DigestType,
+  Encoding,
+  fromMs,
+  type Message,
+  MessageType,
+  type SystemProperties,
+  type Time,
+  toMs,
+} from './protocol.ts'
 import { StatusError } from './status.ts'
 
 /** A validated message of a `SendMessage` request. */
@@ -219,7 +228,12 @@ export interface Body {
   readonly encoding: number
   /** The algorithm, if `bytes` are still as a remoting producer has compressed them. */
   readonly compression?: string
+  /** What `bytes` expand to, if they are gzip. */
+  readonly plainBytes?: number
 }
+
+/** A producer chooses some times freely, and an SDK that cannot convert one fails the whole response. */
+const timestampOf = (ms: number): Time => fromMs(Math.max(0, Math.min(ms, READABLE_TIME_MS_MAX)))
 
 export function toMessage(
   stored: StoredMessage,
@@ -246,11 +260,11 @@ export function toMessage(
       bodyDigest: { type: DigestType.MD5, checksum: hash('md5', body, 'hex').toUpperCase() },
       bodyEncoding,
       messageType: MessageType[messageTypeOf(properties)],
-      bornTimestamp: fromMs(stored.bornTimestampMs),
+      bornTimestamp: timestampOf(stored.bornTimestampMs),
       bornHost: properties.get(PropertyName.BORN_HOST) ?? ipText(stored.bornHost),
-      storeTimestamp: fromMs(stored.storeTimestampMs),
+      storeTimestamp: timestampOf(stored.storeTimestampMs),
       storeHost: `${ipText(stored.storeHost)}:${stored.storeHost.port}`,
-      deliveryTimestamp: Number.isSafeInteger(deliverMs) ? fromMs(deliverMs) : undefined,
+      deliveryTimestamp: Number.isSafeInteger(deliverMs) ? timestampOf(deliverMs) : undefined,
       receiptHandle,
       queueId: stored.queueId,
       queueOffset: stored.queueOffset,
@@ -271,12 +285,15 @@ const PLAIN_BYTES_MAX = 1024 * 1024
 const INFLATED_BYTES_MAX = 16 * 1024 * 1024
 /** The bodies of one response, unless the first is larger. It is what a pop returns at most. */
 const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
+/** What the bodies of one response expand to. The SDKs decompress all of them at once. */
+const RESPONSE_PLAIN_BYTES_MAX = 2 * INFLATED_BYTES_MAX
 /** A response is sent after this time of converting its bodies, well before the deadline of its call. */
 const CONVERSION_MS = 1_000
 
 /**
  * Remoting producers compress with zlib, LZ4 or Zstandard, but gRPC consumers know only gzip. The result is no larger than a message
- * that could have been sent uncompressed, so that it cannot exhaust the memory that its consumer may use.
+ * that could have been sent uncompressed, so that it cannot exhaust the memory that its consumer may use. Only the gateway's own output
+ * is labeled as gzip, because an SDK decompresses that without a limit, and fails the whole response if it cannot.
  */
 export async function transcoded(
   { body, sysFlag }: StoredMessage,
@@ -284,14 +301,17 @@ export async function transcoded(
   converter: Converter,
   plainBytesMax = PLAIN_BYTES_MAX,
 ): Promise<Body> {
-  const plain = await pacedDecompress(body, sysFlag, INFLATED_BYTES_MAX, converter)
+  // RocketMQ's proxy stores gzip bodies with the compressed flag.
+  const isStoredGzip = body[0] === 0x1f && body[1] === 0x8b
+  const plain = isStoredGzip
+    ? await pacedGunzip(body, INFLATED_BYTES_MAX, converter).catch(() => undefined)
+    : await pacedDecompress(body, sysFlag, INFLATED_BYTES_MAX, converter)
   if (plain !== undefined && plain.length <= plainBytesMax) return { bytes: plain, encoding: Encoding.IDENTITY }
   const zipped = plain && (await pacedGzip(plain, maxMessageSize, converter).catch(() => undefined))
-  if (zipped !== undefined) return { bytes: zipped, encoding: Encoding.GZIP }
+  if (plain && zipped) return { bytes: zipped, encoding: Encoding.GZIP, plainBytes: plain.length }
   if (plain !== undefined && plain.length <= maxMessageSize) return { bytes: plain, encoding: Encoding.IDENTITY }
-  // RocketMQ's proxy stores gzip bodies with the compressed flag.
-  if (body[0] === 0x1f && body[1] === 0x8b) return { bytes: body, encoding: Encoding.GZIP }
-  return { bytes: body, encoding: Encoding.IDENTITY, compression: compressionTypeOf(sysFlag) ?? 'unknown' }
+  const compression = isStoredGzip ? 'gzip' : (compressionTypeOf(sysFlag) ?? 'unknown')
+  return { bytes: body, encoding: Encoding.IDENTITY, compression }
 }
 
 export function converterOf({ clock }: Pick<HandlerDeps, 'clock'>, context: CallContext): Converter {
@@ -307,7 +327,7 @@ export function responseBodies(
   context: CallContext,
 ): (stored: StoredMessage) => Body | Promise<Body | undefined> | undefined {
   const { clock, options } = deps
-  let [bytes, grownBytes, endMs, isFull] = [0, 0, Infinity, false]
+  let [bytes, grownBytes, inflatedBytes, endMs, isFull] = [0, 0, 0, Infinity, false]
   const convert = async (stored: StoredMessage): Promise<Body | undefined> => {
     endMs = Math.min(endMs, clock.monotonicMs() + Math.min(CONVERSION_MS, context.call.remainingMs / 2))
     // The second half of a response is compressed, so that the messages of an ordinary pop all fit.
@@ -315,6 +335,7 @@ export function responseBodies(
     const body = await transcoded(stored, options.maxMessageSize, converterOf(deps, context), plainBytesMax)
     grownBytes += body.bytes.length - stored.body.length
     isFull = context.call.closed || (bytes > 0 && grownBytes > 0 && bytes + body.bytes.length > RESPONSE_BYTES_MAX)
+    isFull ||= (inflatedBytes += body.plainBytes ?? 0) > RESPONSE_PLAIN_BYTES_MAX
     bytes += body.bytes.length
     return isFull ? undefined : body
   }

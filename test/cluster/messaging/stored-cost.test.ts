@@ -60,6 +60,13 @@ test('a gRPC response holds only as many bodies as fit when they are decompresse
   }
 })
 
+test('the gzip bodies of a gRPC response expand to at most 32 MiB', async () => {
+  const topic = await servers.topic()
+  await store(topic, 3, compressBody(Buffer.alloc(12 * MiB), 'zstd'), 'zstd')
+  const { messages } = await servers.connect().receive(topic, uniqueName('group'))
+  expect([1, 2]).toContain(messages.length)
+})
+
 test('large zlib bodies reach a gRPC consumer intact', async () => {
   const [topic, plain] = [await servers.topic(), Buffer.alloc(800_000, 'text')]
   await store(topic, 6, compressBody(plain, 'zlib'), 'zlib')

@@ -1,4 +1,5 @@
 /** The mapping between MQTT messages and the records of the RocketMQ topic `MQTT` (docs/client/mqtt.md). */
+import { isUtf8 as isValidUtf8 } from 'node:buffer'
 import { arrayOf, isString, tupleOf } from '../../../lib/guards.ts'
 import { decompressBody } from '../../../message/compression.ts'
 import {
@@ -218,7 +219,8 @@ export class MqttRecord {
       payload: payload === this.#body ? Buffer.from(payload) : payload,
       qos,
       retain: fields.get(Name.retain) === 'true',
-      isUtf8: isUtf8 === undefined ? undefined : isUtf8 === 'true',
+      // A subscriber may close its connection if the payload is not what the indicator says.
+      isUtf8: isUtf8 === undefined ? undefined : isUtf8 === 'true' && isValidUtf8(payload),
       contentType: contentType !== undefined && isMqttString(contentType) ? contentType : undefined,
       responseTopic: responseTopic !== undefined && isTopicName(responseTopic) ? responseTopic : undefined,
       correlationData:

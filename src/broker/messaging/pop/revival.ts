@@ -5,8 +5,9 @@
  */
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
+import { workMeter } from '../../../lib/pacing.ts'
 import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '../../../message/properties.ts'
-import { draftFrom } from '../../../message/real-destination.ts'
+import { copyUnits, draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { setRequiredProperty } from '../../../message/retry-properties.ts'
@@ -83,12 +84,16 @@ export class PopRevival {
     if (due.length > 0) await nextTurn(clock)
     let batch: DueMessage[] = []
     let bytes = 0
+    const spend = workMeter(clock)
     for (const checkpoint of due) {
       for (const offset of Array.from(checkpoint.pending)) {
         const message = await this.#due(checkpoint, offset)
         if (message === undefined) continue
         batch.push(message)
-        bytes += message.draft?.body.length ?? 0
+        if (message.draft !== undefined) {
+          bytes += message.draft.body.length + message.draft.properties.length
+          await spend(copyUnits(message.draft))
+        }
         if (batch.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
         await this.#revive(batch)
         batch = []

@@ -1,8 +1,10 @@
 /**
  * Bounds the work of a request whose messages must be examined one by one, because their topic deduplicates, compacts or indexes
  * them, or because they have properties that the broker acts on. That cannot be spread over several turns without reordering sends.
+ * The keys of any batch count too, because every replica indexes those of an entry in one turn.
  */
-import { type BatchRange, nextInBatch, propertiesStartInBatch } from '../../../message/batch.ts'
+import { type BatchRange, checkedEndInBatch, nextInBatch, propertiesStartInBatch } from '../../../message/batch.ts'
+import { indexedRanges, locateIndexed } from '../../../message/properties.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 
@@ -12,7 +14,28 @@ const MQTT_MESSAGE_WORK = 184
 /** 8,192 messages with eight properties each, or 1,024 of `MQTT`. */
 const REQUEST_WORK_MAX = 196_608
 
-/** The work for a validated batch. Throws like `checkBatchWork`. */
+const SPACE = 0x20
+
+/**
+ * The work for the keys of a batch, which need not be validated yet. The first key of a message is free. `body` is that of the whole
+ * request, uncompressed. Throws `MESSAGE_BAD_BATCH`, or like `checkBatchWork`.
+ */
+export function keyWork(body: Buffer, { start, end }: BatchRange): number {
+  // A key takes two bytes, so most requests are too small to be worth counting.
+  if (body.length <= 2 * REQUEST_WORK_MAX) return 0
+  const ranges = indexedRanges()
+  let work = 0
+  for (let at = start; at < end; ) {
+    const next = checkedEndInBatch(body, at, end)
+    locateIndexed(body, propertiesStartInBatch(body, at), next, ranges)
+    for (let byte = ranges.keys; byte >= 0 && byte < ranges.keysEnd; byte++) if (body[byte] === SPACE) work++
+    checkBatchWork(work)
+    at = next
+  }
+  return work
+}
+
+/** The work for examining a validated batch. Throws like `checkBatchWork`. */
 export function batchWork(topic: string, batch: Buffer, { start, end }: BatchRange): number {
   let work = 0
   for (let at = start; at < end; ) {
@@ -31,7 +54,7 @@ export function checkBatchWork(work: number): void {
   if (work <= REQUEST_WORK_MAX) return
   throw brokerError(
     'BROKER_MESSAGE_ILLEGAL',
-    'the request has too many messages and properties to examine one by one; send batches of at most 8192 messages ' +
-      `with 8 properties each, or 1024 to topic ${MQTT_TOPIC}`,
+    'the request has too many messages and properties to examine one by one, or too many keys; send batches of at most ' +
+      `8192 messages with 8 properties or keys each, or 1024 to topic ${MQTT_TOPIC}`,
   )
 }

@@ -2,11 +2,13 @@
  * Redelivers a message that a consumer failed to process (RocketMQ AbstractSendMessageProcessor.consumerSendMsgBack). It goes
  * to the group's retry topic with a growing delay, and to the dead-letter topic once the retries are exhausted.
  */
+import type { Clock } from '../../../lib/clock.ts'
+import { pace } from '../../../lib/pacing.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { Perm, TopicFlag } from '../../../lib/topic-flags.ts'
 import { hasMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName, removeProperty } from '../../../message/properties.ts'
-import { draftFrom } from '../../../message/real-destination.ts'
+import { copyUnits, draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -15,7 +17,7 @@ import { toConsume, onTopic } from '../../foundation/api/permissions.ts'
 import { type Authorizer, consumedTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import { deadLetterOf, failureProperties } from '../delivery/dead-letters.ts'
+import { deadLetterOf, deadLetterTopic, failureProperties } from '../delivery/dead-letters.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
@@ -40,6 +42,7 @@ export interface SendBackDeps {
   readonly stats: Pick<BrokerStats, 'sentBack'>
   readonly identity: BrokerIdentity
   readonly random: Random
+  readonly clock: Pick<Clock, 'endOfTurn'>
   readonly options: { readonly brokerPermission: number }
 }
 
@@ -99,6 +102,9 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
   ): Promise<RecordDraft> {
     const isExhausted =
       message.reconsumeTimes >= (request.maxReconsumeTimes ?? group.retryMaxTimes) || request.delayLevel < 0
+    // All requests that have waited for a new group or topic continue in one turn, so pacing their reads is not enough.
+    if (isExhausted) await deadLetterTopic(autoCreate, request.group, owner)
+    await pace(deps.clock, copyUnits(message), owner)
     const source = { topic: message.topic, group: request.group, queueId: message.queueId }
     const popTimeMs = deps.checkpoints.popTimeOf(source, message.queueOffset)
     const reconsumeTimes = incrementReconsumeTimes(message.reconsumeTimes)

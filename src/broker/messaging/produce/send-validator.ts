@@ -76,7 +76,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { acceptListings, countListings } from './listings.ts'
 import type { WriteGuards } from './write-guards.ts'
 import { isReturn } from './returned-messages.ts'
-import { batchWork } from './batch-work.ts'
+import { batchWork, checkBatchWork, keyWork } from './batch-work.ts'
 
 /** A validated send, ready to be stored. */
 export interface PreparedSend extends CandidateSend {
@@ -471,6 +471,7 @@ export class SendValidator {
     const isCompressed = request.mayPack === true && ((request.sysFlag ?? 0) & SysFlag.compressed) !== 0
     // The parts of a multi-queue send are often single messages, which need no index section either.
     const needsIndex = (isBatchQueue(topic) || isCompressed) && nextInBatch(body, start) !== end
+    let work = keyWork(body, { start, end })
     const scanned = needsIndex ? scanBatch(head.topic, body, { start, end }, SPECIAL_IN_BATCH) : undefined
     let draft = batchDraft(head, body, range ?? { start, end }, scanned?.messages)
     // A single message that the client only combined with other sends is limited by its body, as if sent alone.
@@ -481,7 +482,7 @@ export class SendValidator {
     const checksMembers = isSpecial || this.#checksType(topic) || isLiteTopic(topic)
     const isExamined = checksMembers || isCompacted(topic) || windowMsOf(topic) > 0 || head.topic === MQTT_TOPIC
     if (head.topic === MQTT_TOPIC && isZlib(head.sysFlag)) checkZlibSize(request)
-    const work = isExamined ? batchWork(head.topic, body, draft.range) : 0
+    if (isExamined) checkBatchWork((work += batchWork(head.topic, body, draft.range)))
     if (checksMembers) [draft, names] = this.#checkMembers(draft, topic)
     if (isCompacted(topic)) for (const member of decodeBatch(body, range)) requireKey(member.properties)
     const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)

@@ -81,6 +81,7 @@ test.each([
   ['many messages with a property of the broker', 'T', batchOf(20_000, 'POP_CK\u0001a\u0002')],
   ['many properties', 'T', batchOf(50, `POP_CK\u0001a\u0002${'a\u0001b\u0002'.repeat(5_000)}`)],
   ['many separators', 'T', batchOf(50, `POP_CK\u0001a${'\u0002'.repeat(16_000)}`)],
+  ['many keys', 'T', batchOf(14, `KEYS\u0001${'a '.repeat(16_000)}\u0002`)],
   ['many messages for a deduplication window', 'D', batchOf(20_000, '')],
   ['many MQTT messages', 'MQTT', batchOf(2_000, '')],
 ])('refuses a batch with %s before it examines them', async (_name, topic, batch) => {
@@ -89,6 +90,46 @@ test.each([
   harness.topics.apply('create', [topicConfig('D', { attributes }), topicConfig('MQTT', {})], { timestampMs: 1 })
   const reply = await harness.sendRequest(RequestCode.SEND_MESSAGE, sendHeader(topic, { batch: true }), batch)
   expect(reply.remark).toContain('too many messages and properties')
+})
+
+const MANY_PROPERTIES = 'a\u0001v\u0002'.repeat(8_000)
+
+/** The event loop turns until `isDone`. The manual clock renews the pacing budget once in each. */
+async function turnsUntil(harness: Harness, isDone: () => boolean): Promise<number> {
+  let turns = 0
+  for (; turns < 100 && !isDone(); turns++) await harness.turn()
+  expect(isDone()).toBe(true)
+  return turns
+}
+
+test.each([
+  [1, 'SCHEDULE_TOPIC_XXXX'],
+  [-1, '%DLQ%new'],
+])('paces the send-backs with delay level %d of a message with many properties', async (delayLevel, topic) => {
+  const harness = withTopic(1)
+  await harness.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { properties: MANY_PROPERTIES }), 'x')
+  const { offset = -1 } = harness.log.messages('T', 0)[0] ?? {}
+  for (let n = 0; n < 20; n++) harness.send(RequestCode.CONSUMER_SEND_MSG_BACK, { group: 'new', offset, delayLevel })
+  await new Promise((resolve) => setImmediate(resolve))
+  expect(harness.log.messages(topic, 0).length).toBeLessThan(4)
+  await turnsUntil(harness, () => harness.log.messages(topic, 0).length === 20)
+})
+
+test('paces the redelivery of popped messages with many properties', async () => {
+  const harness = withTopic(1)
+  const groups = ['A', 'B', 'C']
+  for (const group of groups) harness.groups.apply('create', [subscriptionGroup(group)], { timestampMs: 1 })
+  for (let n = 0; n < 8; n++)
+    await harness.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { properties: MANY_PROPERTIES }), 'x')
+  const pop = { topic: 'T', queueId: 0, maxMsgNums: 8, initMode: 0, pollTime: 0, bornTime: 0, invisibleTime: 5_000 }
+  for (const consumerGroup of groups) await harness.sendRequest(RequestCode.POP_MESSAGE, { ...pop, consumerGroup })
+  const redelivered = (): number => groups.flatMap((group) => harness.log.messages(`%RETRY%${group}_T`, 0)).length
+  for (let n = 0; n < 24; n++) {
+    harness.clock.advance(200)
+    await harness.turn()
+  }
+  harness.clock.advance(600)
+  expect(await turnsUntil(harness, () => redelivered() === 24)).toBeGreaterThan(5)
 })
 
 test('refuses a large zlib stream that it would have to decompress on the event loop', async () => {
