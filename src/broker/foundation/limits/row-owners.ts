@@ -133,9 +133,9 @@ export class RowOwners implements ReplicatedTable {
     this.#payer = owner
   }
 
-  /** Returns `BROKER_OWNER` if the row does not exist. */
+  /** Returns `BROKER_OWNER` if the row does not exist, or its table belongs to an extension that this node runs without. */
   ownerOf(budget: string, key: string): string {
-    return this.#chargeOf(budget, key)?.owner ?? BROKER_OWNER
+    return (this.#meters.has(budget) ? this.#chargeOf(budget, key)?.owner : undefined) ?? BROKER_OWNER
   }
 
   has(budget: string, key: string): boolean {
