@@ -72,7 +72,11 @@ export async function readAll(
 export async function expectKey(harness: StoreHarness, topic: string, key: string): Promise<void> {
   const all = [...(harness.model.get(topic)?.values() ?? [])].flatMap((queue) => queue.messages)
   const matching = all.filter((message) => message.keys.includes(key)).sort((a, b) => a.offset - b.offset)
-  const found = await harness.store.byKey({ topic, key, maxCount: 64, beginMs: 0, endMs: Number.MAX_SAFE_INTEGER })
+  // A long query waits for later turns of the event loop.
+  const turns = setInterval(() => harness.clock.turn(), 1)
+  const found = await harness.store
+    .byKey({ topic, key, maxCount: 64, beginMs: 0, endMs: Number.MAX_SAFE_INTEGER })
+    .finally(() => clearInterval(turns))
   // As in RocketMQ, records of a deleted topic are found while they remain in the log.
   const live = found.records.filter((record) => all.some((message) => message.record.equals(record)))
   expect(live).toEqual(matching.slice(-64).map((message) => message.record))
