@@ -1,5 +1,6 @@
 /** Pop, peek and long polling (RocketMQ PopMessageProcessor, PeekMessageProcessor, NotificationProcessor). */
 import type { Clock } from '../../../lib/clock.ts'
+import { pace } from '../../../lib/pacing.ts'
 import { POP_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -58,6 +59,10 @@ export interface PopHandlersDeps {
 const ROUNDS_MAX = 8
 /** RocketMQ popPollingSize. */
 const GROUP_POLLS_MAX = 1_024
+/** A request visits every queue of its topics, even the empty ones. In the units of `pace`. */
+const UNITS_PER_QUEUE = 4
+/** Up to this many queues cost no more than what any request or wake-up is charged. */
+const FREE_QUEUES_MAX = 64
 
 interface PendingPop {
   readonly selection: Selection
@@ -123,6 +128,11 @@ export function popHandlers(deps: PopHandlersDeps) {
       const selection = unfiltered(request, context)
       const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
       const poll = (mayWait: boolean): void => {
+        const turn = turnFor(selection)
+        if (turn === undefined) look(mayWait)
+        else turn.then(() => look(mayWait)).catch((error: unknown) => fail(done, error))
+      }
+      const look = (mayWait: boolean): void => {
         const isAvailable = pops.hasAvailable(selection)
         const delayMs = isAvailable ? deliveryThrottle.delay(selection.group) : 0
         const hasMessages = isAvailable && delayMs === 0
@@ -153,8 +163,9 @@ export function popHandlers(deps: PopHandlersDeps) {
       return polls.count(request.topic, request.group, request.queueId)
     },
 
-    async peek(request) {
+    async peek(request, context) {
       checkPopAccess(deps, request)
+      await turnFor({ ...request, owner: ownerOf(context) })
       const { topic, group } = request
       const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
       const slices: Buffer[] = []
@@ -178,7 +189,28 @@ export function popHandlers(deps: PopHandlersDeps) {
     },
   } satisfies Partial<PopHandlers>
 
+  function turnFor({ topic, group, owner }: Pick<Selection, 'topic' | 'group' | 'owner'>): Promise<void> | undefined {
+    let queues = topics.get(topic)?.readQueueNums ?? 0
+    for (const retry of popRetryTopics(topic, group)) queues += topics.get(retry)?.readQueueNums ?? 0
+    return queues > FREE_QUEUES_MAX ? pace(clock, UNITS_PER_QUEUE * queues, owner) : undefined
+  }
+
   function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
+    const { selection, context } = pop
+    const turn = turnFor(selection)
+    if (turn === undefined) return take(pop, mayWait, round)
+    turn
+      .then(() => (context.session.closed ? leave(pop) : take(pop, mayWait, round)))
+      .catch((error: unknown) => reject(pop, error))
+  }
+
+  /** A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp). */
+  function leave({ selection, waiting }: PendingPop): void {
+    waiting.end(0, 0)
+    polls.wake(selection.topic, selection.group)
+  }
+
+  function take(pop: PendingPop, mayWait: boolean, round: number): void {
     if (!deps.leadership.isReady) return reject(pop, brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
     const selection = shared(pop)
     const grant = deliveryThrottle.grant(selection.group, selection.maxCount)
@@ -245,12 +277,7 @@ export function popHandlers(deps: PopHandlersDeps) {
           ...awaitedQueues(selection),
           // A match may lie further ahead, so continue after yielding to other requests.
           retryAtMs: hasMore ? clock.monotonicMs() + deliveryThrottle.delay(selection.group) : unblockedMs(selection),
-          resume: (mayWaitAgain) => {
-            // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
-            if (!pop.context.session.closed) return attempt(pop, mayWaitAgain, 0)
-            pop.waiting.end(0, 0)
-            polls.wake(selection.topic, selection.group)
-          },
+          resume: (mayWaitAgain) => (pop.context.session.closed ? leave(pop) : attempt(pop, mayWaitAgain, 0)),
         },
         pop.context,
         pop.filter,

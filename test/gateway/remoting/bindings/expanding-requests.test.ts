@@ -1,9 +1,10 @@
 /** Requests that expand to far more work than their size suggests. The tests count changes and log entries. */
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { PopProposer } from '../../../../src/broker/messaging/pop/checkpoint-proposer.ts'
 import { popChanges, popCommands } from '../../../../src/broker/messaging/pop/checkpoints.ts'
+import { Pops } from '../../../../src/broker/messaging/pop/pops.ts'
 import { errorCode } from '../../../../src/lib/errors.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { parseJson } from '../../../../src/message/mqtt-names.ts'
@@ -144,4 +145,24 @@ test('refuses a large zlib stream that it would have to decompress on the event 
 test('counts the values of the JSON in an MQTT message before it parses them', () => {
   expect(parseJson('{"a":"[,{\\",,,","b":"\\\\"}', 2)).toEqual({ a: '[,{",,,', b: '\\' })
   expect(parseJson('{"a":"\\\\","b":"","c":""}', 2)).toBeUndefined()
+})
+
+test('pops of a topic with many queues take turns, even if the queues are empty', async () => {
+  const harness = withTopic(2_048)
+  const visits = vi.spyOn(Pops.prototype, 'pop')
+  onTestFinished(() => visits.mockRestore())
+  const pop = {
+    consumerGroup: 'CG',
+    topic: 'T',
+    queueId: -1,
+    maxMsgNums: 1,
+    initMode: 0,
+    invisibleTime: 60_000,
+    pollTime: 0,
+    bornTime: 0,
+  }
+  for (let n = 0; n < 8; n++) harness.send(RequestCode.POP_MESSAGE, pop)
+  await new Promise((resolve) => setImmediate(resolve))
+  expect(visits.mock.calls.length).toBe(1)
+  await turnsUntil(harness, () => visits.mock.calls.length === 8)
 })
