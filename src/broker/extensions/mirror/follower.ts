@@ -302,8 +302,8 @@ export class QueueFollower {
       return true
     }
     if (isUnknown && theirs !== undefined && this.stop === undefined) {
-      // An earlier leader has compared what the source had then. A later message cannot have been copied and expired here.
-      if (theirs.storeTimestampMs > (this.#history.inheritedAtMs ?? Infinity)) return this.#divergence(page)
+      // An earlier leader has compared what the source had at its last contact. Nothing shows that a later message was ever copied.
+      if (theirs.storeTimestampMs > (this.#history.inheritedAtMs ?? -Infinity)) return this.#divergence(page)
       this.#remember(theirs)
     }
     if (page.next <= end && page.max > end && page.min <= end) page = await source.read(queue, end, maxCount)

@@ -1,5 +1,6 @@
 /** A copy whose messages have expired can no longer show that its source has changed. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { QueueHistory } from '../../../../src/broker/extensions/mirror/queue-history.ts'
 import { mirrorCommands } from '../../../../src/broker/extensions/mirror/tables.ts'
 import { FeatureLevel } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { RemotingSource } from '../../../../src/gateway/mirror/remoting-source.ts'
@@ -77,6 +78,23 @@ describe.each([1, 2])('at feature level %i', (level) => {
     link.cut()
     await recreate(source, numbered('new', 8))
     await restart(standby)
+    link.heal()
+    await expectResyncNeeded(standby)
+  })
+
+  test('a new leader does not trust an empty copy about which its predecessor has saved nothing', async () => {
+    const { change } = mirrorCommands
+    const spies = [
+      vi.spyOn(QueueHistory.prototype, 'save').mockResolvedValue(),
+      vi.spyOn(mirrorCommands, 'change').mockImplementation((id, from, { progress: _progress, ...rest }) => change(id, from, rest)),
+    ]
+    const restore = (): void => spies.forEach((spy) => spy.mockRestore())
+    onTestFinished(restore)
+    const { source, standby, link } = await expiredCopy(level)
+    link.cut()
+    await recreate(source, numbered('new', 8))
+    await restart(standby)
+    restore()
     link.heal()
     await expectResyncNeeded(standby)
   })
