@@ -264,7 +264,14 @@ export class FakeCluster {
         return { code: 0 }
       },
     ],
-    [RequestCode.GET_MAX_OFFSET, (call) => ({ code: 0, header: { offset: this.#queueOf(call).length } })],
+    [
+      RequestCode.GET_MAX_OFFSET,
+      (call) => {
+        // Like RocketMQ, it reports a queue that does not exist as empty.
+        const queue = this.topics.get(text(call, 'topic'))?.queues[number(call, 'queueId')]
+        return { code: 0, header: { offset: queue?.length ?? 0 } }
+      },
+    ],
     [RequestCode.GET_MIN_OFFSET, () => ({ code: 0, header: { offset: 0 } })],
     [
       RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,

@@ -5,7 +5,7 @@ import { register as config } from '../../../src/cli/commands/cluster/config.ts'
 import { register as group } from '../../../src/cli/commands/messages/group.ts'
 import { Access, Admin, AdminConnection, GroupOffsets, Producer } from '../../../src/client/index.ts'
 import { startCluster } from '../../../src/index.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
+import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
@@ -204,7 +204,7 @@ test('a draining group is a warning, and a removed one is no longer expected', a
   await until('the console forgets it', async () => (await api.call('getCluster', {})).brokers.length === 1)
 }, 60_000)
 
-test('the console reports no election that took place while it was not watching', async () => {
+test('the console takes the time of an election that it has not watched from the nodes', async () => {
   const cluster = opened(await startCluster())
   let aheadMs = 0
   const clock = {
@@ -217,7 +217,12 @@ test('the console reports no election that took place while it was not watching'
   const to = cluster.nodes.find((node) => node !== cluster.leader())?.id ?? ''
   await opened(new Admin({ namesrv: cluster.namesrv })).transferLeader({ broker: A, to })
   await cluster.ready()
+  await sleep(systemClock, 3_000)
+  // The margin allows for the delay of a response, which makes an election appear later.
+  const returnedAtMs = systemClock.nowMs() - 100
   aheadMs = 600_000
   expect((await api.call('getCluster', {})).brokers[0]?.leader).toBe(to)
-  expect((await api.call('listEvents', {})).items).toEqual([])
+  const { items } = await api.call('listEvents', {})
+  expect(items[0]).toMatchObject({ type: 'leaderElected', node: to })
+  expect(items.filter(({ type, atMs }) => type !== 'leaderElected' || atMs > returnedAtMs)).toEqual([])
 }, 60_000)

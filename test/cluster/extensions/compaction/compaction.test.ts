@@ -445,7 +445,10 @@ describe('with two groups', () => {
         const queue = (await admin.staticTopics({ topic }))[0]?.queues[0]
         return queue?.brokerName === home && queue.movingTo === undefined
       })
-      expect(await read(present(cluster.leader(home), 'a leader'))).toEqual(expected)
+      const moved = await read(present(cluster.leader(home), 'a leader'))
+      // Either home may compact by itself meanwhile, which removes the superseded messages.
+      const mayBeCompacted = (line: string): boolean => /:(?:recent=1|unique7=x+)$/.test(line) && !moved.includes(line)
+      expect(moved).toEqual(expected.filter((line) => !mayBeCompacted(line)))
       await until('the old home is empty', async () =>
         JSON.stringify(await admin.call(from.broker, 'compactTopic', { topic })).includes('"messages":0'),
       )

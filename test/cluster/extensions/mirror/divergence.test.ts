@@ -40,6 +40,14 @@ async function expiredCopy(level: number) {
   return { source, standby, link }
 }
 
+/** Without the table of level 2, the evidence is the time of the last contact, which a leader saves every few seconds. */
+async function contactIsSaved(level: number): Promise<void> {
+  if (level > 1) return
+  const saves = vi.spyOn(mirrorCommands, 'change')
+  onTestFinished(() => saves.mockRestore())
+  await until('two saves', () => saves.mock.calls.filter(([, , { progress }]) => progress).length > 1)
+}
+
 async function expectResyncNeeded(standby: Site): Promise<void> {
   await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
   await standby.mirrors.promote('dr', false)
@@ -70,11 +78,7 @@ describe.each([1, 2])('at feature level %i', (level) => {
 
   test('a new leader notices a topic that was recreated while the link was down', async () => {
     const { source, standby, link } = await expiredCopy(level)
-    // Without the table, the evidence is the time of the last contact, which a leader saves every few seconds.
-    const saves = vi.spyOn(mirrorCommands, 'change')
-    onTestFinished(() => saves.mockRestore())
-    if (level === 1)
-      await until('two saves', () => saves.mock.calls.filter(([, , { progress }]) => progress).length > 1)
+    await contactIsSaved(level)
     link.cut()
     await recreate(source, numbered('new', 8))
     await restart(standby)
@@ -86,7 +90,9 @@ describe.each([1, 2])('at feature level %i', (level) => {
     const { change } = mirrorCommands
     const spies = [
       vi.spyOn(QueueHistory.prototype, 'save').mockResolvedValue(),
-      vi.spyOn(mirrorCommands, 'change').mockImplementation((id, from, { progress: _progress, ...rest }) => change(id, from, rest)),
+      vi
+        .spyOn(mirrorCommands, 'change')
+        .mockImplementation((id, from, { progress: _progress, ...rest }) => change(id, from, rest)),
     ]
     const restore = (): void => spies.forEach((spy) => spy.mockRestore())
     onTestFinished(restore)
@@ -101,10 +107,11 @@ describe.each([1, 2])('at feature level %i', (level) => {
 
   test('a new leader continues an expired copy of the same queue', async () => {
     const { source, standby } = await expiredCopy(level)
+    await contactIsSaved(level)
     await restart(standby)
     await source.send('orders', ['later'])
     await poll(() => bodiesOf(standby, 'orders', 5)).toEqual(['later'])
-    await standby.succeed('mirror promote dr')
+    await standby.succeed('mirror promote dr --accept retention')
   })
 })
 
