@@ -151,6 +151,7 @@ function lossText({ term, maxBytes, messages }: Loss): string {
 
 function describe(event: ClusterEvent): readonly [tone: string, text: string] {
   const node = event.node ?? NONE
+  const isEmpty = event.loss?.messages === 0
   const descriptions = {
     leaderElected: ['accent', t('{node} became leader in term {term}', { node, term: event.term ?? NONE })],
     leaderLost: ['warning', t('The group lost its leader')],
@@ -159,10 +160,10 @@ function describe(event: ClusterEvent): readonly [tone: string, text: string] {
     nodeSlow: ['warning', t('{node} is slow to respond', { node })],
     nodeResponded: ['good', t('{node} responded after {time}', { node, time: duration(event.durationMs) })],
     modeChanged: ['accent', t('Mode changed to {mode}', { mode: modeLabel(event.mode) })],
-    lossDeclared:
-      event.loss?.messages === 0
-        ? ['good', lossText(event.loss)]
-        : ['bad', `${t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`],
+    lossDeclared: [
+      isEmpty ? 'good' : 'bad',
+      `${isEmpty ? '' : t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`.trim(),
+    ],
   } as const
   return descriptions[event.type]
 }
