@@ -1,5 +1,5 @@
 /**
- * FIFO queue of sends waiting for a congested connection to drain. A request in the socket buffer could time out and be
+ * FIFO queue of sends waiting for a congested connection or broker. A request in the socket buffer could time out and be
  * resent while the broker still processes the original; a send that times out here is definitely not stored.
  */
 import type { Clock } from '../../lib/clock.ts'
@@ -41,7 +41,7 @@ export class BackpressureQueue<Waiting> {
     for (const [address, all] of this.#byAddress) {
       const matching = all.filter(matches)
       if (matching.length === 0) continue
-      taken.push(...matching)
+      for (const waiting of matching) taken.push(waiting)
       this.#keep(
         address,
         all.filter((waiting) => !matches(waiting)),
@@ -76,7 +76,7 @@ export class BackpressureQueue<Waiting> {
         if (next !== undefined) resume(next)
       }
       // Resuming an item may have modified the queues.
-      if (this.#byAddress.get(address) === all) this.#keep(address, all.slice(resumed))
+      if (resumed > 0 && this.#byAddress.get(address) === all) this.#keep(address, all.slice(resumed))
     }
   }
 

@@ -25,6 +25,8 @@ export interface Verdict {
   readonly suspectMs: number
   /** The error code to report if this is the last attempt. */
   readonly error: ClientErrorCode
+  /** Set if the attempt shows that the broker as a whole is overloaded (`congestion.ts`). */
+  readonly overload?: 'busy' | 'timedOut' | undefined
   /** Replaces `BUSY_ATTEMPT_MIN_MS`. */
   readonly attemptMinMs?: number
 }
@@ -73,11 +75,12 @@ const busy: Verdict = {
   counts: false,
   suspectMs: 0,
   error: 'CLIENT_BUSY',
+  overload: 'busy',
 }
 /** A broker may delay an over-quota send by a second before storing it, so a retry needs more remaining time than usual. */
-const overQuota: Verdict = { ...busy, attemptMinMs: 1_400 }
+const overQuota: Verdict = { ...busy, overload: undefined, attemptMinMs: 1_400 }
 /** A topic can stay full for hours, and its waiting sends would take the producer's capacity from other topics. */
-const topicFull: Verdict = { ...busy, counts: true }
+const topicFull: Verdict = { ...busy, overload: undefined, counts: true }
 const notLeader: Verdict = {
   outcome: 'notStored',
   retriable: true,
@@ -147,7 +150,7 @@ const byTransportFailure: Readonly<Record<TransportFailure, Verdict>> = {
     error: 'CLIENT_CONNECT',
   },
   connectionLost: unknownOutcome,
-  timedOut: { ...unknownOutcome, suspectMs: UNREACHABLE_MS },
+  timedOut: { ...unknownOutcome, suspectMs: UNREACHABLE_MS, overload: 'timedOut' },
   overloaded: {
     outcome: 'notStored',
     retriable: true,

@@ -43,7 +43,7 @@ export interface SendTransportDeps {
   readonly options: ResolvedProducerOptions
   readonly onResponse: (send: Send, response: SendResponse) => void
   readonly onFailure: (send: Send, error: Error | undefined) => void
-  /** Called if the broker does not support multi-queue requests; nothing was stored. */
+  /** Called if nothing was stored, because the broker does not support multi-queue requests or the deadline came before the write. */
   readonly sendAgain: (send: Send) => void
   /** Called if the node at `address` forwarded the request to its leader. */
   readonly forwardedBy: (address: string) => void
@@ -166,10 +166,14 @@ export class SendTransport {
     if (parts === undefined) return
     this.#pending.delete(address)
     const { sends } = parts
-    if (sends.some(({ done }) => done === undefined)) {
-      // A cancelled send has given up its sequence number, so the rest may no longer be consecutive.
-      for (const send of sends) if (send.done !== undefined) this.#enqueue(send)
-      return this.#flushAddress(address)
+    const nowMs = this.#deps.options.clock.monotonicMs()
+    const isWanted = ({ done, deadlineMs }: Send): boolean => done !== undefined && deadlineMs > nowMs
+    if (!sends.every(isWanted)) {
+      // A cancelled or expired send gives up its sequence number, so the rest may no longer be consecutive.
+      for (const send of sends) if (isWanted(send)) this.#enqueue(send)
+      this.#flushAddress(address)
+      for (const send of sends) if (send.deadlineMs <= nowMs) this.#deps.sendAgain(send)
+      return
     }
     if (sends.length > 1 && this.#probe.isSupported(address, this.#deps.options.attemptTimeoutMs)) {
       return this.#sendCombined(address, parts)

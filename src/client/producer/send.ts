@@ -1,5 +1,6 @@
 import type { SendSequence } from '../../message/send-id.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
+import type { Congestion } from './congestion.ts'
 import type { Lane } from './queue-lanes.ts'
 import type { SendDone, SendRequest } from './send-request.ts'
 import type { BackOff, Verdict } from './send-retry.ts'
@@ -23,6 +24,13 @@ export class Send {
   /** Set once a send that must keep its order has been admitted to a static queue. */
   lane: Lane | undefined = undefined
   attempts = 0
+  /** Defined while an attempt counts against the window of its broker. */
+  congestion: Congestion | undefined = undefined
+  attemptStartMs = 0
+  /** The address at which the last attempt failed from overload. Another attempt there needs its retry budget. */
+  overloadedAt: string | undefined = undefined
+  /** Whether the retry budget has paid for the current attempt. */
+  isPaid = false
   counted = 0
   hadUnknownOutcome = false
   /** Defined while `sequence` is in use (`send-ids.ts`). */

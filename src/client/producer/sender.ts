@@ -9,6 +9,7 @@ import { Alarm } from '../../lib/alarm.ts'
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, withoutStack } from '../../lib/errors.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import { rejection } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { channels } from '../core/diagnostics.ts'
@@ -18,6 +19,7 @@ import { homeOf, noWriteQueueError, type TopicRoute } from '../core/topic-route.
 import { BackpressureQueue } from './backpressure-queue.ts'
 import { callSafely, failLater } from './callbacks.ts'
 import { QUOTA_EXCEEDED } from '../../lib/quota.ts'
+import { Congestion, type AttemptEnd } from './congestion.ts'
 import { Destinations } from './destinations.ts'
 import { FailureDetector } from './failure-detector.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
@@ -45,6 +47,7 @@ const DEADLINE_CHECK_MS = 50
 const MIN_ATTEMPT_MS = 5
 /** Refresh the route of a leader that makes no progress for this long, which is enough time for an election. */
 const SILENT_MS = 500
+const ADDRESSES_MAX = 1_024
 
 /** The start time and jitter of a backoff; see `busyPauseMs`. */
 interface BackOffStart {
@@ -63,6 +66,9 @@ export class Sender {
   readonly #detector: FailureDetector
   readonly #retries: RetryQueue
   readonly #backpressure: BackpressureQueue<Send>
+  /** Retries that wait for the retry budget. They have their own queue, so that they do not hold up new sends. */
+  readonly #unpaid: BackpressureQueue<Send>
+  readonly #congestions = new Map<string, Congestion>()
   readonly #transport: SendTransport
   readonly #lanes = new QueueLanes()
   #order = 0
@@ -86,10 +92,19 @@ export class Sender {
       isLeader: (address) => core.routes.isLeader(address),
       disconnect: (address) => core.remoting.disconnect(address, 'it is unresponsive and no longer the leader'),
     })
+    // Sends that wait for a former leader are released, and choose their destination again.
     this.#backpressure = new BackpressureQueue({
       clock: options.clock,
-      hasCapacity: (address) => core.remoting.existing(address)?.hasCapacity !== false,
-      resume: (send) => this.#attempt(send, true),
+      hasCapacity: (address) =>
+        (this.#congestionAt(address).isWindowOpen && core.remoting.existing(address)?.hasCapacity !== false) ||
+        !core.routes.isLeader(address),
+      resume: (send) => this.#attempt(send, this.#backpressure),
+    })
+    this.#unpaid = new BackpressureQueue({
+      clock: options.clock,
+      hasCapacity: (address) =>
+        this.#congestionAt(address).mayRetry(options.clock.monotonicMs()) || !core.routes.isLeader(address),
+      resume: (send) => this.#attempt(send, this.#unpaid),
     })
     this.#transport = new SendTransport({
       core,
@@ -98,6 +113,7 @@ export class Sender {
       onResponse: (send, response) => this.#onResponse(send, response),
       onFailure: (send, error) => this.#onFailure(send, error),
       sendAgain: (send) => {
+        this.#leaveWindow(send, 'other')
         this.#attemptEnded(send)
         this.#attempt(send)
       },
@@ -170,6 +186,7 @@ export class Sender {
     const waiting = [
       ...this.#retries.take(matchAll),
       ...this.#backpressure.take(matchAll),
+      ...this.#unpaid.take(matchAll),
       ...this.#lanes.takeWaiting(),
     ]
     for (const send of [...waiting, ...this.#transport.takeAll()]) {
@@ -178,9 +195,16 @@ export class Sender {
     }
   }
 
-  /** `isNext` is true for a send just released from the backpressure queue. */
-  #attempt(send: Send, isNext = false): void {
+  /** `releasedBy` is the queue in which the send has just waited for `send.address`. */
+  #attempt(send: Send, releasedBy?: BackpressureQueue<Send>): void {
     if (send.done === undefined) return
+    const nowMs = this.#clock.monotonicMs()
+    if (nowMs >= send.deadlineMs) {
+      // A send without an address has been waiting for a route.
+      if (releasedBy === undefined && (send.lastVerdict !== undefined || send.address === ''))
+        return this.#expire(send, send.lastVerdict ?? verdictOfFailure('noLeader'))
+      return this.#expireCongested(send)
+    }
     const { topic, choice } = send.request
     const route = this.#core.routes.get(topic)
     // Only the group that got the first attempt can recognize a retry. A static queue takes that knowledge along when it moves.
@@ -193,17 +217,56 @@ export class Sender {
     if (route?.isStatic && choice !== undefined && !this.#lanes.enter(send, queue)) return
     const address = this.#core.routes.leader(queue.brokerName)
     if (address === undefined || !this.#core.routes.isUsable(queue.brokerName)) return this.#park(send, true)
+    const isSameAddress = address === send.address
     send.queue = queue
     send.address = address
-    if (!isNext && this.#backpressure.mustWait(address)) return this.#waitForCapacity(send)
+    if (!this.#admit(send, nowMs, isSameAddress ? releasedBy : undefined)) return
     send.attempts += 1
+    send.attemptStartMs = nowMs
+    send.congestion = this.#congestionAt(address)
+    send.congestion.started()
     if (channels.send.hasSubscribers) channels.send.publish(this.#event(send))
     this.#transport.send(send)
+  }
+
+  /** Whether the attempt may be written now. If not, the send waits or has failed. */
+  #admit(send: Send, nowMs: number, releasedBy: BackpressureQueue<Send> | undefined): boolean {
+    const { address } = send
+    const { attemptTimeoutMs, sendTimeoutMs } = this.#options
+    // Under lasting overload every send leaves the queue just before its deadline, and all of their outcomes would be unknown.
+    if (releasedBy !== undefined && send.deadlineMs - nowMs < Math.min(attemptTimeoutMs, sendTimeoutMs / 2)) {
+      this.#expireCongested(send)
+      return false
+    }
+    if (send.overloadedAt === address) {
+      if (releasedBy !== this.#unpaid && this.#unpaid.mustWait(address)) return this.#wait(send, this.#unpaid)
+      this.#congestionAt(address).retried()
+      send.isPaid = true
+    }
+    send.overloadedAt = undefined
+    return releasedBy === this.#backpressure || !this.#backpressure.mustWait(address) || this.#wait(send)
+  }
+
+  #congestionAt(address: string): Congestion {
+    let congestion = this.#congestions.get(address)
+    if (congestion === undefined) {
+      this.#congestions.set(address, (congestion = new Congestion(this.#options.attemptTimeoutMs)))
+      evictOldest(this.#congestions, ADDRESSES_MAX)
+    }
+    return congestion
+  }
+
+  #leaveWindow(send: Send, end: AttemptEnd): void {
+    send.congestion?.ended(end, send.attemptStartMs, this.#clock.monotonicMs(), send.isPaid)
+    send.congestion = undefined
+    send.isPaid = false
   }
 
   #onResponse(send: Send, response: SendResponse): void {
     const status = sendStatus(response.code)
     if (status === undefined) return this.#onRejection(send, response)
+    // The other statuses come after a wait for a slave or a disk, whatever the load.
+    this.#leaveWindow(send, status === 'SEND_OK' ? 'stored' : 'other')
     const queue = present(send.queue, 'an acknowledged send has a queue')
     const { offsetMessageId, queueId, queueOffset, recallHandle, isIdempotent, original } = response
     const { messageId } = send.request
@@ -258,8 +321,9 @@ export class Sender {
     if (code === 'REMOTING_CONNECT_FAILED') this.#attemptFailed(send, 'connectFailed', error)
     else if (code === 'REMOTING_TIMEOUT') this.#attemptFailed(send, 'timedOut', error)
     else if (code === 'REMOTING_TOO_MANY_REQUESTS') {
+      this.#leaveWindow(send, 'other')
       this.#attemptEnded(send)
-      this.#waitForCapacity(send)
+      this.#wait(send)
     } else this.#attemptFailed(send, 'connectionLost', error)
   }
 
@@ -269,6 +333,8 @@ export class Sender {
 
   #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#backOffStart()): void {
     if (send.done === undefined) return releaseId(send)
+    this.#leaveWindow(send, verdict.overload ?? 'other')
+    if (verdict.overload !== undefined) send.overloadedAt = send.address
     // After an unknown outcome, keep that error: the text of a later rejection would wrongly claim that the message was not
     // stored.
     if (!send.hadUnknownOutcome || verdict.outcome === 'unknown') send.lastError = error
@@ -307,28 +373,29 @@ export class Sender {
     this.#checkDeadlinesBy(send.deadlineMs)
   }
 
-  #waitForCapacity(send: Send): void {
-    this.#backpressure.add(send.address, send)
+  #wait(send: Send, queue = this.#backpressure): false {
+    queue.add(send.address, send)
     this.#checkDeadlinesBy(send.deadlineMs)
+    return false
   }
 
   #expireWaiting(): void {
     const nowMs = this.#clock.monotonicMs()
     const isDue = (send: Send): boolean => send.deadlineMs <= nowMs
     for (const send of this.#retries.take(isDue)) this.#expire(send, send.lastVerdict ?? verdictOfFailure('noLeader'))
-    for (const send of this.#backpressure.take(isDue)) {
-      send.lastError ??= clientErrors.create(
-        'CLIENT_OVERLOADED',
-        'the send timed out waiting for a congested connection',
-      )
-      this.#expire(send, verdictOfFailure('overloaded'))
+    for (const queue of [this.#unpaid, this.#backpressure]) {
+      for (const send of queue.take(isDue)) this.#expireCongested(send)
+      this.#checkDeadlinesBy(queue.minimum(({ deadlineMs }) => deadlineMs))
     }
-    this.#checkDeadlinesBy(
-      Math.min(
-        this.#retries.firstDeadlineMs,
-        this.#backpressure.minimum(({ deadlineMs }) => deadlineMs),
-      ),
+    this.#checkDeadlinesBy(this.#retries.firstDeadlineMs)
+  }
+
+  #expireCongested(send: Send): void {
+    const { lastVerdict } = send
+    send.lastError ??= withoutStack(() =>
+      clientErrors.create('CLIENT_OVERLOADED', 'the send timed out waiting for a congested broker or connection'),
     )
+    this.#expire(send, lastVerdict?.error === 'CLIENT_BUSY' ? lastVerdict : verdictOfFailure('overloaded'))
   }
 
   #checkDeadlinesBy(dueMs: number): void {
@@ -368,6 +435,7 @@ export class Sender {
     const { done } = send
     if (done === undefined) return
     send.done = undefined
+    this.#leaveWindow(send, 'other')
     releaseId(send)
     this.#inFlight.end(send.request)
     const channel = error === undefined ? channels.acknowledged : channels.failed
