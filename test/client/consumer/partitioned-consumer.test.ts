@@ -65,6 +65,8 @@ test.each([
   })
   await until('offset 5 is committed', () => commits.at(-1) === 5)
   network.partition()
+  // A heartbeat that was sent just before the partition would register the client again.
+  await until('the broker has read everything from the first consumer', () => fake.connections().length === 0)
   fake.clients.delete(first.clientId)
   const second = opened(new PushConsumer(options).subscribe('Q'))
   await second.run(() => undefined)
