@@ -117,9 +117,12 @@ const bytesPerMessage = (intervals: readonly LoadStats[]): number =>
 
 function unsustainedRate(intervals: readonly LoadStats[], ratePerSecond: number): number | undefined {
   const acknowledged = total(intervals, 'acknowledged')
+  const failed = total(intervals, 'failed')
   const reached = acknowledged / total(intervals, 'seconds')
-  const hasFailures = total(intervals, 'failed') > FAILED_FRACTION * acknowledged
-  return hasFailures || reached < SUSTAINED_FRACTION * ratePerSecond ? reached : undefined
+  // A load that catches up after a stall is acknowledged faster than its rate, although part of it failed.
+  if (failed > FAILED_FRACTION * acknowledged)
+    return Math.min(reached, (ratePerSecond * acknowledged) / (acknowledged + failed))
+  return reached < SUSTAINED_FRACTION * ratePerSecond ? reached : undefined
 }
 
 /** The fault that lost the most messages, with the widest loss window of any fault. */

@@ -24,7 +24,8 @@ const firstRow = (comparison: Comparison) => speedRows(summaries(comparison), pa
 describe('a rate that was not sustained', () => {
   test.each([
     ['too few acknowledgements', { acknowledged: 565 }, '113'],
-    ['failed sends', { failed: 500 }, '2,000'],
+    ['failed sends', { acknowledged: 9000, failed: 1000 }, '1,800'],
+    ['failed sends while catching up', { acknowledged: 30_000, failed: 10_000 }, '1,500'],
   ])('because of %s is never quoted as a latency', (_name, stats, reached) => {
     const comparison = withFirst(({ paced }) => ({ paced: paced.map((one) => ({ ...one, ...stats, p50Ms: 42_303 })) }))
     expect(firstRow(comparison)?.slice(2, 4)).toEqual([`not sustained: ${reached}/s`, '–'])
