@@ -65,6 +65,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/lib/private-files.ts',
       'src/message/zstd.ts',
       'src/namesrv/text-files.ts',
+      'src/net/metrics/cpu-limits.ts',
       'src/net/tls/',
       'src/object-store/directory-store.ts',
       'src/store/fs/',

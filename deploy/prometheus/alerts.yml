@@ -198,6 +198,22 @@ groups:
           summary: The event loop of {{ $labels.instance }} is delayed by up to {{ $value | humanizeDuration }}
           description: The process lacks CPU time, which can cause elections. Remove its CPU limit, or add broker groups or proxies.
           runbook_url: docs/operations/runbook.md#raftmqoverloaded
+      - alert: RaftmqEventLoopSaturated
+        expr: >-
+          rate(raftmq_event_loop_busy_seconds_total[5m]) > 0.95
+          and rate(raftmq_event_loop_delay_seconds_sum[5m]) / rate(raftmq_event_loop_delay_seconds_count[5m]) > 0.01
+        for: 10m
+        annotations:
+          summary: The event loop of {{ $labels.instance }} is {{ $value | humanizePercentage }} busy, and requests wait for it
+          description: The server is at its capacity. Slow the producers with a quota, or add broker groups or proxies.
+          runbook_url: docs/operations/runbook.md#raftmqeventloopsaturated
+      - alert: RaftmqCpuThrottled
+        expr: rate(raftmq_cpu_throttled_periods_total[5m]) / rate(raftmq_cpu_periods_total[5m]) > 0.25
+        for: 10m
+        annotations:
+          summary: A CPU limit stops {{ $labels.instance }} in {{ $value | humanizePercentage }} of the scheduling periods
+          description: Remove the limit, or raise it to at least one core.
+          runbook_url: docs/operations/runbook.md#raftmqcputhrottled
       - alert: RaftmqMirrorLagging
         expr: raftmq_mirror_lag_seconds > 60
         for: 5m

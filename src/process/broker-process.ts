@@ -7,6 +7,8 @@ import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
+import { watchCpuPressure } from '../net/metrics/cpu-pressure.ts'
+import { watchEventLoop } from '../net/metrics/event-loop-delay.ts'
 import { announce, brokerBootLine, proxyBootLine, whenBooted } from './boot-lines.ts'
 import { checkAddresses, systemAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
@@ -45,6 +47,7 @@ export async function runBrokerProcess(
 ): Promise<void> {
   tuneGarbageCollector(process.execArgv)
   setInterval(heapGrowthAdjuster(process.execArgv), 500).unref()
+  watchEventLoop()
   // Clock timers are unref'd, so the process would otherwise exit silently while it waits for the directory lock.
   const keepAlive = setInterval(() => {}, MAX_TIMER_MS)
   try {
@@ -86,6 +89,7 @@ async function run(
       pid: process.pid,
       version,
       openFilesMax: openFilesMax(),
+      cpuPressure: watchCpuPressure(systemClock),
       saveSettings(changes) {
         if (configFile === undefined) throw new Error('the broker was started without a configuration file (-c)')
         changePropertiesFile(configFile, changes)

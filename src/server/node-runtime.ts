@@ -82,10 +82,12 @@ function raftRows(
   const mode = tables.mode.current
   const { log } = state
   const replica = core.replica.status()
+  const cpu = Object.entries(parts.cpuPressure?.() ?? {}).map(([key, value]) => [`cpu.${key}`, value] as const)
   const rows: Record<string, string | number> = {
     nodeId: options.nodeId,
     pid: parts.pid,
     nowMs: deps.localClock.nowMs(),
+    ...Object.fromEntries(cpu),
     hasClusterSecret: String(parts.clusterSecret !== undefined),
     tls: JSON.stringify(parts.certificates?.status) ?? '',
     ...deps.declared.runtimeInfo(),

@@ -13,6 +13,7 @@ import type { PlainAcl } from '../broker/foundation/auth/plain-acl.ts'
 import { type Address, formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { Mode } from '../broker/foundation/config/mode.ts'
 import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
+import type { CpuPressure } from '../net/metrics/cpu-pressure.ts'
 
 export interface NodeSockets {
   readonly sockets: Sockets
@@ -35,6 +36,8 @@ export interface BrokerParts {
   readonly version?: string | undefined
   /** The file descriptor limit of the process. Undefined means unlimited. */
   readonly openFilesMax?: number | undefined
+  /** Reported to `raftmq doctor`. Only a node that has a process to itself has it. */
+  readonly cpuPressure?: () => CpuPressure | undefined
   /** The current name servers as `host:port`, if they are discovered at run time. `listed` is the live `namesrvAddr`, and the default. */
   readonly namesrvs?: ((listed: readonly Address[]) => readonly string[]) | undefined
   /** The IP addresses of a host name, IPv4 first; empty if it does not resolve. Without it, names are not resolved. */

@@ -69,6 +69,23 @@ tests:
         values: 0+100x51
       - series: 'raftmq_event_loop_delay_seconds_bucket{cluster="c",node_id="a",node="n0",le="+Inf"}'
         values: 0+100x51
+      # n0 is throttled for two minutes at start-up. n1 is always busy, but keeps up.
+      - series: 'raftmq_cpu_periods_total{cluster="c",node_id="a",node="n0",level="0"}'
+        values: 0+600x51
+      - series: 'raftmq_cpu_throttled_periods_total{cluster="c",node_id="a",node="n0",level="0"}'
+        values: 0 600 1200x18 1800+600x30
+      - series: 'raftmq_event_loop_busy_seconds_total{cluster="c",node_id="a",node="n0"}'
+        values: 0+6x20 180+60x30
+      - series: 'raftmq_event_loop_delay_seconds_sum{cluster="c",node_id="a",node="n0"}'
+        values: 0x20 15+15x30
+      - series: 'raftmq_event_loop_delay_seconds_count{cluster="c",node_id="a",node="n0"}'
+        values: 0+500x51
+      - series: 'raftmq_event_loop_busy_seconds_total{cluster="c",node_id="a",node="n1"}'
+        values: 0+59x51
+      - series: 'raftmq_event_loop_delay_seconds_sum{cluster="c",node_id="a",node="n1"}'
+        values: 0+1x51
+      - series: 'raftmq_event_loop_delay_seconds_count{cluster="c",node_id="a",node="n1"}'
+        values: 0+500x51
       # Thirty days and 25 minutes after the start.
       - series: 'raftmq_tls_certificate_expiry_timestamp_seconds{certificate="server"}'
         values: 2593500x51
@@ -162,6 +179,12 @@ tests:
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqOverloaded"})
         eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqCpuThrottled"})
+        eval_time: 40m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqEventLoopSaturated"})
+        eval_time: 40m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqCertificateExpiring"})
         eval_time: 35m

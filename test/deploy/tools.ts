@@ -60,7 +60,7 @@ export async function doctorFindings(env: NodeJS.ProcessEnv): Promise<string[]> 
   )
   return report.checks.flatMap(({ check, findings }) =>
     findings
-      .filter(({ severity }) => severity === 'skipped' || !['fsync latency', 'disk space'].includes(check))
+      .filter(({ severity }) => severity === 'skipped' || !['CPU', 'fsync latency', 'disk space'].includes(check))
       .map(({ severity, problem }) => `${severity}: ${problem}`),
   )
 }

@@ -13,7 +13,7 @@ import { amqpFamilies } from '../../src/gateway/amqp/metrics.ts'
 import { grpcFamilies } from '../../src/gateway/grpc/metrics.ts'
 import { mqttFamilies } from '../../src/gateway/mqtt/metrics.ts'
 import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
-import { eventLoopFamily, exposition } from '../../src/net/metrics/exposition.ts'
+import { cpuMetrics, exposition } from '../../src/net/metrics/exposition.ts'
 import { certificateExpiryFamily } from '../../src/net/tls/status.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
 import { proxyFamilies, workerFamilies } from '../../src/server/proxy-metrics.ts'
@@ -168,7 +168,7 @@ test('the metrics page matches the metric definitions', async () => {
     '',
     'Every server exports these. Some `process_*` metrics exist only on Linux.',
     '',
-    ...metricsTable([eventLoopFamily, ...(await processFamilies())]),
+    ...metricsTable([...cpuMetrics(), ...(await processFamilies())]),
     '',
     '## Readiness',
     '',
@@ -185,7 +185,7 @@ test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s us
   const used = [
     ...new Set(
       readPage(path)
-        .replaceAll('_bucket', '')
+        .replaceAll(/(?<=_seconds)_(?:bucket|sum|count)/g, '')
         .match(/\b(?:raftmq|rocketmq)_\w+/g),
     ),
   ]
@@ -198,7 +198,7 @@ test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s us
     ...proxyFamilies,
     ...workerFamilies,
     certificateExpiryFamily,
-    eventLoopFamily,
+    ...cpuMetrics(),
   ]
   expect(used.filter((name) => !all.some((family) => family.name === name))).toEqual([])
 })

@@ -19,7 +19,7 @@ import {
   QUEUE_TYPE,
   QUEUE_TYPES,
 } from '../../lib/topic-flags.ts'
-import { errorMessage } from '../../lib/errors.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
 import { clientErrors, noRoute, responseCodeOf } from '../core/errors.ts'
@@ -208,7 +208,8 @@ export class Admin {
         try {
           return { ...member, runtime: await this.runtimeInfo(member.address), error: undefined }
         } catch (error) {
-          return { ...member, runtime: undefined, error: errorMessage(error), responseCode: responseCodeOf(error) }
+          const codes = { errorCode: errorCode(error), responseCode: responseCodeOf(error) }
+          return { ...member, runtime: undefined, error: errorMessage(error), ...codes }
         }
       }),
     )
@@ -721,6 +722,8 @@ export interface BrokerNode {
   readonly runtime: ReadonlyMap<string, string> | undefined
   /** The error message if the runtime information could not be read. */
   readonly error: string | undefined
+  /** The code of that error, for example `CLIENT_TIMEOUT`. */
+  readonly errorCode?: string | undefined
   /** Response code if the node rejected the request, for example NO_PERMISSION (16). */
   readonly responseCode?: number | undefined
 }

@@ -1,6 +1,7 @@
 /** Renders metrics in the Prometheus text format with prom-client, which is loaded on the first scrape. */
 import type { Registry } from 'prom-client'
 import { BOUNDS_MS, type Histogram } from '../../lib/histogram.ts'
+import { type CpuLimit, cpuLimits } from './cpu-limits.ts'
 import { eventLoopDelay } from './event-loop-delay.ts'
 
 type Labels = Readonly<Record<string, string>>
@@ -21,11 +22,43 @@ export interface Metric {
 
 export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
 
-export const eventLoopFamily = {
-  name: 'raftmq_event_loop_delay_seconds',
-  type: 'histogram',
-  help: 'How late a timer fires, sampled every 100 ms',
-} as const
+/** The metrics that show whether the process has enough CPU time. */
+export function cpuMetrics(limits: readonly CpuLimit[] = cpuLimits()): Metric[] {
+  const ofLimits = (key: keyof CpuLimit): Sample[] =>
+    limits.map((limit) => ({ labels: { level: String(limit.level) }, value: limit[key] }))
+  return [
+    {
+      name: 'raftmq_event_loop_delay_seconds',
+      type: 'histogram',
+      help: 'How late a timer fires, sampled every 100 ms',
+      samples: histogramSamples(eventLoopDelay),
+    },
+    {
+      name: 'raftmq_event_loop_busy_seconds_total',
+      type: 'counter',
+      help: 'Time in which the event loop was not waiting for events, including its waits for a CPU',
+      samples: [{ value: performance.eventLoopUtilization().active / 1_000 }],
+    },
+    {
+      name: 'raftmq_cpu_limit_cores',
+      type: 'gauge',
+      help: 'The CPU limit of the cgroup of the process (`level` 0) or of an ancestor. Absent without a limit.',
+      samples: ofLimits('cores'),
+    },
+    {
+      name: 'raftmq_cpu_periods_total',
+      type: 'counter',
+      help: 'Scheduling periods in which a cgroup with a CPU limit ran',
+      samples: ofLimits('periods'),
+    },
+    {
+      name: 'raftmq_cpu_throttled_periods_total',
+      type: 'counter',
+      help: 'Scheduling periods in which that cgroup reached its limit and was stopped',
+      samples: ofLimits('throttledPeriods'),
+    },
+  ]
+}
 
 /** The samples of a metric of the type `histogram`, in seconds. */
 export function histogramSamples({ counts, sumMs }: Pick<Histogram, 'counts' | 'sumMs'>): Sample[] {
@@ -45,7 +78,7 @@ const SAMPLES_PER_CHUNK = 500
 let processMetrics: Registry | undefined
 
 /**
- * Yields the text in chunks, followed by the event loop delay and the standard `process_*` and `nodejs_*` metrics. `common` labels are added to
+ * Yields the text in chunks, followed by `cpuMetrics` and the standard `process_*` and `nodejs_*` metrics. `common` labels are added to
  * every sample unless it has a label of the same name. Metrics without samples are omitted.
  */
 export async function* exposition(metrics: Iterable<Metric>, common: Labels): AsyncGenerator<string, void, void> {
@@ -62,11 +95,11 @@ export async function* exposition(metrics: Iterable<Metric>, common: Labels): As
     Object.assign(custom, { get: () => Promise.resolve({ name, type, help, values }) })
     return registry.metrics()
   }
-  for (const family of metrics) {
+  async function* chunksOf(family: Metric): AsyncGenerator<string, void, void> {
     const { name, type, help, samples } = family
     if (type === 'histogram') {
       yield await histogram(family)
-      continue
+      return
     }
     for (let start = 0; start < samples.length; start += SAMPLES_PER_CHUNK) {
       const chunk = samples.slice(start, start + SAMPLES_PER_CHUNK)
@@ -79,14 +112,16 @@ export async function* exposition(metrics: Iterable<Metric>, common: Labels): As
       yield start === 0 ? text : text.replace(/^# HELP .*\n# TYPE .*\n/, '')
     }
   }
+  for (const family of metrics) yield* chunksOf(family)
   if (processMetrics === undefined) {
     processMetrics = new client.Registry()
     client.collectDefaultMetrics({ register: processMetrics })
   }
   const labelled = client.Registry.merge([processMetrics])
   labelled.setDefaultLabels(common)
-  yield (await histogram({ ...eventLoopFamily, samples: histogramSamples(eventLoopDelay) })) +
-    (await labelled.metrics())
+  let text = ''
+  for (const family of cpuMetrics()) for await (const chunk of chunksOf(family)) text += chunk
+  yield text + (await labelled.metrics())
 }
 
 /** Joins the texts of several processes, whose labels must differ. The format allows each metric only one group of lines. */

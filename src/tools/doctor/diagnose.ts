@@ -4,10 +4,12 @@ import { parseAddress } from '../../broker/foundation/config/options-values.ts'
 import { pendingUpgrade } from '../../client/admin/brokers/pending-upgrade.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
+import type { CpuPressure } from '../../net/metrics/cpu-pressure.ts'
 import { FollowerList } from '../../remoting/bodies/members.ts'
 import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
 import { OverriddenSettings } from '../../remoting/bodies/settings.ts'
 import { FailingTasks } from '../../remoting/bodies/tasks.ts'
+import { ResponseCode } from '../../remoting/codes.ts'
 import { certificates } from './certificates.ts'
 import type { Observation, ObservedNode } from './observe.ts'
 import { UsageReport } from '../../remoting/bodies/usage.ts'
@@ -36,6 +38,11 @@ const FSYNC_P99_WARNING_MS = 200
 /** At this median, a few consecutive flushes exceed the 3 s send timeout of stock clients. */
 const FSYNC_MEDIAN_ERROR_MS = 500
 
+/** These match the alerts RaftmqCpuThrottled and RaftmqEventLoopSaturated. */
+const THROTTLED_WARNING_PERCENT = 25
+/** A busy event loop alone is no overload: under a moderate load, batches shrink until it is busy. */
+const SATURATED = { busyPercent: 95, delayMs: 10 }
+
 /** A budget that is this full is an error rather than a warning, because hardly any owner can still add to it. */
 const BUDGET_ERROR_PERCENT = 95
 
@@ -54,6 +61,7 @@ const checks: Readonly<Record<string, Check>> = {
   'advertised addresses': advertisedAddresses,
   replication: needsNodes(replication),
   'clock skew': needsNodes(clockSkew),
+  CPU: cpu,
   'fsync latency': needsNodes(fsyncLatency),
   'disk space': needsNodes(diskSpace),
   retention: needsNodes(retention),
@@ -179,9 +187,9 @@ function* mirrors(observation: Observation): Iterable<Finding> {
   }
 }
 
-/** Whether the leader of the group and all of its followers have responded. */
-function hasAllMembers(nodes: readonly ObservedNode[], group: string): boolean {
-  const members = nodes.filter(({ brokerName }) => brokerName === group)
+/** Whether a node that has not responded is no member, because its leader and all of its followers have responded. */
+function hasLeft(nodes: readonly ObservedNode[], silent: ObservedNode): boolean {
+  const members = nodes.filter(({ brokerName }) => brokerName === silent.brokerName)
   const leader = members.find((node) => row(node, 'role') === 'leader')
   if (leader === undefined) return false
   const followers = FollowerList.decode(Buffer.from(row(leader, 'followers') || '[]'))
@@ -207,12 +215,14 @@ function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Findin
         `${nameOf(node)} advertises the loopback address ${address}, which clients on other hosts cannot use`,
         'Set brokerIP1 to an address that clients can reach.',
       )
+    } else if (isUnresponsive(node) && !hasLeft(nodes, node)) {
+      // The address leads to a server, and the check of the CPU reports it.
     } else if (node.responseCode !== undefined) {
       yield error(
         `${nameOf(node)} rejected the status request: ${node.error}`,
         'Run this command as an administrator: set RAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY_FILE.',
       )
-    } else if (node.runtime === undefined && hasAllMembers(nodes, brokerName)) {
+    } else if (node.runtime === undefined && hasLeft(nodes, node)) {
       yield warning(
         `${address} is registered for ${brokerName}, but is not a member and does not respond`,
         'If it was removed or replaced, the name servers forget it within two minutes.',
@@ -304,6 +314,34 @@ function* clockSkew(observation: Observation): Iterable<Finding> {
   const localMs = Math.max(ahead.minMs, -behind.maxMs)
   if (localMs >= SKEW_ERROR_MS)
     yield warning(`the clock of this host differs from the cluster by ${seconds(localMs)}`, fix)
+}
+
+const isUnresponsive = ({ errorCode, responseCode }: ObservedNode): boolean =>
+  errorCode === 'CLIENT_TIMEOUT' || responseCode === ResponseCode.SYSTEM_BUSY
+
+/** Stock brokers, RaftMQ 0.1.0 and nodes that have just started report nothing. */
+function* cpu({ nodes }: Observation): Iterable<Finding> {
+  for (const node of nodes) {
+    if (isUnresponsive(node) && !hasLeft(nodes, node)) {
+      yield error(
+        `${nameOf(node)} accepts connections, but is too busy or too slow to report its status: ${node.error}`,
+        'Check its host for a CPU limit, swapping, a hung disk or a paused process (docs/operations/runbook.md#raftmqoverloaded).',
+      )
+    }
+    const of = (key: keyof CpuPressure): number => Number(row(node, `cpu.${key}`))
+    if (of('throttledPercent') > THROTTLED_WARNING_PERCENT) {
+      yield warning(
+        `${nameOf(node)} is throttled by a CPU limit of ${of('limitCores')} cores in ${of('throttledPercent')}% of the scheduling periods, which also delays its flushes`,
+        'Remove the limit, or raise it to at least one core (docs/operations/runbook.md#raftmqcputhrottled).',
+      )
+    }
+    if (of('busyPercent') > SATURATED.busyPercent && of('delayMs') > SATURATED.delayMs) {
+      yield warning(
+        `the event loop of ${nameOf(node)} is saturated: it is ${of('busyPercent')}% busy, and timers are ${of('delayMs')} ms late`,
+        'Give the node a core of its own, slow the producers with a quota, or add a broker group (docs/operations/runbook.md#raftmqeventloopsaturated).',
+      )
+    }
+  }
 }
 
 function* fsyncLatency(observation: Observation): Iterable<Finding> {

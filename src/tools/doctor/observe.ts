@@ -56,12 +56,15 @@ export interface Observation {
   readonly mirrors?: MirrorListing['mirrors'] | undefined
 }
 
+/** A node that lacks CPU time can take longer than the client's default to respond. */
+const REQUEST_TIMEOUT_MS = 10_000
 /** The report may read a record of every queue in which a consumer group is behind. */
 const REPORT_TIMEOUT_MS = 30_000
 
 type Options = ClientOptions & { readonly clock: Clock }
 
-export async function observe(options: Options): Promise<Observation> {
+export async function observe(given: Options): Promise<Observation> {
+  const options = { requestTimeoutMs: REQUEST_TIMEOUT_MS, ...given }
   const connection = new AdminConnection(options)
   const nowMs = options.clock.nowMs()
   const anonymous = new AdminConnection({ namesrv: options.namesrv, clock: options.clock, tls: options.tls })

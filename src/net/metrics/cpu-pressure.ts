@@ -1,0 +1,70 @@
+/** Summarizes the CPU time that the process has lacked in the last minute, for `raftmq doctor`. */
+import type { Clock } from '../../lib/clock.ts'
+import { type CpuLimit, cpuLimits } from './cpu-limits.ts'
+import { eventLoopDelay } from './event-loop-delay.ts'
+
+/** Medians over intervals of five seconds, so that a burst such as the one at start-up does not show. */
+export interface CpuPressure {
+  readonly busyPercent: number
+  /** The mean delay of a timer. */
+  readonly delayMs: number
+  /** The share of throttled periods of the CPU limit that throttles most, and that limit. Both 0 without a limit. */
+  readonly throttledPercent: number
+  readonly limitCores: number
+}
+
+/** Totals since the process started. */
+export interface CpuCounters {
+  readonly busyMs: number
+  readonly delayMs: number
+  readonly delaySamples: number
+  readonly limits: readonly CpuLimit[]
+}
+
+const INTERVAL_MS = 5_000
+const INTERVALS = { min: 6, max: 12 }
+
+/** The delay is sampled only while `watchEventLoop` is active. */
+const processCounters = (): CpuCounters => ({
+  busyMs: performance.eventLoopUtilization().active,
+  delayMs: eventLoopDelay.sumMs,
+  delaySamples: eventLoopDelay.counts.reduce((sum, count) => sum + count),
+  limits: cpuLimits(),
+})
+
+/** Samples for as long as the process runs. The function returns undefined for the first 30 s. */
+export function watchCpuPressure(clock: Clock, read = processCounters): () => CpuPressure | undefined {
+  let intervals: readonly CpuPressure[] = []
+  let [before, beforeMs] = [read(), clock.monotonicMs()]
+  clock.every(INTERVAL_MS, () => {
+    const [now, nowMs] = [read(), clock.monotonicMs()]
+    intervals = [...intervals, between(before, now, nowMs - beforeMs)].slice(-INTERVALS.max)
+    before = now
+    beforeMs = nowMs
+  })
+  const median = (key: keyof CpuPressure): CpuPressure | undefined =>
+    intervals.toSorted((a, b) => a[key] - b[key])[(intervals.length - 1) >> 1]
+  return () => {
+    if (intervals.length < INTERVALS.min) return undefined
+    const { throttledPercent = 0, limitCores = 0 } = median('throttledPercent') ?? {}
+    const [busyPercent = 0, delayMs = 0] = [median('busyPercent')?.busyPercent, median('delayMs')?.delayMs]
+    return { busyPercent, delayMs, throttledPercent, limitCores }
+  }
+}
+
+function between(before: CpuCounters, now: CpuCounters, elapsedMs: number): CpuPressure {
+  const ratio = (part: number, whole: number): number => Math.round(Math.max(0, part) / Math.max(1, whole))
+  const limits = now.limits.map(({ level, cores, periods, throttledPeriods }) => {
+    const old = before.limits.find((limit) => limit.level === level) ?? { periods, throttledPeriods }
+    const throttledPercent = ratio(100 * (throttledPeriods - old.throttledPeriods), periods - old.periods)
+    return { throttledPercent, limitCores: cores }
+  })
+  const [worst = { throttledPercent: 0, limitCores: 0 }] = limits.toSorted(
+    (a, b) => b.throttledPercent - a.throttledPercent,
+  )
+  return {
+    busyPercent: ratio(100 * (now.busyMs - before.busyMs), elapsedMs),
+    delayMs: ratio(now.delayMs - before.delayMs, now.delaySamples - before.delaySamples),
+    ...worst,
+  }
+}
