@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path'
 import { errorMessage } from '../src/lib/errors.ts'
 import { Children } from './children.ts'
 import { checkout } from '../testkit/paths.ts'
-import { endToEnd } from './end-to-end/scenario.ts'
+import { endToEnd, goodput } from './end-to-end/scenario.ts'
 import { environmentOf } from './environment.ts'
 import { command, readOptions } from './options.ts'
 import { mqttPeers } from './peers/mqtt.ts'
@@ -79,7 +79,9 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
 
 try {
   const args = process.argv.slice(2)
-  process.exitCode = await (args[0] === 'peers' ? main([endToEnd, mqttPeers], args.slice(1)) : main(scenarios, args))
+  process.exitCode = await (args[0] === 'peers'
+    ? main([endToEnd, goodput, mqttPeers], args.slice(1))
+    : main(scenarios, args))
 } catch (error) {
   console.error(errorMessage(error))
   process.exitCode = 1

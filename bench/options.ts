@@ -20,6 +20,7 @@ export interface Settings {
   readonly minutes: number | undefined
   readonly warmUpFactor: number
   readonly isSaturatedOnly: boolean
+  readonly addsGoodput: boolean
   readonly messages: number
   readonly scheduled: number
   readonly queues: readonly number[]
@@ -53,6 +54,7 @@ type Flags = {
   readonly seconds?: number
   readonly warmUp?: number
   readonly saturated?: true
+  readonly goodput?: true
   readonly messages?: number
   readonly scheduled?: number
   readonly queues?: readonly number[]
@@ -75,11 +77,15 @@ export function command(names: readonly string[]): Command {
     .option('--only <names>', 'scenarios to run, comma-separated or repeated (default: all)', repeated(scenarios))
     .option('--rounds <n>', 'repetitions of each measurement (default: 3)', argument(integer(1)))
     .option('--quick', 'smoke test: one short round; the numbers are not meaningful')
-    .option('--minutes <n>', 'duration of the scenarios soak (default: 30) and tail (default: 5)', argument(positive))
+    .option(
+      '--minutes <n>',
+      'duration of soak (default: 30) and tail (default: 5); end-to-end omits rounds that would exceed it',
+      argument(positive),
+    )
     .option('--dir <dir>', "parent of the data directories (default: the system's temporary directory)")
     .option('--json <file>', 'write all samples to the file')
     .option('--compare <file>', 'compare with an earlier --json file; exit with 1 on a regression')
-    .optionsGroup('end-to-end, backlog, queues and tail:')
+    .optionsGroup('end-to-end, goodput, backlog, queues and tail:')
     .option('--publish', 'write the results into bench/README.md or docs')
     .option(
       '--systems <names>',
@@ -98,6 +104,7 @@ export function command(names: readonly string[]): Command {
     .option('--seconds <n>', 'duration of each end-to-end measurement (default: 3)', atLeast(0.1))
     .option('--warm-up <n>', 'factor for the warm-up times and their limits (default: 1)', atLeast(0))
     .option('--saturated', 'skip the latency at half of the peak rate')
+    .option('--goodput', 'run goodput at the end of end-to-end, on its warm JVMs')
     .option('--messages <n>', 'size of the backlog; 0 skips it (default: 1e7)', atLeast(0))
     .option('--scheduled <n>', 'number of scheduled messages; 0 skips them (default: 1e6)', atLeast(0))
     .option('--queues <counts>', 'numbers of queues, comma-separated (default: 400,4000,40000)', sizes)
@@ -120,6 +127,7 @@ export function readOptions(args: readonly string[], names: readonly string[]): 
     minutes,
     warmUpFactor: flags.warmUp ?? (quick ? 0 : 1),
     isSaturatedOnly: flags.saturated === true,
+    addsGoodput: flags.goodput === true,
     messages: flags.messages ?? (quick ? 1e5 : 1e7),
     scheduled: flags.scheduled ?? (quick ? 2e4 : 1e6),
     queues: flags.queues ?? (quick ? [400] : [400, 4_000, 40_000]),

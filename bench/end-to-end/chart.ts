@@ -4,7 +4,7 @@ import { Plot } from '../../src/tools/report/plot.ts'
 import { categoryScale, compact, linearScale } from '../../src/tools/report/scale.ts'
 import { spreadOf } from '../../src/tools/report/statistics.ts'
 import { escapeHtml } from '../../src/tools/report/text.ts'
-import { type Measurement, type Point, type Series, seriesOf, valuesOf } from './points.ts'
+import { type Quantity, type Point, type Series, seriesOf, valuesOf } from './points.ts'
 import { STOCK_CLIENTS } from './systems.ts'
 import { isStock, sizeText } from './tables.ts'
 
@@ -17,7 +17,7 @@ const MAIN_ROWS = new Set(['floor', 'own', 'flush'])
 interface Section {
   readonly title: string
   readonly peaks: readonly Series[]
-  readonly second: { readonly title: string; readonly key: keyof Measurement; readonly of: readonly Series[] }
+  readonly second: { readonly title: string; readonly key: Quantity; readonly of: readonly Series[] }
 }
 
 /** Returns a standalone SVG document. */
@@ -26,7 +26,7 @@ export function chartOf(points: readonly Point[]): string {
   let top = HEADER_HEIGHT
   const panels = sectionsOf(points).flatMap(({ title, peaks, second }) => {
     const rows = peaks.map(([first]) => ({ title: first.title, color: seriesColor(systems.indexOf(first.system)) }))
-    const valuesIn = (all: readonly Series[], key: keyof Measurement): number[][] =>
+    const valuesIn = (all: readonly Series[], key: Quantity): number[][] =>
       rows.map((row) => all.flatMap((series) => (series[0].title === row.title ? valuesOf(series, key) : [])))
     const pair = [
       panel(0, top, `${title}: messages delivered per second`, bars(rows, valuesIn(peaks, 'delivered'), LABELS_WIDTH)),

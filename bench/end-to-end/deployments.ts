@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { Running } from '../peers/contender.ts'
 import type { Bench } from '../scenario.ts'
+import { failuresText } from './failures.ts'
 import { Generator } from './generator.ts'
 import { Session } from './measure.ts'
 import type { Client, Row, System } from './systems.ts'
@@ -73,6 +74,8 @@ export class Deployments {
       await session.open()
       const result = await use(session, generator !== earlier)
       await generator.run('close')
+      const failures = failuresText(generator.takeFailures())
+      if (failures !== '') this.#bench.log(`${row.title}, ${row.name}: failed sends, with the warm-up: ${failures}`)
       return result
     } catch (error) {
       generator.kill()

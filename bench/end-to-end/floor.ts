@@ -1,4 +1,5 @@
 /** Runs the program that `--floor` names. `method.md` has its contract. */
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -20,6 +21,8 @@ export async function measureFloor(bench: Bench, program: string, bodyBytes: num
     timeout: seconds * 1_000 + EXTRA_MS,
   })
   const [output, [code]] = await Promise.all([child.stdout === null ? '' : text(child.stdout), once(child, 'exit')])
+  // The deletion of its files would otherwise delay the flushes of the next system.
+  spawnSync('sync')
   if (code !== 0) throw new Error(`the floor program exited with code ${String(code)}`)
   const result = Output.parse(JSON.parse(output.trim().split('\n').at(-1) ?? ''))
   return { bodyBytes, offered: 0, delivered: result.per_s, serversMicros: result.nodes_cpu_us }

@@ -5,7 +5,7 @@
  * | Command | Effect |
  * | --- | --- |
  * | `open TOPIC MODE [ADDRESS]` | Replaces the clients with ones for a new topic. JVMs outlive a system, and move to `ADDRESS`. |
- * | `start BYTES RATE IN_FLIGHT [FILE]` | Starts sending; a rate of 0 is a closed loop. `FILE` holds `jsonBodies` for other languages. |
+ * | `start BYTES RATE IN_FLIGHT [FILE]` | Starts sending; a rate of 0 is a closed loop. The RaftMQ and Java generators may already be sending, and then change their rate without a pause. `FILE` holds `jsonBodies` for other languages. |
  * | `report` | None |
  * | `stop` | Stops sending and waits for the sends in flight |
  * | `close` | Closes the clients, and deletes the topic if that frees its space |
@@ -17,12 +17,15 @@ import { createInterface } from 'node:readline'
 import * as z from 'zod/mini'
 import type { Children } from '../children.ts'
 import type { LoadCommand } from '../load/load-process.ts'
+import { Failures, sumOf } from './failures.ts'
 
 /** What happened since the previous answer. */
 export const Window = z.object({
   seconds: z.number(),
+  /** The sends that were passed to the client. */
+  started: z.number(),
   acknowledged: z.number(),
-  failed: z.number(),
+  failures: Failures,
   delivered: z.number(),
   /** Acknowledged minus delivered messages since `open`. */
   backlog: z.number(),
@@ -40,6 +43,7 @@ export class Generator {
   readonly #lines: AsyncIterator<string>
   #stderr = ''
   #isKilled = false
+  #failures: Failures = {}
 
   constructor(children: Children, { command, args }: LoadCommand, address: string) {
     const child = children.start(command, [...args, address], { stdio: 'pipe' })
@@ -65,12 +69,22 @@ export class Generator {
     try {
       this.#child.stdin?.write(`${command}\n`)
       for (let line = await this.#lines.next(); line.done !== true; line = await this.#lines.next()) {
-        if (line.value.startsWith('{"')) return Window.parse(JSON.parse(line.value))
+        if (!line.value.startsWith('{"')) continue
+        const window = Window.parse(JSON.parse(line.value))
+        this.#failures = sumOf([this.#failures, window.failures])
+        return window
       }
       throw new Error(`the load generator did not answer "${command}": ${this.#stderr.trim()}`)
     } finally {
       clearTimeout(timer)
     }
+  }
+
+  /** The failures of all answers since the previous call, including those outside of any measurement. */
+  takeFailures(): Failures {
+    const failures = this.#failures
+    this.#failures = {}
+    return failures
   }
 
   get isAlive(): boolean {

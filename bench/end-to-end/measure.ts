@@ -10,7 +10,7 @@ import { compilingFromNow } from '../peers/compilers.ts'
 import type { Endpoint, Running } from '../peers/contender.ts'
 import { rssMegabytesOf, threadsOf } from '../process-usage.ts'
 import type { Bench } from '../scenario.ts'
-import type { Generator } from './generator.ts'
+import type { Generator, Window } from './generator.ts'
 import type { Measurement } from './points.ts'
 import type { Row } from './systems.ts'
 
@@ -22,6 +22,8 @@ const DRAIN_WITHIN_MS = 5_000
 const POLL_MS = 50
 const QUIET_MS = 300
 const WARM_STEP_SECONDS = 3
+/** More sends in flight than any client accepts. */
+const UNLIMITED = 10_000_000
 
 export interface SessionDeps {
   readonly bench: Bench
@@ -98,14 +100,14 @@ export class Session {
     servers.begin()
     client.begin()
     await sleep(durationMs)
-    const { seconds, acknowledged, delivered, failed, p50, p99 } = await generator.run('report')
+    const { seconds, acknowledged, delivered, failures, p50, p99 } = await generator.run('report')
     const micros = servers.end(acknowledged).map((one) => one.micros)
     const measurement = {
       bodyBytes,
       offered,
       acknowledged: Math.round(acknowledged / seconds),
       delivered: Math.round(delivered / seconds),
-      failed,
+      failures,
       ...(delivered > 0 && { p50, p99 }),
       ...(micros.length > 0 && {
         serversMicros: micros.reduce((sum, one) => sum + one),
@@ -118,6 +120,30 @@ export class Session {
     }
     await generator.run('stop')
     return measurement
+  }
+
+  /** The brokers. */
+  get pids(): readonly number[] {
+    return this.#deps.running.pids
+  }
+
+  /**
+   * Changes the load without a pause, and resolves with what happens after `settleMs`. The load continues until `stop`.
+   * @param offered messages per second, whatever the number in flight, or 0 to saturate the system.
+   */
+  async offer(bodyBytes: number, offered: number, settleMs: number, forMs: number): Promise<Window> {
+    const { generator } = this.#deps
+    if (offered === 0) await this.#start(bodyBytes, 0)
+    else await generator.run('start', bodyBytes, offered, UNLIMITED, this.#bodies(bodyBytes))
+    await sleep(settleMs)
+    await generator.run('report')
+    await sleep(forMs)
+    return generator.run('report')
+  }
+
+  /** Waits for the sends in flight. */
+  async stop(): Promise<void> {
+    await this.#deps.generator.run('stop')
   }
 
   /** Abandons a backlog that does not drain quickly, so that it cannot affect the next measurement. */

@@ -1,5 +1,6 @@
 /** The measurements of the end-to-end benchmark, and their grouping over rounds. */
 import * as z from 'zod/mini'
+import { Failures } from './failures.ts'
 
 /** Rates are per second, latencies in milliseconds. The floor reports only its rate and CPU time. */
 export const Measurement = z.object({
@@ -8,8 +9,7 @@ export const Measurement = z.object({
   offered: z.number(),
   delivered: z.number(),
   acknowledged: z.optional(z.number()),
-  /** The number of failed sends. */
-  failed: z.optional(z.number()),
+  failures: z.optional(Failures),
   p50: z.optional(z.number()),
   p99: z.optional(z.number()),
   /** CPU time per acknowledged message: of all brokers and proxies, of the busiest of them, and of the generator. */
@@ -23,6 +23,7 @@ export const Measurement = z.object({
   compilingPercent: z.optional(z.number()),
 })
 export type Measurement = z.infer<typeof Measurement>
+export type Quantity = Exclude<keyof Measurement, 'failures'>
 
 export const Point = z.extend(Measurement, {
   system: z.string(),
@@ -52,7 +53,7 @@ export function seriesOf(points: readonly Point[]): Series[] {
   return [...all.values()]
 }
 
-export const valuesOf = (series: Series, key: keyof Measurement): number[] => series.flatMap((one) => one[key] ?? [])
+export const valuesOf = (series: Series, key: Quantity): number[] => series.flatMap((one) => one[key] ?? [])
 
 /** The delivered rate divided by that of the system `baseline`, for each round that measured both. */
 export function ratiosTo(baseline: string, series: Series, points: readonly Point[]): number[] {

@@ -4,14 +4,16 @@ import { dirname, join } from 'node:path'
 import * as z from 'zod/mini'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { checkout } from '../../testkit/paths.ts'
+import { withCpuLimit } from '../cpu-limit.ts'
 import { environmentOf } from '../environment.ts'
 import { publishSection } from '../publish.ts'
 import { environmentText } from '../results.ts'
-import { type Bench, Samples, type Scenario } from '../scenario.ts'
+import { type Bench, type Measured, Samples, type Scenario } from '../scenario.ts'
 import { startStealTimeMeter } from '../stolen-time.ts'
 import { chartOf } from './chart.ts'
 import { Deployments, type WithRow } from './deployments.ts'
 import { measureFloor } from './floor.ts'
+import { type Curve, goodputOf, goodputSecondsOf, goodputTable, LIMIT_CORES, measureGoodput } from './goodput.ts'
 import { type Session, WARM_PERCENT } from './measure.ts'
 import { FLOOR, type Measurement, merge, Point } from './points.ts'
 import { type Row, type System, systemsOn } from './systems.ts'
@@ -23,25 +25,56 @@ const PUBLISHED = join(checkout, 'node_modules/.cache/raftmq/bench/end-to-end.js
 const PASS_SECONDS = 16
 /** How much longer than its `warmSeconds` a row may warm up in a round, with a warm client and with a new one. */
 const EXTRA_SECONDS = { warmClient: 4, newClient: 45 }
+/** One row alone warms up sooner than all rows of `end-to-end`. */
+const GOODPUT_WARM_SECONDS_MAX = 90
+/** To start a system and its clients for a row of the goodput benchmark. */
+const SETUP_SECONDS = 10
 
 export const endToEnd: Scenario = {
   name: 'end-to-end',
   title:
     "a producer and a consumer in one process against RaftMQ, Kafka, NATS and DLedger, with their own and RocketMQ's clients",
-  async run(bench) {
-    const all = systemsOn(bench.settings.runtimes)
-    const { available, notes } = await prepare(bench, all)
-    const run = new Run(bench, all)
-    await run.measure(available)
-    const samples = new Samples()
-    for (const point of run.measured) {
-      samples.add(`${pointName(point)}: delivered`, '/s', point.delivered)
-      if (point.offered > 0) samples.add(`${pointName(point)}: p99`, 'ms', point.p99)
-    }
-    const failed = run.failures.length === 0 ? {} : { failed: run.failures.join('\n') }
-    return { metrics: samples.metrics, notes: [...notes, `\n${tablesOf(run.points)}`], ...failed }
+  run: (bench) => compare(bench, systemsOn(bench.settings.runtimes), bench.settings.addsGoodput),
+}
+
+export const goodput: Scenario = {
+  name: 'goodput',
+  title: 'acknowledged sends at 0.5 to 5 times the capacity of RaftMQ and DLedger, with a CPU limit on every broker',
+  run(bench) {
+    const systems = systemsOn([]).map((system) => ({
+      ...system,
+      rows: system.goodputRows ?? [],
+      ...(system.warmUp && { warmUp: { secondsMax: GOODPUT_WARM_SECONDS_MAX, primers: [] } }),
+    }))
+    return compare({ ...bench, rounds: 0 }, systems, true)
   },
 }
+
+async function compare(bench: Bench, all: readonly System[], hasGoodput: boolean): Promise<Measured> {
+  const { available, notes } = await prepare(bench, all)
+  const obstacle = hasGoodput ? await cpuLimitObstacle() : undefined
+  if (obstacle !== undefined) notes.push(`goodput: SKIPPED: it needs root and writable cgroups: ${obstacle}`)
+  for (const note of notes) bench.log(note)
+  const isLimitable = hasGoodput && obstacle === undefined
+  const run = new Run(bench, all)
+  if (isLimitable || bench.rounds > 0)
+    await run.measure(available.map((system) => (isLimitable ? system : { ...system, goodputRows: [] })))
+  const samples = new Samples()
+  for (const point of run.measured) {
+    samples.add(`${pointName(point)}: delivered`, '/s', point.delivered)
+    if (point.offered > 0) samples.add(`${pointName(point)}: p99`, 'ms', point.p99)
+  }
+  for (const { title, steps } of run.curves)
+    for (const step of steps) samples.add(`${title}, ${step.title}: goodput`, '/s', goodputOf(step))
+  if (run.measured.length > 0) notes.push(`\n${tablesOf(run.points)}`)
+  if (run.curves.length > 0) notes.push(`\n${goodputTable(run.curves)}`)
+  const failed = run.failures.length === 0 ? {} : { failed: run.failures.join('\n') }
+  return { metrics: samples.metrics, notes, ...failed }
+}
+
+/** Tries the limit on this process, so that a long run does not fail at its end. */
+const cpuLimitObstacle = (): Promise<string | undefined> =>
+  withCpuLimit([process.pid], LIMIT_CORES, () => Promise.resolve(undefined)).catch(errorMessage)
 
 /** Selects the systems and rows, and downloads and compiles everything before the first measurement. */
 async function prepare(bench: Bench, all: readonly System[]): Promise<{ available: System[]; notes: string[] }> {
@@ -63,9 +96,9 @@ async function prepare(bench: Bench, all: readonly System[]): Promise<{ availabl
         (error: unknown) => notes.push(`${system.name}, ${row.name}: SKIPPED: ${errorMessage(error)}`),
       )
     }
-    if (usable.length > 0) available.push({ ...system, rows: usable })
+    const goodputRows = (system.goodputRows ?? []).filter((row) => usable.some(({ name }) => name === row.name))
+    if (usable.length > 0) available.push({ ...system, rows: usable, goodputRows })
   }
-  for (const note of notes) bench.log(note)
   return { available, notes }
 }
 
@@ -77,6 +110,7 @@ function checkNames(kind: string, chosen: readonly string[] | undefined, all: re
 
 class Run {
   readonly measured: Point[] = []
+  readonly curves: Curve[] = []
   readonly failures: string[] = []
   readonly #bench: Bench
   readonly #all: readonly System[]
@@ -108,14 +142,26 @@ class Run {
 
   async measure(systems: readonly System[]): Promise<void> {
     const { settings, rounds } = this.#bench
+    const goodputSeconds = systems
+      .flatMap(({ goodputRows = [] }) => goodputRows)
+      .reduce((sum, row) => sum + SETUP_SECONDS + goodputSecondsOf(row, settings), 0)
+    const roundsEndMs = this.#startMs + (60 * (settings.minutes ?? Infinity) - goodputSeconds) * 1_000
     try {
       for (const system of systems) {
         if (system.warmUp !== undefined) await this.#turn(system, (withRow) => this.#warmUp(system, withRow))
       }
       for (let round = settings.firstRound; round <= rounds; round++) {
+        const startMs = performance.now()
         await this.#attempt(FLOOR, () => this.#floor(round))
         for (const system of systems) await this.#turn(system, (withRow) => this.#round(system, round, withRow))
+        if (round < rounds && 2 * performance.now() - startMs > roundsEndMs) {
+          this.#log(`another round would exceed --minutes ${settings.minutes}`)
+          break
+        }
       }
+      // An overload could leave work behind, so it comes last.
+      for (const system of systems.filter(({ goodputRows = [] }) => goodputRows.length > 0))
+        await this.#turn(system, (withRow) => this.#goodput(system, withRow))
     } finally {
       await this.#deployments.close()
     }
@@ -184,6 +230,20 @@ class Run {
     }
     for (const row of rows)
       await this.#attempt(`${name}, ${row.name}`, () => withRow(row, (session, isNew) => measure(row, session, isNew)))
+  }
+
+  async #goodput({ name, goodputRows = [] }: System, withRow: WithRow): Promise<void> {
+    const { settings } = this.#bench
+    for (const row of goodputRows) {
+      await this.#attempt(`${name}, goodput of ${row.name}`, () =>
+        withRow(row, async (session) => {
+          const curve = await measureGoodput(session, row, settings)
+          this.curves.push(curve)
+          this.#log(`goodput:\n${goodputTable([curve])}`)
+          if (settings.publishes) publishSection('goodput', `${goodputTable(this.curves)}\n\n${this.#conditions()}`)
+        }),
+      )
+    }
   }
 
   /** Half of RaftMQ's peak in this round with the same kind of client, or of the row's own peak if that is too close. */

@@ -41,6 +41,8 @@ export interface System {
   /** Resolves when the system is ready. On failure, stops everything and rejects with the servers' output. */
   start(run: RunContext): Promise<Running>
   readonly rows: readonly Row[]
+  /** The rows of the goodput benchmark. */
+  readonly goodputRows?: readonly Row[]
   /** For JVMs, before the first round: the `primers` run once, and then the rows in turn until all are warm. */
   readonly warmUp?: { readonly secondsMax: number; readonly primers: readonly Row[] }
 }
@@ -58,6 +60,8 @@ const remotingClient: Client = { stock: 'remoting', ...java('client-5.5', 'Stock
 const grpcClient: Client = { stock: 'grpc', ...java('grpc-5.2', 'GrpcEndToEnd') }
 
 const IN_FLIGHT = 4_096
+/** How long new RaftMQ processes need to reach their rate on two shared cores. */
+export const OWN_WARM_SECONDS = 24
 const CODECS = ['lz4', 'zstd']
 
 /** The rows with RocketMQ's clients, by name. Each is compared with the same row of DLedger. */
@@ -71,27 +75,41 @@ function stockRows(title: string, grpcTitle: string, warmSeconds: number): Row[]
   // RocketMQ rejects sends that have waited in its queue for 200 ms.
   const remoting = { title, client: remotingClient, inFlight: 1_000 }
   return [
-    { name: 'remoting', mode: '32', warmSeconds, ...remoting },
-    { name: 'remoting-256', mode: '256', warmSeconds: 2, isSecondary: true, ...remoting },
+    { name: 'remoting', mode: '32,10000', warmSeconds, ...remoting },
+    { name: 'remoting-256', mode: '256,10000', warmSeconds: 2, isSecondary: true, ...remoting },
     { name: 'grpc', title: grpcTitle, client: grpcClient, mode: 'push', inFlight: 256, warmSeconds: warmSeconds + 2 },
   ]
 }
 
-function raftmq(runtime: string): System {
+/** The client's default `pullBatchSize` and send timeout. */
+const stockGoodputRow = (title: string, warmSeconds: number): Row => ({
+  name: 'remoting',
+  title: `${title}, Java client`,
+  client: remotingClient,
+  mode: '32,3000',
+  inFlight: 1_000,
+  warmSeconds,
+})
+
+/** Further executables run only the primary rows. */
+function raftmq(runtime: string, at: number): System {
   const version = /^v(\d+)/.exec(execFileSync(runtime, ['--version'], { encoding: 'utf8' }))?.[1]
   if (version === undefined) throw new Error(`--node must name Node.js executables, got ${runtime}`)
   const title = (variant = ''): string => `RaftMQ${variant}, Node.js ${version}`
   const own = { client: { load: () => Promise.resolve({ ...ownGenerator, command: runtime }) }, inFlight: IN_FLIGHT }
   const secondary = { warmSeconds: 3, isSecondary: true, ...own }
+  const rows: Row[] = [
+    { name: 'own', title: title(), mode: 'pull', warmSeconds: OWN_WARM_SECONDS, ...own },
+    ...CODECS.map((codec) => ({ name: codec, title: title(` ${codec}`), mode: codec, ...secondary })),
+    { name: 'pop', title: title(' POP + ack'), mode: 'pop', ...secondary },
+    ...stockRows(title(), title(), 6),
+  ]
+  const unbatched = { name: 'own', title: 'RaftMQ, its own client', mode: 'unbatched', warmSeconds: 18 }
   return {
     name: 'raftmq',
     start: (run) => startRaftmq(run, runtime),
-    rows: [
-      { name: 'own', title: title(), mode: 'pull', warmSeconds: 12, ...own },
-      ...CODECS.map((codec) => ({ name: codec, title: title(` ${codec}`), mode: codec, ...secondary })),
-      { name: 'pop', title: title(' POP + ack'), mode: 'pop', ...secondary },
-      ...stockRows(title(), title(), 6),
-    ],
+    rows: rows.filter(({ isSecondary }) => at === 0 || isSecondary !== true),
+    goodputRows: at === 0 ? [{ ...own, ...unbatched, inFlight: 1_000 }, stockGoodputRow('RaftMQ', 6)] : [],
   }
 }
 
@@ -148,6 +166,7 @@ const rocketmq = (name: Topology, title: string): System => ({
   isOptional: name !== 'dledger',
   start: (run) => startRocketmq(run, name),
   rows: stockRows(title, `${title} + proxy`, 2),
+  goodputRows: [stockGoodputRow(title, 6)],
   warmUp: { secondsMax: 210, primers: [] },
 })
 

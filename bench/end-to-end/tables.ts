@@ -1,7 +1,8 @@
 /** Formats end-to-end results as Markdown. */
 import { median } from '../../src/tools/report/statistics.ts'
 import { formatNumber, markdownTable, spreadText } from '../../src/tools/report/text.ts'
-import { FLOOR, type Measurement, type Point, ratiosTo, type Series, seriesOf, valuesOf } from './points.ts'
+import { countOf, failureList, type Failures, sumOf } from './failures.ts'
+import { FLOOR, type Quantity, type Point, ratiosTo, type Series, seriesOf, valuesOf } from './points.ts'
 import { STOCK_CLIENTS } from './systems.ts'
 
 export const sizeText = (bytes: number): string => (bytes % 1_024 === 0 ? `${bytes / 1_024} KiB` : `${bytes} B`)
@@ -16,9 +17,9 @@ export function pointName(point: Point): string {
 }
 
 export function pointText(point: Point): string {
-  const of = (key: keyof Measurement): string => medianOf([point], key) || '–'
+  const of = (key: Quantity): string => medianOf([point], key) || '–'
   return (
-    `${of('delivered')}/s delivered, ${of('acknowledged')}/s acknowledged, ${of('failed')} failed, p99 ${of('p99')} ms, ` +
+    `${of('delivered')}/s delivered, ${of('acknowledged')}/s acknowledged, ${countOf(point.failures ?? {})} failed, p99 ${of('p99')} ms, ` +
     `servers ${of('serversMicros')} µs (busiest ${of('busiestMicros')}), client ${of('clientMicros')} µs, ` +
     `JIT ${of('compilingPercent')}%`
   )
@@ -29,16 +30,18 @@ type Column = readonly [head: string, cell: (series: Series) => string]
 const spread = (values: readonly number[], unit = ''): string =>
   values.length === 0 ? '' : spreadText({ values, unit })
 
-function medianOf(series: Series, key: keyof Measurement): string {
+function medianOf(series: Series, key: Quantity): string {
   const values = valuesOf(series, key)
   return values.length === 0 ? '' : formatNumber(median(values))
 }
 
-const medians = (head: string, key: keyof Measurement): Column => [head, (series) => medianOf(series, key)]
-const spreads = (head: string, key: keyof Measurement): Column => [head, (series) => spread(valuesOf(series, key))]
+const medians = (head: string, key: Quantity): Column => [head, (series) => medianOf(series, key)]
+const spreads = (head: string, key: Quantity): Column => [head, (series) => spread(valuesOf(series, key))]
+
+const failuresOf = (series: Series): Failures => sumOf(series.map(({ failures = {} }) => failures))
 
 function failedText(series: Series): string {
-  const failed = valuesOf(series, 'failed').reduce((sum, one) => sum + one, 0)
+  const failed = countOf(failuresOf(series))
   return failed === 0 ? '' : `; ${formatNumber(failed)} sends failed`
 }
 
@@ -87,6 +90,7 @@ export function tablesOf(points: readonly Point[]): string {
         table(`${sizeText(size)}, ${title}`, rows, [...columns, JIT, ROUNDS]),
       )
     })
+    .concat(failureList(all.map((series) => [pointName(series[0]), failuresOf(series)])))
     .join('\n\n')
 }
 

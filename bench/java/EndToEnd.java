@@ -5,12 +5,21 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.Locale;
+import java.util.StringJoiner;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
+import java.util.regex.Pattern;
 
 /** An end-to-end load generator with the protocol of {@code bench/end-to-end/generator.ts}. Subclasses add the client. */
 abstract class EndToEnd {
+    private static final int REASON_CHARS = 160;
+    private static final Pattern NUMBERS = Pattern.compile("\\d+");
+    private static final Pattern NEEDS_ESCAPING = Pattern.compile("[\"\\\\\\p{Cntrl}]");
+
+    private final ConcurrentHashMap<String, Long> failures = new ConcurrentHashMap<>();
+    private final AtomicLong started = new AtomicLong();
     private final AtomicLong acknowledged = new AtomicLong();
     private final AtomicLong backlog = new AtomicLong();
     private final Semaphore free = new Semaphore(0);
@@ -30,12 +39,26 @@ abstract class EndToEnd {
     /** Sends asynchronously. Unless it throws, {@link #sent} must be called once. */
     abstract void send(byte[] body) throws Exception;
 
-    final void sent(boolean succeeded) {
-        if (succeeded) {
+    /** Whether the innermost cause of a failure shows that the message was not stored. */
+    boolean isRefusal(Throwable cause) {
+        return false;
+    }
+
+    /** @param error null if the message was acknowledged */
+    final void sent(Throwable error) {
+        if (error == null) {
             acknowledged.incrementAndGet();
             backlog.incrementAndGet();
-        } else meter.failed.incrementAndGet();
+        } else failures.merge(reasonOf(error), 1L, Long::sum);
         free.release();
+    }
+
+    /** As in {@code bench/end-to-end/failures.ts}. */
+    private String reasonOf(Throwable error) {
+        if (error.getCause() != null) return reasonOf(error.getCause());
+        String text = String.valueOf(error.getMessage()).lines().findFirst().orElse("");
+        text = NUMBERS.matcher(text.substring(0, Math.min(REASON_CHARS, text.length()))).replaceAll("N");
+        return (isRefusal(error) ? "refused: " : "unknown: ") + error.getClass().getSimpleName() + " " + text;
     }
 
     final void received(ByteBuffer body) {
@@ -70,8 +93,9 @@ abstract class EndToEnd {
         System.exit(0);
     }
 
-    private void start(byte[] text, int bytes, long rate, int limit) {
-        inFlight = limit;
+    private void start(byte[] text, int bytes, long rate, int limit) throws InterruptedException {
+        endSender();
+        inFlight += limit;
         free.release(limit);
         sending = true;
         sender = new Thread(() -> {
@@ -83,29 +107,39 @@ abstract class EndToEnd {
                 int from = (int) (sequence * bytes % text.length);
                 byte[] body = Arrays.copyOfRange(text, from, from + bytes);
                 ByteBuffer.wrap(body).putLong(rate == 0 ? System.nanoTime() : due);
+                started.incrementAndGet();
                 try {
                     send(body);
                 } catch (Exception e) {
-                    sent(false);
+                    sent(e);
                 }
             }
         });
         sender.start();
     }
 
-    private void stop() throws InterruptedException {
+    private void endSender() throws InterruptedException {
         sending = false;
-        sender.join();
+        if (sender != null) sender.join();
+    }
+
+    private void stop() throws InterruptedException {
+        endSender();
         free.acquire(inFlight);
+        inFlight = 0;
     }
 
     private void report() {
         Meter last = meter;
         meter = new Meter();
         long now = System.nanoTime();
+        StringJoiner reasons = new StringJoiner(",");
+        for (String reason : failures.keySet().toArray(new String[0]))
+            reasons.add("\"" + NEEDS_ESCAPING.matcher(reason).replaceAll(" ") + "\":" + failures.remove(reason));
         System.out.println(String.format(Locale.ROOT,
-            "{\"seconds\":%.6f,\"acknowledged\":%d,\"failed\":%d,\"delivered\":%d,\"backlog\":%d,\"p50\":%.3f,\"p99\":%.3f}",
-            (now - since) / 1e9, acknowledged.getAndSet(0), last.failed.get(), last.count(), backlog.get(), last.at(0.5), last.at(0.99)));
+            "{\"seconds\":%.6f,\"started\":%d,\"acknowledged\":%d,\"failures\":{%s},\"delivered\":%d,\"backlog\":%d,\"p50\":%.3f,\"p99\":%.3f}",
+            (now - since) / 1e9, started.getAndSet(0), acknowledged.getAndSet(0), reasons,
+            last.count(), backlog.get(), last.at(0.5), last.at(0.99)));
         System.out.flush();
         since = now;
     }

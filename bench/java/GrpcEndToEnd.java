@@ -43,6 +43,6 @@ public final class GrpcEndToEnd extends EndToEnd {
 
     @Override void send(byte[] body) {
         producer.sendAsync(provider.newMessageBuilder().setTopic(topic).setBody(body).build())
-            .whenComplete((receipt, error) -> sent(error == null));
+            .whenComplete((receipt, error) -> sent(error));
     }
 }

@@ -67,6 +67,6 @@ public final class KafkaEndToEnd extends EndToEnd {
     }
 
     @Override void send(byte[] body) {
-        producer.send(new ProducerRecord<>(topic, body), (metadata, error) -> sent(error == null));
+        producer.send(new ProducerRecord<>(topic, body), (metadata, error) -> sent(error));
     }
 }

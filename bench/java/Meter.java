@@ -1,10 +1,8 @@
-import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicLongArray;
 
 /** A latency histogram with 1/64 precision. It stores microseconds and reports milliseconds. */
 final class Meter {
     private static final int SUB = 64;
-    final AtomicLong failed = new AtomicLong();
     private final AtomicLongArray buckets = new AtomicLongArray(SUB * 40);
 
     void record(long nanos) {

@@ -1,7 +1,9 @@
 import java.nio.ByteBuffer;
+import java.util.concurrent.RejectedExecutionException;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.exception.MQBrokerException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
@@ -9,11 +11,10 @@ import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.remoting.protocol.ResponseCode;
 
-/** End-to-end load for RocketMQ's remoting client. The mode is the consumer's {@code pullBatchSize}. */
+/** End-to-end load for RocketMQ's remoting client. The mode is {@code PULL_BATCH_SIZE,SEND_TIMEOUT_MS}. */
 public final class StockEndToEnd extends EndToEnd {
-    private static final int SEND_TIMEOUT_MS = 10_000;
-
     private DefaultMQProducer producer;
     private DefaultMQPushConsumer consumer;
     private String topic;
@@ -27,12 +28,12 @@ public final class StockEndToEnd extends EndToEnd {
         producer = new DefaultMQProducer("stock_load");
         producer.setNamesrvAddr(namesrv);
         producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
-        producer.setSendMsgTimeout(SEND_TIMEOUT_MS);
+        producer.setSendMsgTimeout(Integer.parseInt(mode.split(",")[1]));
         producer.start();
         consumer = new DefaultMQPushConsumer(topic);
         consumer.setNamesrvAddr(namesrv);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        consumer.setPullBatchSize(Integer.parseInt(mode));
+        consumer.setPullBatchSize(Integer.parseInt(mode.split(",")[0]));
         consumer.setConsumeMessageBatchMaxSize(32);
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
@@ -47,14 +48,21 @@ public final class StockEndToEnd extends EndToEnd {
         producer.shutdown();
     }
 
+    @Override boolean isRefusal(Throwable cause) {
+        if (cause instanceof MQBrokerException broker)
+            return broker.getResponseCode() == ResponseCode.SYSTEM_BUSY || broker.getResponseCode() == ResponseCode.SERVICE_NOT_AVAILABLE;
+        return cause instanceof RejectedExecutionException;
+    }
+
     @Override void send(byte[] body) throws Exception {
         producer.send(new Message(topic, body), new SendCallback() {
             @Override public void onSuccess(SendResult result) {
-                sent(result.getSendStatus() == SendStatus.SEND_OK);
+                SendStatus status = result.getSendStatus();
+                sent(status == SendStatus.SEND_OK ? null : new IllegalStateException(status.name()));
             }
 
             @Override public void onException(Throwable e) {
-                sent(false);
+                sent(e);
             }
         });
     }

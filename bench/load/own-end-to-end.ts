@@ -1,10 +1,12 @@
-/** End-to-end load generator for the RaftMQ client, with the protocol of `end-to-end/generator.ts`. Modes: pull, pop, lz4, zstd. */
+/** End-to-end load generator for the RaftMQ client, with the protocol of `end-to-end/generator.ts`. Modes: pull, pop, lz4, zstd, unbatched. */
 import { createInterface } from 'node:readline'
-import { unconfirmedError } from '../../src/client/core/errors.ts'
+import { mayBeStored, unconfirmedError } from '../../src/client/core/errors.ts'
 import { Admin, PopConsumer, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
+import { errorCode } from '../../src/lib/errors.ts'
 import { LatencyMeter } from '../../src/tools/load/latency.ts'
 import { closedLoop, type Loop, openLoop, type Start } from '../../src/tools/load/rate.ts'
+import { type Failures, reasonOf } from '../end-to-end/failures.ts'
 import type { Window } from '../end-to-end/generator.ts'
 import { jsonBodies } from './json-bodies.ts'
 import { recordDelivery } from '../stall-probe.ts'
@@ -20,16 +22,18 @@ const admin = new Admin({ namesrv })
 const latency = new LatencyMeter()
 let producer: Producer | undefined
 let consumer: PushConsumer | PopConsumer | undefined
-let loop: Loop | undefined
+/** Only the last one still starts sends. */
+const loops: Loop[] = []
 let topic = ''
-let [acknowledged, failed, backlog] = [0, 0, 0]
+let [started, acknowledged, backlog] = [0, 0, 0]
+let failures: Failures = {}
 let sinceMs = clock.monotonicMs()
 
 for await (const line of createInterface({ input: process.stdin })) {
   const [command, ...args] = line.split(' ')
   if (command === 'open') await open(args)
   if (command === 'start') start(args.map(Number))
-  if (command === 'stop') await loop?.stop()
+  if (command === 'stop') await Promise.all(loops.splice(0).map((loop) => loop.stop()))
   if (command === 'close') await close()
   process.stdout.write(`${JSON.stringify(takeWindow())}\n`)
 }
@@ -51,7 +55,7 @@ async function open([name = '', mode]: readonly string[]): Promise<void> {
     namesrv,
     group: 'end_to_end',
     compressOverBytes: Infinity,
-    batch,
+    batch: mode === 'unbatched' ? false : batch,
     compressionLevel: ZSTD_LEVEL,
   })
   await producer.start()
@@ -74,6 +78,7 @@ function start([bytes = 0, ratePerSecond = 0, inFlight = 0]: readonly number[]):
     const body = Buffer.allocUnsafe(bytes)
     text.copy(body, 0, from, from + bytes)
     body.writeDoubleBE(dueMs, 0)
+    started++
     producer?.sendCallback({ topic, body }, (failure, result) => {
       const error = result === undefined ? failure : unconfirmedError(result)
       if (error === undefined) {
@@ -81,15 +86,18 @@ function start([bytes = 0, ratePerSecond = 0, inFlight = 0]: readonly number[]):
         backlog++
         return done()
       }
-      failed++
+      const reason = reasonOf(mayBeStored(error) ? 'unknown' : 'refused', `${errorCode(error)} ${error.message}`)
+      failures[reason] = (failures[reason] ?? 0) + 1
       // A failure can be synchronous, and the closed loop would spin.
       clock.after(1, done)
     })
   }
-  loop =
+  void loops.at(-1)?.stop()
+  loops.push(
     ratePerSecond === 0
       ? closedLoop({ clock, inFlight, start: send })
-      : openLoop({ clock, ratePerSecond, maxInFlight: inFlight, start: send })
+      : openLoop({ clock, ratePerSecond, maxInFlight: inFlight, start: send }),
+  )
 }
 
 function takeWindow(): Window {
@@ -97,8 +105,9 @@ function takeWindow(): Window {
   const { p50, p99 } = latency.summary()
   const window = {
     seconds: (nowMs - sinceMs) / 1_000,
+    started,
     acknowledged,
-    failed,
+    failures,
     delivered: latency.count,
     backlog,
     p50,
@@ -107,6 +116,7 @@ function takeWindow(): Window {
   latency.reset()
   sinceMs = nowMs
   acknowledged = 0
-  failed = 0
+  started = 0
+  failures = {}
   return window
 }

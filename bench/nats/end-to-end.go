@@ -5,11 +5,13 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,10 +31,28 @@ type generator struct {
 	acknowledged, backlog atomic.Int64
 	sending               atomic.Bool
 	stopped               chan struct{}
+	started               atomic.Int64
+	failuresLock          sync.Mutex
+	failures              map[string]int
+}
+
+func (g *generator) fail(err error) {
+	g.failuresLock.Lock()
+	defer g.failuresLock.Unlock()
+	g.failures["unknown: "+err.Error()]++
+}
+
+func (g *generator) takeFailures() []byte {
+	g.failuresLock.Lock()
+	defer g.failuresLock.Unlock()
+	text, err := json.Marshal(g.failures)
+	check(err)
+	clear(g.failures)
+	return text
 }
 
 func endToEnd(servers string) {
-	g := &generator{origin: time.Now()}
+	g := &generator{origin: time.Now(), failures: map[string]int{}}
 	g.js, _ = connect(servers, 1<<20)
 	g.current.Store(&meter{})
 	since := time.Now()
@@ -56,8 +76,8 @@ func endToEnd(servers string) {
 			<-g.stopped
 		}
 		m := g.current.Swap(&meter{})
-		fmt.Printf("{\"seconds\":%.6f,\"acknowledged\":%d,\"failed\":%d,\"delivered\":%d,\"backlog\":%d,\"p50\":%.3f,\"p99\":%.3f}\n",
-			time.Since(since).Seconds(), g.acknowledged.Swap(0), m.failed.Load(), m.count(), g.backlog.Load(), m.at(0.5), m.at(0.99))
+		fmt.Printf("{\"seconds\":%.6f,\"started\":%d,\"acknowledged\":%d,\"failures\":%s,\"delivered\":%d,\"backlog\":%d,\"p50\":%.3f,\"p99\":%.3f}\n",
+			time.Since(since).Seconds(), g.started.Swap(0), g.acknowledged.Swap(0), g.takeFailures(), m.count(), g.backlog.Load(), m.at(0.5), m.at(0.99))
 		since = time.Now()
 	}
 }
@@ -100,8 +120,8 @@ func (g *generator) start(size, rate, inFlight int) {
 			case <-future.Ok():
 				g.acknowledged.Add(1)
 				g.backlog.Add(1)
-			case <-future.Err():
-				g.current.Load().failed.Add(1)
+			case err := <-future.Err():
+				g.fail(err)
 			}
 		}
 	}()
@@ -118,10 +138,11 @@ func (g *generator) start(size, rate, inFlight int) {
 			from := sequence * size % len(g.text)
 			body := slices.Clone(g.text[from : from+size])
 			binary.BigEndian.PutUint64(body, uint64(due))
+			g.started.Add(1)
 			if future, err := g.js.PublishAsync(g.subject, body); err == nil {
 				flying <- future
 			} else {
-				g.current.Load().failed.Add(1)
+				g.fail(err)
 			}
 		}
 	}()

@@ -17,7 +17,6 @@ const readyWithin = 120 * time.Second
 
 // A latency histogram with 1/64 precision. It stores microseconds and reports milliseconds.
 type meter struct {
-	failed  atomic.Int64
 	buckets [64 * 40]atomic.Int64
 }
 

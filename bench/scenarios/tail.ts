@@ -7,8 +7,9 @@ import type { Chart } from '../../src/tools/report/chart.ts'
 import { formatNumber, markdownTable } from '../../src/tools/report/text.ts'
 import { checkout } from '../../testkit/paths.ts'
 import { eventually } from '../children.ts'
+import { countOf, failureList } from '../end-to-end/failures.ts'
 import { Generator, type Window } from '../end-to-end/generator.ts'
-import { ownGenerator } from '../end-to-end/systems.ts'
+import { OWN_WARM_SECONDS, ownGenerator } from '../end-to-end/systems.ts'
 import { environmentOf } from '../environment.ts'
 import { EXPIRE_AT_ONCE, withGroup } from '../group.ts'
 import { IN_FLIGHT } from '../load/loads.ts'
@@ -65,7 +66,12 @@ async function measure(bench: Bench, cluster: ProcessCluster, stalls: string): P
   try {
     await generator.run('open', 'Tail', 'pull')
     for (const [at, bodyBytes] of sizes.entries()) {
-      const saturated = await load(bodyBytes, 0, at === 0 ? 8_000 * warmUpFactor : 1_000, seconds * 1_000)
+      const saturated = await load(
+        bodyBytes,
+        0,
+        at === 0 ? 1_000 * OWN_WARM_SECONDS * warmUpFactor : 1_000,
+        seconds * 1_000,
+      )
       const peak = Math.round(saturated.delivered / saturated.seconds)
       if (peak === 0) throw new Error(`no message of ${bodyBytes} bytes was delivered`)
       bench.log(`${bodyBytes} B: the peak is ${peak}/s`)
@@ -85,7 +91,8 @@ async function measure(bench: Bench, cluster: ProcessCluster, stalls: string): P
     })),
   ]
   const results = phases.map((phase) => ({ ...phase, spikes: findSpikes(processes, phase) }))
-  const tables = `${latencyTable(results)}\n\n${causeTable(results)}`
+  const failures = failureList(results.map(({ title, total }) => [title, total.failures]))
+  const tables = [latencyTable(results), causeTable(results), ...failures].join('\n\n')
   if (bench.settings.publishes) {
     const conditions = environmentText({ environment, stolenPercent: stolen(), isQuick: bench.isQuick })
     publishSection('tail', `${tables}\n\n${new Date().toISOString().slice(0, 10)}; ${conditions}`)
@@ -95,7 +102,7 @@ async function measure(bench: Bench, cluster: ProcessCluster, stalls: string): P
     samples.add(`${title}: peak`, '/s', peak)
     samples.add(`${title}: p50`, 'ms', total.p50)
     samples.add(`${title}: p99`, 'ms', total.p99)
-    samples.add(`${title}: failed sends`, '', total.failed)
+    samples.add(`${title}: failed sends`, '', countOf(total.failures))
   }
   bench.log(`\n${tables}`)
   return { metrics: samples.metrics, notes: [], plots: results.map(timeline) }
@@ -115,12 +122,12 @@ const percent = (part: number, whole: number): string => `${((100 * part) / whol
 function latencyTable(results: readonly Result[]): string {
   return markdownTable([
     ['Body', 'Peak/s', 'Delivered/s', 'Seconds', 'p50 / p99 (ms)', `Later than ${LATE_MS} ms`, 'Failed sends'],
-    ...results.map(({ title, peak, total: { delivered, seconds, p50, p99, failed }, spikes }) => [
+    ...results.map(({ title, peak, total: { delivered, seconds, p50, p99, failures }, spikes }) => [
       title,
       ...[peak, delivered / seconds, Math.round(seconds)].map(formatNumber),
       `${formatNumber(p50)} / ${formatNumber(p99)}`,
       percent(lateIn(spikes), delivered),
-      String(failed),
+      String(countOf(failures)),
     ]),
   ])
 }

@@ -1,6 +1,8 @@
 import { deflateRawSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { chartOf } from '../../bench/end-to-end/chart.ts'
+import { reasonOf } from '../../bench/end-to-end/failures.ts'
+import { goodputTable } from '../../bench/end-to-end/goodput.ts'
 import { merge, type Point } from '../../bench/end-to-end/points.ts'
 import { tablesOf } from '../../bench/end-to-end/tables.ts'
 import { jsonBodies } from '../../bench/load/json-bodies.ts'
@@ -14,7 +16,7 @@ function rounds(system: string, row: string, rates: readonly number[], more: Par
 const points = [
   ...rounds('floor', 'floor', [10_000, 40_000, 20_000]),
   ...rounds('raftmq', 'own', [5_000, 8_000, 9_000]),
-  ...rounds('raftmq', 'own', [1_000], { offered: 2_000, failed: 7, p50: 1, p99: 2 }),
+  ...rounds('raftmq', 'own', [1_000], { offered: 2_000, failures: { 'refused: busy': 7 }, p50: 1, p99: 2 }),
   ...rounds('raftmq', 'grpc', [600, 900], { serversMicros: 300 }),
   ...rounds('dledger', 'remoting', [1, 1]),
   ...rounds('dledger', 'grpc', [300, 0]),
@@ -28,6 +30,22 @@ test('the tables show medians, and ratios within each round', () => {
 
 test('the tables show missed rates and failures', () => {
   expect(tablesOf(points)).toContain('| raftmq | 2,000 | 1,000; 7 sends failed | 1 | 2 | 1 |')
+  expect(tablesOf(points)).toContain('- raftmq, 1 KiB, half of the peak: 7 × `refused: busy`')
+})
+
+test('the goodput table shows the rate that was really offered, and refusals apart from unknown outcomes', () => {
+  const step = { seconds: 2, delivered: 100, backlog: 0, p50: 0, p99: 0 }
+  const failures = {
+    [reasonOf('refused', 'backlogged with 123 bytes')]: 600,
+    [reasonOf('unknown', 'timed out')]: 140,
+  }
+  const steps = [
+    { title: 'Capacity', started: 200, acknowledged: 200, failures: {}, ...step },
+    { title: '5 ×', started: 900, acknowledged: 160, failures, ...step },
+  ]
+  const text = goodputTable([{ title: 'raftmq', bodyBytes: 1_024, steps }])
+  expect(text).toContain('| 5 × | 450 | 80 | 80 | 300 | 70 | 50 |')
+  expect(text).toContain('- raftmq: 600 × `refused: backlogged with N bytes`; 140 × `unknown: timed out`')
 })
 
 test('the chart leaves out missing values', () => {

@@ -1,0 +1,34 @@
+/** Limits the CPU time of processes with cgroups, as `limits.cpu` does in Kubernetes. */
+import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { cpuCgroups } from '../src/net/metrics/cpu-limits.ts'
+
+const PERIOD_MICROS = 100_000
+
+/**
+ * Gives each child process a cgroup of its own while `use` runs. They are created at the root of the hierarchy, because
+ * a cgroup v2 with processes cannot have children with limits.
+ * @throws if cgroups are unavailable or not writable.
+ */
+export async function withCpuLimit<T>(pids: readonly number[], cores: number, use: () => Promise<T>): Promise<T> {
+  const cgroups = cpuCgroups()
+  const [own, root] = [cgroups[0], cgroups.at(-1)]
+  if (own === undefined || root === undefined) throw new Error('this machine has no CPU cgroups')
+  const directoryOf = (pid: number): string => join(root, `raftmq-bench-${pid}`)
+  const quotaMicros = String(Math.round(cores * PERIOD_MICROS))
+  try {
+    for (const pid of pids) {
+      const write = (name: string, text: string): void => writeFileSync(join(directoryOf(pid), name), text)
+      mkdirSync(directoryOf(pid), { recursive: true })
+      if (existsSync(join(root, 'cpu.cfs_quota_us'))) write('cpu.cfs_quota_us', quotaMicros)
+      else write('cpu.max', `${quotaMicros} ${PERIOD_MICROS}`)
+      write('cgroup.procs', String(pid))
+    }
+    return await use()
+  } finally {
+    for (const pid of pids.filter((one) => existsSync(directoryOf(one)))) {
+      if (existsSync(`/proc/${pid}`)) writeFileSync(join(own, 'cgroup.procs'), String(pid))
+      rmdirSync(directoryOf(pid))
+    }
+  }
+}
