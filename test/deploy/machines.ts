@@ -19,7 +19,7 @@ export class Machine {
   /** Boots machines, in which each of `builds` is mounted under its name. The output directory of `raftmq init` must exist. */
   static boot(names: readonly string[], builds: Record<string, string> = {}): Promise<Machine[]> {
     const mounts = [
-      `--bind-ro=${config('hosts')}:/root/hosts`,
+      `--bind-ro=${config('hosts')}:/srv/hosts`,
       ...Object.entries({ current: repository, ...builds }).map(([name, path]) => `--bind-ro=${path}:/opt/${name}`),
     ]
     return Promise.all(
@@ -48,7 +48,7 @@ export class Machine {
 
   /** Installs those of the files that `raftmq init` wrote for this machine which match a shell pattern. */
   async configure(pattern: string): Promise<void> {
-    await this.shell(`install -o raftmq -m 600 /root/hosts/${this.name}/${pattern} /etc/raftmq`)
+    await this.shell(`install -o raftmq -m 600 /srv/hosts/${this.name}/${pattern} /etc/raftmq`)
   }
 
   /** A property of a unit, such as `MainPID`. */

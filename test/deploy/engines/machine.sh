@@ -4,12 +4,12 @@ set -euo pipefail
 name=$1 address=10.213.0.$2
 shift 2
 machine=/var/lib/machines/$name
-mkdir -p "$machine"/{root,upper,work} /run/machines
-mount -t overlay overlay -o "lowerdir=$DEPLOY_SERVICES,upperdir=$machine/upper,workdir=$machine/work" "$machine/root"
+mkdir -p "$machine"/{merged,upper,work} /run/machines
+mount -t overlay overlay -o "lowerdir=$DEPLOY_SERVICES,upperdir=$machine/upper,workdir=$machine/work" "$machine/merged"
 # The Node.js of conda-forge looks for the configuration of OpenSSL where it was downloaded.
-echo 'DefaultEnvironment=OPENSSL_CONF=/dev/null' >>"$machine/root/etc/systemd/system.conf"
+echo 'DefaultEnvironment=OPENSSL_CONF=/dev/null' >>"$machine/merged/etc/systemd/system.conf"
 
-echo "$name" >"$machine/root/etc/hostname"
+echo "$name" >"$machine/merged/etc/hostname"
 echo "$address $name" >>/etc/hosts
 ip netns add "$name"
 ip link add "$name" type veth peer name eth0 netns "$name"
@@ -19,7 +19,7 @@ for device in lo eth0; do ip -n "$name" link set "$device" up; done
 
 . "$(dirname "$0")/cgroups.sh"
 enter_cgroups $(while read -r _ target _; do echo "$target/$name"; done <<<"$DEPLOY_HIERARCHIES")
-setsid systemd-nspawn --directory "$machine/root" --machine "$name" --boot --register=no --keep-unit --console=passive \
+setsid systemd-nspawn --directory "$machine/merged" --machine "$name" --boot --register=no --keep-unit --console=passive \
   --network-namespace-path "/run/netns/$name" --rlimit "RLIMIT_NOFILE=1024:$(ulimit -Hn)" --resolv-conf=off --bind-ro /etc/hosts \
   "$@" >"$DEPLOY_LOGS/$name.log" 2>&1 </dev/null &
 nspawn=$!
