@@ -10,6 +10,8 @@ export const CLIENT_ID_LENGTH_MAX = 1_024
 export const LIST_LENGTH_MAX = 65_536
 /** The queues, subscriptions, topics or groups of one request. Each is decoded, authorized and checked in the same turn. */
 export const ROWS_MAX = 16_384
+/** The topics or groups that one request creates or changes. Each is also charged, and then applied by every replica. */
+export const CONFIGS_MAX = 4_096
 
 /** The name of a topic, group, broker, user or node. Valid topic names have up to 255 characters. */
 export const name = stringOf(512)

@@ -121,7 +121,7 @@ export const adminOperations = defineOperations({
   }),
   /** Creates or updates topics. Their `attributes` are changes: `+name` sets an attribute and `-name` removes it. */
   updateTopics: operation({
-    request: shape({ topics: arrayOf(isTopicConfig, field.ROWS_MAX) }),
+    request: shape({ topics: arrayOf(isTopicConfig, field.CONFIGS_MAX) }),
     result: none,
     runsOn: 'leader',
     permissions: ({ topics }, cluster) =>
@@ -200,7 +200,7 @@ export const adminOperations = defineOperations({
   }),
   /** Creates or updates groups. Their `attributes` are changes, as for topics. */
   updateGroups: operation({
-    request: shape({ groups: arrayOf(isSubscriptionGroup, field.ROWS_MAX) }),
+    request: shape({ groups: arrayOf(isSubscriptionGroup, field.CONFIGS_MAX) }),
     result: none,
     runsOn: 'leader',
     permissions: ({ groups }) => groups.flatMap(({ groupName }) => onGroup(groupName, 'Create')),

@@ -169,7 +169,7 @@ const topicBindings: readonly Binding[] = [
     code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
     header: EmptyHeader,
     decode: (_header, { body }) => ({
-      topics: limited(CreateTopicListRequestBody.decode(body).topicConfigList).map(topicFromBody),
+      topics: CreateTopicListRequestBody.decode(body).topicConfigList.map(topicFromBody),
     }),
   }),
   bind(adminOperations.deleteTopic, {
@@ -254,9 +254,7 @@ const groupBindings: readonly Binding[] = [
   bind(adminOperations.updateGroups, {
     code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
     header: EmptyHeader,
-    decode: (_header, { body }) => ({
-      groups: limited(SubscriptionGroupList.decode(body).groupConfigList).map(groupFromBody),
-    }),
+    decode: (_header, { body }) => ({ groups: SubscriptionGroupList.decode(body).groupConfigList.map(groupFromBody) }),
   }),
   bind(adminOperations.deleteGroup, {
     code: RequestCode.DELETE_SUBSCRIPTIONGROUP,
@@ -523,17 +521,6 @@ const clientBindings: readonly Binding[] = [
       withBody(GetConsumerStatusBody.encode({ consumerTable: new Map(byClient), messageQueueTable: [] })),
   }),
 ]
-
-/** Each item is authorized, validated and charged in one turn. */
-const CONFIGS_MAX = 4_096
-
-function limited<Config>(configs: readonly Config[]): readonly Config[] {
-  if (configs.length <= CONFIGS_MAX) return configs
-  throw brokerError(
-    'BROKER_INVALID_PARAMETER',
-    `a list may have ${CONFIGS_MAX} topics or groups, got ${configs.length}; split it`,
-  )
-}
 
 export const adminBindings: readonly Binding[] = [
   ...topicBindings,

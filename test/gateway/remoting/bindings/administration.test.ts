@@ -494,7 +494,7 @@ test.each([
     {},
     listOf(...Array.from({ length: 4_097 }, (_, at) => `n${at}`)),
   )
-  expect(reply).toMatchObject({ code: 29, remark: 'a list may have 4096 topics or groups, got 4097; split it' })
+  expect(reply).toMatchObject({ code: 29, remark: expect.stringMatching(/s has 4097 \w+; the maximum is 4096$/) })
 })
 
 function topicList(...names: string[]): string {
