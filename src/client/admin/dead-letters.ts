@@ -1,12 +1,13 @@
 /** Lists and resends the messages in a consumer group's dead-letter topic, `%DLQ%group`. */
 import * as z from 'zod/mini'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { isString, shape } from '../../lib/guards.ts'
+import { isString, literal, shape } from '../../lib/guards.ts'
 import { boolean, string } from '../../lib/value-types.ts'
 import { liteQueueName } from '../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
-import { dlqTopic, isSendForbidden, retryTopic } from '../../message/topic-name.ts'
+import { dlqTopic, isSendForbidden, retryTopic, SYSTEM_GROUP_PREFIX } from '../../message/topic-name.ts'
+import { ResponseCode } from '../../remoting/codes.ts'
 import { clientErrors, confirmed } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
@@ -27,8 +28,10 @@ export interface DeadLetter {
   readonly message: ReceivedMessage
   /** The topic that the message was originally sent to. */
   readonly topic: string
-  /** Whether a `resend` without `ids` has already processed it. */
+  /** Whether a `resend` without `ids` has already processed it. If `isHeld`, that may have skipped it. */
   readonly isResent: boolean
+  /** Whether a `resend` has processed it, but it does not count as consumed, because it or an earlier letter of its queue was skipped. */
+  readonly isHeld: boolean
 }
 
 /** A dead letter prepared for resending. Can be passed to `Producer.send`. */
@@ -56,17 +59,40 @@ export interface ResendOptions {
    * resends to this group only.
    */
   readonly toTopic?: boolean | undefined
+  /**
+   * If true, the letters that this or an earlier call has skipped count as consumed, so that a full disk may delete them. Not with `ids`.
+   * Default false.
+   */
+  readonly discardSkipped?: boolean | undefined
 }
 
 const resendSchema = z.strictObject({
   ids: z.optional(z.array(string, 'an array of strings')),
   toTopic: withDefault(boolean, false),
+  discardSkipped: withDefault(boolean, false),
 } satisfies Fields<ResendOptions>)
 
 const isSendResult = shape({ status: isString })
+const isDenial = shape({ responseCode: literal(ResponseCode.NO_PERMISSION) })
 
-/** Consumer group whose offsets record resend progress. */
+/** Consumer group whose offsets record resend progress. The broker may delete what it has passed, so it stops at a skipped letter. */
 export const RESEND_GROUP = 'raftmq_dlq'
+/** Records the progress beyond a skipped letter. The offsets of a system group make nothing count as consumed. */
+const HELD_GROUP = `${SYSTEM_GROUP_PREFIX}${RESEND_GROUP}`
+
+/** The queueOffsets of the first letter that is not consumed, and of the first that no resend has processed. */
+export async function resendProgress(
+  offsets: GroupOffsets,
+  queue: MessageQueue,
+): Promise<{ readonly consumed: number; readonly processed: number }> {
+  const consumed = (await offsets.committed(RESEND_GROUP, queue)) ?? 0
+  const held = await offsets.committed(HELD_GROUP, queue).catch((error: unknown) => {
+    // The permission is needed only to get past a skipped letter.
+    if (error instanceof Error && isDenial(error.cause)) return undefined
+    throw error
+  })
+  return { consumed, processed: Math.max(consumed, held ?? 0) }
+}
 
 const NOT_PUBLISHED = 'a consumer without permission to publish supplied the content, and the topic has no such message'
 
@@ -111,27 +137,34 @@ export class DeadLetters {
   async *list(): AsyncGenerator<DeadLetter, undefined> {
     const topic = dlqTopic(this.#group)
     if ((await this.#connection.route(topic)) === undefined) return undefined
-    const resentTo = new Map<string, number>()
+    const known = new Map<string, Awaited<ReturnType<typeof resendProgress>>>()
     for await (const message of new Messages(this.#connection).range({ topic })) {
       const queue = queueOf(message)
       const key = queueKey(queue)
-      const upTo = resentTo.get(key) ?? (await this.#offsets.committed(RESEND_GROUP, queue)) ?? 0
-      resentTo.set(key, upTo)
-      yield { message, topic: topicOf(message, this.#group), isResent: message.queueOffset < upTo }
+      const progress = known.get(key) ?? (await resendProgress(this.#offsets, queue))
+      known.set(key, progress)
+      const isResent = message.queueOffset < progress.processed
+      const isHeld = isResent && message.queueOffset >= progress.consumed
+      yield { message, topic: topicOf(message, this.#group), isResent, isHeld }
     }
     return undefined
   }
 
   /**
    * Resends dead letters one at a time through `send`, records the progress and returns the number resent. A letter that
-   * cannot be resent is skipped and stays in the dead-letter topic. Any other error of `send` is rethrown, and earlier messages remain resent.
+   * cannot be resent is skipped and stays unconsumed in the dead-letter topic. Any other error of `send` is rethrown, and earlier messages remain resent.
    * @throws `CLIENT_OPTION` if a requested ID is not found; `CLIENT_PAYLOAD`, after resending the rest, if some letters are corrupt or
    * not valid for a send, or with `toTopic` name a topic that does not exist or are a consumer's copy of a message that the topic does not
    * have; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
    */
   async resend(send: (message: ResendMessage) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
     checkFunction('send', send)
-    const { ids, toTopic } = parseOptions(resendSchema, options, 'resend')
+    const { ids, toTopic, discardSkipped } = parseOptions(resendSchema, options, 'resend')
+    if (discardSkipped && ids !== undefined)
+      throw clientErrors.create(
+        'CLIENT_OPTION',
+        'a resend by ID records no progress, so it cannot discard skipped letters',
+      )
     // A lite group reads no retry topic, so it would never receive the messages.
     const isLite = async (): Promise<boolean> =>
       liteBindingOf(await new GroupSettings(this.#connection).get(this.#group)) !== undefined
@@ -139,9 +172,19 @@ export class DeadLetters {
     if (remainingIds === undefined) await new Admin(this.#connection).createGroup(RESEND_GROUP)
     let count = 0
     const skipped = new Map<string, { count: number; readonly ids: string[]; readonly detail: string | undefined }>()
+    const heldQueues = new Set<string>()
+    let createdHeldGroup: Promise<void> | undefined
+    const commit = async (message: ReceivedMessage): Promise<void> => {
+      const queue = queueOf(message)
+      const isHeld = !discardSkipped && heldQueues.has(queueKey(queue))
+      if (isHeld) await (createdHeldGroup ??= new Admin(this.#connection).createGroup(HELD_GROUP))
+      await this.#offsets.commit(isHeld ? HELD_GROUP : RESEND_GROUP, { queue, queueOffset: message.queueOffset + 1 })
+    }
     try {
       for await (const letter of this.list()) {
         const { message } = letter
+        if (letter.isHeld) heldQueues.add(queueKey(queueOf(message)))
+        if (letter.isHeld && discardSkipped) await commit(message)
         if (remainingIds === undefined ? letter.isResent : !remainingIds.delete(message.messageId)) continue
         if (!toTopic && message.liteTopic !== undefined && (await isLite())) {
           const remedy = 'resend them to the topic (--to-topic), where every group receives them'
@@ -153,14 +196,14 @@ export class DeadLetters {
         const failure = await this.#resendOne(letter, send, toTopic)
         if (failure === undefined) count += 1
         else {
+          heldQueues.add(queueKey(queueOf(message)))
           const same = skipped.get(failure.reason) ?? { count: 0, ids: [], detail: failure.detail }
           same.count += 1
           if (same.ids.length < REPORTED_IDS_MAX) same.ids.push(message.messageId.slice(0, REPORTED_LENGTH_MAX))
           skipped.set(failure.reason, same)
         }
         // Commit after every message: an interruption can duplicate one message but never skips any.
-        const position = { queue: queueOf(message), queueOffset: message.queueOffset + 1 }
-        if (remainingIds === undefined) await this.#offsets.commit(RESEND_GROUP, position)
+        if (remainingIds === undefined) await commit(message)
       }
     } catch (error) {
       throw withProgress(error, count, `${count} resent`)
@@ -174,7 +217,8 @@ export class DeadLetters {
       const detail = one.detail === undefined ? '' : `; the first: ${one.detail}`
       return `${one.count} skipped because ${reason} (${one.ids.join(', ')}${one.count > one.ids.length ? ', …' : ''}${detail})`
     })
-    const remedy = `they remain in ${dlqTopic(this.#group)}, and only a resend by ID tries them again`
+    const state = discardSkipped ? 'but count as consumed' : 'unconsumed until they are discarded (--discard-skipped)'
+    const remedy = `they remain in ${dlqTopic(this.#group)}, ${state}, and only a resend by ID tries them again`
     throw clientErrors.create('CLIENT_PAYLOAD', `${count} resent; ${reasons.join('; ')}; ${remedy}`)
   }
 

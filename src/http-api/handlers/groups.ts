@@ -1,5 +1,5 @@
 import { leaderAddress } from '../../client/admin/base/connection.ts'
-import { DeadLetters, RESEND_GROUP, topicOf } from '../../client/admin/dead-letters.ts'
+import { DeadLetters, RESEND_GROUP, resendProgress, topicOf } from '../../client/admin/dead-letters.ts'
 import { type ClientState, groupClients } from '../../client/admin/consumer-groups/group-clients.ts'
 import { groupMembers } from '../../client/admin/consumer-groups/group-members.ts'
 import { GroupOffsets } from '../../client/admin/consumer-groups/group-offsets.ts'
@@ -175,7 +175,7 @@ export const groupHandlers = {
     const ranges = await readableRanges(client, topic)
     const offsets = new GroupOffsets(client.connection)
     const resentTo = new Map<string, number>()
-    for (const { queue } of ranges) resentTo.set(queueKey(queue), (await offsets.committed(RESEND_GROUP, queue)) ?? 0)
+    for (const { queue } of ranges) resentTo.set(queueKey(queue), (await resendProgress(offsets, queue)).processed)
     const view = messageViews()
     const page = await readPage(client, ranges, { cursor, limit }, (message) => ({
       ...view(message),

@@ -1,9 +1,10 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
-import { DeadLetters, type ResendMessage } from '../../../src/client/admin/dead-letters.ts'
+import { DeadLetters, RESEND_GROUP, type ResendMessage } from '../../../src/client/admin/dead-letters.ts'
 import { clientErrors } from '../../../src/client/core/errors.ts'
 import { SysFlag } from '../../../src/message/sys-flag.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
+import { GroupOffsets } from '../../../src/client/admin/consumer-groups/group-offsets.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { Messages } from '../../../src/client/admin/messages/messages.ts'
@@ -23,10 +24,37 @@ test('resend reports a corrupt dead letter and continues with the rest', async (
   await expect(letters.resend(send)).rejects.toMatchObject({
     code: 'CLIENT_PAYLOAD',
     message:
-      '1 resent; 1 skipped because of a corrupt body (A); they remain in %DLQ%G, and only a resend by ID tries them again',
+      '1 resent; 1 skipped because of a corrupt body (A); they remain in %DLQ%G, unconsumed until they are discarded (--discard-skipped), and only a resend by ID tries them again',
   })
   expect(sent).toEqual(['good'])
   expect(await letters.resend(send)).toBe(0)
+})
+
+test('a skipped letter does not count as consumed until it is discarded, and the others are resent once', async () => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('%DLQ%G', 1)
+  fake.fault = ({ code }) => (code === RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP ? { code: 0 } : undefined)
+  const put = (id: string, sysFlag = 0) => fake.put('%DLQ%G', 0, id, from(id), { sysFlag })
+  const connection = opened(new AdminConnection({ namesrv: fake.namesrv }))
+  const letters = new DeadLetters(connection, 'G')
+  const queue = { topic: '%DLQ%G', brokerName: 'broker-a', queueId: 0 }
+  const consumed = () => new GroupOffsets(connection).committed(RESEND_GROUP, queue)
+  const sent: string[] = []
+  const send = ({ body }: { body: Buffer }): Promise<void> => Promise.resolve(void sent.push(body.toString()))
+  put('A')
+  put('corrupt', SysFlag.compressed)
+  put('B')
+  await expect(letters.resend(send)).rejects.toThrow('2 resent; 1 skipped')
+  put('C')
+  expect([await letters.resend(send), await consumed()]).toEqual([1, 1])
+  const held: boolean[] = []
+  for await (const { isHeld } of letters.list()) held.push(isHeld)
+  expect(held).toEqual([false, true, true, true])
+
+  expect([await letters.resend(send, { discardSkipped: true }), await consumed()]).toEqual([0, 4])
+  put('D')
+  expect([await letters.resend(send), await consumed()]).toEqual([1, 5])
+  expect(sent).toEqual(['A', 'B', 'C', 'D'])
 })
 
 test('resend continues after a letter that cannot be sent, and stops at a failure that may pass', async () => {

@@ -32,6 +32,7 @@ interface ListFlags extends DlqFlags {
 interface ResendFlags extends DlqFlags {
   readonly id?: readonly string[]
   readonly toTopic?: boolean
+  readonly discardSkipped?: boolean
   readonly json?: boolean
 }
 
@@ -54,6 +55,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   command('resend', 'redeliver to the group the dead letters that have not been resent yet')
     .option('--id <id...>', 'resend only these message IDs, even if they were resent before')
     .option('--to-topic', 'send to the original topic, so that every subscribed group receives the messages')
+    .option(
+      '--discard-skipped',
+      'let the letters that cannot be resent count as consumed, so that a full disk may delete them',
+    )
     .addOption(jsonOption())
     .action((flags: ResendFlags) => resend(flags, io))
 }
@@ -77,7 +82,7 @@ function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo)
       row.keys.join(' '),
       row.reconsumeTimes,
       row.stored,
-      row.isResent ? 'resent' : 'pending',
+      row.isHeld ? 'resent or skipped' : row.isResent ? 'resent' : 'pending',
     ])
     await print(io, formatTable(['id', 'topic', 'keys', 'retries', 'stored', 'state'], cells))
   })
@@ -91,12 +96,13 @@ interface Row {
   readonly reconsumeTimes: number
   readonly stored: string
   readonly isResent: boolean
+  readonly isHeld: boolean
   readonly broker: string
   readonly queue: number
   readonly queueOffset: number
 }
 
-function toRow({ message, topic, isResent }: DeadLetter): Row {
+function toRow({ message, topic, isResent, isHeld }: DeadLetter): Row {
   return {
     id: message.messageId,
     topic,
@@ -105,13 +111,14 @@ function toRow({ message, topic, isResent }: DeadLetter): Row {
     reconsumeTimes: message.reconsumeTimes,
     stored: new Date(message.storeTimestampMs).toISOString(),
     isResent,
+    isHeld,
     broker: message.brokerName,
     queue: message.queueId,
     queueOffset: message.queueOffset,
   }
 }
 
-function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: ClientIo): Promise<void> {
+function resend({ group, id, toTopic = false, discardSkipped, ...flags }: ResendFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const missing = id === undefined ? await missingGroups(connection) : []
     const letters = new DeadLetters(connection, group)
@@ -123,7 +130,7 @@ function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: Clien
     })
     await producer.start()
     try {
-      const options = id === undefined ? { toTopic } : { ids: id, toTopic }
+      const options = { ids: id, toTopic, discardSkipped }
       const count = await letters.resend((message) => producer.send(message), options)
       const summary = `resent ${pluralize(count, 'message')}`
       const line = `${summary} to ${toTopic ? 'the original topics' : `group ${group}`}`
