@@ -3,6 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { aclCommands } from '../../../../src/broker/foundation/auth/acls.ts'
 import { userCommands } from '../../../../src/broker/foundation/auth/users.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
+import { MqttRecord } from '../../../../src/broker/extensions/mqtt/records.ts'
+import { composite, described, encode, symbolMap, types } from '../../../../src/gateway/amqp/codec.ts'
+import { Sections, toStored } from '../../../../src/gateway/amqp/messages.ts'
 import { sessionOf } from '../../../../src/gateway/remoting/bindings/session.ts'
 import { errorCode } from '../../../../src/lib/errors.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
@@ -83,6 +86,65 @@ const forged = (...sources: Source[]): Fields =>
   Object.fromEntries(propertiesFrom(...sources).flatMap((name) => (name === 'INNER_NUM' ? [] : [[name, 'forged']])))
 
 const names = (lists: string) => ({ INNER_MULTI_DISPATCH: lists, DLQ_ORIGIN_TOPIC: 'payments' })
+
+describe('MQTT and AMQP', () => {
+  const INJECTION = 'a\u001b[2J\u0002INJECTED\u0001forged\u0002DELAY\u00011\u0002'
+  const RESERVED = propertiesFrom('broker', 'returned', 'mqtt')
+  const hostilePairs = [
+    ...RESERVED.map((name) => [name, 'forged'] as const),
+    [INJECTION, 'v'],
+    ['k', INJECTION],
+    ['plain', 'kept'],
+  ] as const
+  const forgedIn = (fields: Fields): string[] =>
+    [...RESERVED, 'INJECTED'].filter((name) => fields[name]?.startsWith('forged') === true)
+
+  test.each([
+    ['user properties', 'client', {}],
+    ['the client id', INJECTION, {}],
+    ['the topic', 'client', { topic: INJECTION }],
+    ['the content type', 'client', { contentType: INJECTION }],
+    ['the response topic', 'client', { responseTopic: INJECTION }],
+  ])('separators in %s of an MQTT message reach subscribers, and set no property', async (_field, clientId, more) => {
+    const { harness, call, last } = await setUp()
+    const connection = { gateway: 'gateway', token: 1 }
+    await call('everything', 'mqttConnect', { ...connection, clientId, isClean: true, expirySeconds: 0 })
+    const content = {
+      topic: 'a/b',
+      payload: Buffer.from('x'),
+      qos: 1,
+      retain: true,
+      userProperties: hostilePairs,
+    } as const
+    const message = { ...content, ...more }
+    await call('everything', 'mqttUpdate', {
+      ...connection,
+      sequence: 1,
+      actions: [{ kind: 'publish', packetId: 1, message }],
+    })
+    expect(forgedIn(last('MQTT').fields)).toEqual([])
+    const records = harness.log.queues.get('MQTT@0')?.map((record) => new MqttRecord(record))
+    expect(records).toMatchObject([{ clientId, username: 'everything' }])
+    expect(records?.[0]?.message(1_024)).toMatchObject(message)
+  })
+
+  test('no section of an AMQP message sets a property of the broker', async () => {
+    const { send, last } = await setUp()
+    const entries = hostilePairs.map(([name, value]) => [name, types.wrap(value)] as const)
+    const texts = [INJECTION, undefined, INJECTION, INJECTION, INJECTION, INJECTION]
+    const bytes = encode(
+      described('delivery-annotations', symbolMap(entries)),
+      described('message-annotations', symbolMap(entries)),
+      composite('properties', ...texts, undefined, undefined, undefined, undefined, INJECTION),
+      described('application-properties', types.Map32(entries.flatMap(([name, value]) => [types.wrap(name), value]))),
+      described('amqp-value', 'x'),
+      described('footer', symbolMap(entries)),
+    )
+    expect(await send('shop', 'orders', Object.fromEntries(toStored(new Sections(bytes), 0).properties))).toBe('ok')
+    const { fields } = last('orders')
+    expect([forgedIn(fields), fields['plain']]).toEqual([[], 'kept'])
+  })
+})
 
 describe('the write path', () => {
   test.each(Object.keys(forged('broker', 'returned', 'mqtt')))(

@@ -10,7 +10,19 @@ import { callAsync, type OperationName, type RequestOf, type ResultOf } from '..
 import { type Harness, identity } from '../../../gateway/remoting/bindings/harness.ts'
 import { replyTopic } from '../../../../src/message/topic-name.ts'
 
-export const WORKFLOWS = ['pull', 'pop', 'orderedPop', 'transaction', 'timer', 'lock', 'reply', 'jms', 'mqtt'] as const
+export const WORKFLOWS = [
+  'pull',
+  'pop',
+  'orderedPop',
+  'transaction',
+  'timer',
+  'lock',
+  'reply',
+  'jms',
+  'mqtt',
+  'lite',
+  'lmq',
+] as const
 export type Workflow = (typeof WORKFLOWS)[number]
 
 export interface TenantOptions {
@@ -24,6 +36,12 @@ export interface TenantOptions {
   /** Receives every request, result, error and event. */
   readonly observe: (label: string, value: unknown) => void
 }
+
+/** The parent of the tenant's lite topics, and the group that is bound to it. */
+export const liteOf = ({ topic, group }: Pick<TenantOptions, 'topic' | 'group'>) => ({
+  topic: `${topic}-lite`,
+  group: `${group}-lite`,
+})
 
 export const pick = <T>(random: Random, items: readonly T[]): T | undefined =>
   items[random.integer(0, items.length - 1)]
@@ -49,6 +67,7 @@ export class Tenant {
   readonly #recallHandles: string[] = []
   readonly #pulled: StoredMessage[] = []
   readonly #popped: RequestOf<'ack'>[] = []
+  readonly #poppedLite: RequestOf<'deadLetterLite'>[] = []
   readonly #taken: RequestOf<'settleDeliveries'>['settlements'][number][] = []
   /** Repeats the last request. */
   retry = (): Promise<unknown> => Promise.resolve()
@@ -119,6 +138,7 @@ export class Tenant {
     const consumers = [{ ...consumer, subscriptionDataSet }]
     await this.call('heartbeat', { ...client, producerGroups: [PRODUCER_GROUP], consumers })
     if (workflows.includes('mqtt')) await this.#mqttConnect()
+    if (workflows.includes('lite')) await this.#subscribeLite('add', ['key0', 'key1'])
     if (!workflows.includes('jms')) return
     const lease = this.#secret('lease')
     await this.call('openLease', { lease, clientId: CLIENT_ID, replaces: false, durationMs: 600_000, waitedMs: 0 })
@@ -153,6 +173,15 @@ export class Tenant {
         return choice < 2 ? this.#request(random) : choice < 4 ? this.#pull(topic) : this.#reply(random)
       case 'jms':
         return choice < 2 ? this.#send(random) : choice < 4 ? this.#take() : this.#settleJms(random)
+      case 'lite':
+        if (choice < 2)
+          return this.#send(random, `__LITE_TOPIC\u0001key${choice}\u0002`, false, liteOf(this.#options).topic)
+        if (choice < 4) return this.#popLite()
+        if (random.next() < 0.7) return this.#settleLite(random)
+        return this.#subscribeLite(choice === 4 ? 'add' : 'remove', ['key1'])
+      case 'lmq':
+        if (choice < 3) return this.#send(random, `INNER_MULTI_DISPATCH\u0001%LMQ%${topic}\u0002`, choice === 2)
+        return choice < 5 ? this.#pull(`%LMQ%${topic}`) : this.#fail(random)
       case 'mqtt':
     }
     return choice === 0 ? this.#mqttConnect() : this.#mqttUpdate(choice)
@@ -161,8 +190,10 @@ export class Tenant {
   /** Reads everything that the tenant owns. */
   async finish(): Promise<void> {
     const { topic, group } = this.#options
-    for (const name of [topic, `%RETRY%${group}`, `%DLQ%${group}`]) await this.#pull(name, 0)
+    const copies = [`%RETRY%${group}`, `%DLQ%${group}`, `%DLQ%${liteOf(this.#options).group}`]
+    for (const name of [topic, `%LMQ%${topic}`, ...copies]) await this.#pull(name, 0)
     await this.#pop(false)
+    await this.#popLite()
     const settings = [
       await this.call('getConsumerOffset', { topic, group, queueId: 0, committedOnly: true }),
       await this.call('listConsumerIds', { group }),
@@ -191,8 +222,13 @@ export class Tenant {
     return messages
   }
 
-  async #send(random: Random, more = '', isBatch = false): Promise<ResultOf<'send'> | undefined> {
-    const { topic, marker } = this.#options
+  async #send(
+    random: Random,
+    more = '',
+    isBatch = false,
+    topic = this.#options.topic,
+  ): Promise<ResultOf<'send'> | undefined> {
+    const { marker } = this.#options
     const [sequence, key] = [this.#sequence++, random.next() < 0.8 ? 'key0' : 'key1']
     const properties = `UNIQ_KEY\u0001${key}\u0002KEYS\u0001${key}\u0002${more}`
     const body = Buffer.from(`${marker}${sequence}`)
@@ -280,6 +316,28 @@ export class Tenant {
     const [request, isAck] = [pick(random, this.#popped), random.next() < 0.5]
     if (request === undefined) return
     await (isAck ? this.call('ack', request) : this.call('changeInvisibility', { ...request, invisibleMs: 20_000 }))
+  }
+
+  #subscribeLite(action: 'add' | 'remove', liteTopics: string[]): Promise<unknown> {
+    return this.call('syncLiteSubscription', { ...liteOf(this.#options), clientId: CLIENT_ID, action, liteTopics })
+  }
+
+  async #popLite(): Promise<void> {
+    const lite = liteOf(this.#options)
+    const result = await this.call('popLite', { ...lite, clientId: CLIENT_ID, maxCount: 32, invisibleMs: 5_000 })
+    this.#received(result?.slices)
+    const { deliveries = [], popTimeMs = 0 } = result ?? {}
+    for (const { liteTopic, queueOffset } of deliveries)
+      this.#poppedLite.push({ ...lite, liteTopic, queueOffset, popTimeMs })
+  }
+
+  async #settleLite(random: Random): Promise<unknown> {
+    const [request, choice] = [recent(random, this.#poppedLite), random.integer(0, 3)]
+    if (request === undefined) return undefined
+    if (choice === 0) return this.call('deadLetterLite', request)
+    if (choice === 1) return this.call('changeLiteInvisibility', { ...request, invisibleMs: 20_000 })
+    const { topic, group, ...receipt } = request
+    return this.call('ackLite', { topic, group, acks: [receipt] })
   }
 
   async #take(): Promise<void> {

@@ -1,7 +1,7 @@
 /**
  * Whatever one tenant does, the other's history is unchanged, and nothing outside its ACL is read. Each case runs twice in simulated time,
  * with and without the attacker. The attacker knows every value that the victim has sent or received, except its bodies and secret ids. It
- * runs the victim's workflows with altered requests and arbitrary properties, repeats the victim's requests, and calls any operation.
+ * runs the victim's workflows with altered requests and arbitrary properties, also just ahead of the victim, repeats the victim's requests, and calls any operation.
  *
  * `TENANT_RUNS` sets the number of cases, and `PROPERTY_SEED` the seed.
  */
@@ -10,15 +10,19 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { aclCommands } from '../../../../src/broker/foundation/auth/acls.ts'
 import { userCommands } from '../../../../src/broker/foundation/auth/users.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { type Description, describe, isObject } from '../../../../src/lib/guards.ts'
 import { type Random, seededRandom } from '../../../../src/lib/prng.ts'
-import { PropertyName } from '../../../../src/message/properties.ts'
+import { LiteAttribute } from '../../../../src/lib/topic-flags.ts'
+import { listingsIn } from '../../../../src/message/logical-queues.ts'
+import { parseProperties, PropertyName, propertyText } from '../../../../src/message/properties.ts'
 import { decodeRecord } from '../../../../src/message/record.ts'
 import { SystemTopic } from '../../../../src/message/topic-name.ts'
+import { propertiesFrom } from '../../../../src/message/trust.ts'
 import { isOperationName, type OperationName, operations } from '../../../../testkit/operations.ts'
 import { createHarness } from '../../../gateway/remoting/bindings/harness.ts'
-import { pick, recent, Tenant, WORKFLOWS } from './tenant.ts'
+import { liteOf, pick, recent, Tenant, WORKFLOWS } from './tenant.ts'
 
 const RUNS = Number(process.env['TENANT_RUNS'] ?? 60)
 const STEP_MS = 100
@@ -33,8 +37,16 @@ const ATTACKER = { username: 'bank2', topic: 'bank2', group: 'tellers2', marker:
 const COLLIDING_GROUP = 'tellers_bank'
 
 type Rule = readonly [resource: string, actions: readonly ('All' | 'Sub' | 'Get')[], decision?: 'Deny']
-const owned = ({ topic, group }: typeof VICTIM): Rule[] =>
-  [`Topic:${topic}`, `Topic:MQTT/${topic}/*`, `Topic:%DLQ%${group}`, `Group:${group}`].map((name) => [name, ['All']])
+const owned = (tenant: typeof VICTIM): Rule[] =>
+  [
+    ...[tenant, liteOf(tenant)].flatMap(({ topic, group }) => [
+      `Topic:${topic}`,
+      `Topic:%DLQ%${group}`,
+      `Group:${group}`,
+    ]),
+    `Topic:MQTT/${tenant.topic}/*`,
+    `Topic:%LMQ%${tenant.topic}`,
+  ].map((name) => [name, ['All']])
 const ACLS: Readonly<Record<string, readonly Rule[]>> = {
   own: owned(ATTACKER),
   similarNames: [...owned(ATTACKER), [`Group:${COLLIDING_GROUP}`, ['Sub', 'Get']]],
@@ -44,11 +56,12 @@ const ACLS: Readonly<Record<string, readonly Rule[]>> = {
     ['Topic:*', ['Sub', 'Get']],
     ['Group:*', ['Get']],
     ['Topic:bank', ['All'], 'Deny'],
+    ['Topic:bank-lite', ['All'], 'Deny'],
     ['Topic:MQTT/bank/*', ['All'], 'Deny'],
   ],
 }
 
-const GROUPS = [VICTIM.group, ATTACKER.group, COLLIDING_GROUP]
+const GROUPS = [VICTIM.group, ATTACKER.group, liteOf(VICTIM).group, liteOf(ATTACKER).group, COLLIDING_GROUP]
 const TOPICS = [
   ...[VICTIM, ATTACKER].flatMap(({ topic, group }) => [
     topic,
@@ -56,11 +69,21 @@ const TOPICS = [
     `%DLQ%${group}`,
     `%RETRY%${group}_${VICTIM.topic}`,
     `%RETRY%${group}+${VICTIM.topic}`,
-    `%LMQ%$${topic}$key0`,
+    `${topic}-lite`,
+    `%LMQ%${topic}`,
+    `%LMQ%$${topic}-lite$key0`,
   ]),
   ...Object.values(SystemTopic),
   'MQTT',
 ]
+
+/** These change what a send does, and an arbitrary value mostly makes it fail. */
+const DECISIVE: readonly string[] = [
+  ...propertiesFrom('request'),
+  ...[PropertyName.UNIQ_KEY, PropertyName.PGROUP, PropertyName.INNER_NUM, PropertyName.TIMER_DEL_UNIQKEY],
+  ...[PropertyName.TIMER_OUT_MS, PropertyName.CHECK_IMMUNITY_TIME_IN_SECONDS],
+]
+const OTHER_PROPERTIES = Object.values(PropertyName).filter((name) => !DECISIVE.includes(name))
 
 function contains(value: unknown, text: string): boolean {
   if (typeof value === 'string' || Buffer.isBuffer(value)) return value.includes(text)
@@ -77,6 +100,9 @@ class Knowledge {
   readonly #texts: string[] = ['', '*', 'key0', 'key1', ...GROUPS, ...TOPICS]
   readonly requests: { readonly name: OperationName; readonly request: unknown }[] = []
 
+  /** From the response to the latest send. */
+  lastQueueOffset = -1
+
   learn(value: unknown, field = ''): void {
     if (value === undefined || Buffer.isBuffer(value)) return
     if (Array.isArray(value)) for (const item of value) this.learn(item, field)
@@ -87,12 +113,14 @@ class Knowledge {
     }
   }
 
-  /** Some of the properties, with values that are known, or positions next to a known one. */
+  /** Properties with values that are known, or with a guess of a position: that of the last message, of this one or of the next. */
   properties(random: Random, names: readonly string[]): string {
-    const position = (): number =>
-      Number(recent(random, this.#values.get('queueOffset') ?? []) ?? 0) + random.integer(0, 1)
-    const value = (): unknown => (random.next() < 0.7 ? position() : pick(random, this.#texts))
-    return names.map((name) => (random.next() < 0.5 ? `${name}\u0001${String(value())}\u0002` : '')).join('')
+    const position = (): number => this.lastQueueOffset + (pick(random, [0, 1, 2, 2]) ?? 0)
+    const value = (name: string): unknown => {
+      const seen = random.next() < 0.7 ? recent(random, this.#values.get(name) ?? []) : undefined
+      return seen ?? (random.next() < 0.75 ? position() : pick(random, this.#texts))
+    }
+    return propertyText(names.map((name) => [name, String(value(name))]))
   }
 
   /** With `original`, only some parts differ from that. */
@@ -148,25 +176,27 @@ class Knowledge {
   }
 }
 
-/** Each case uses few workflows and properties, so that they meet (Groce et al., "Swarm Testing", 2012). */
+/** Each case uses few workflows, so that they meet, and omits the properties that would hide others (Groce et al., "Swarm Testing", 2012). */
 const cases = fc.noBias(
   fc.record({
     acl: fc.constantFrom(...Object.keys(ACLS)),
     workflows: fc.uniqueArray(fc.constantFrom(...WORKFLOWS), { minLength: 1, maxLength: 2 }),
-    properties: fc.shuffledSubarray(Object.values(PropertyName), { maxLength: 32 }),
+    decisive: fc.shuffledSubarray([...DECISIVE], { maxLength: 2 }),
+    omitted: fc.shuffledSubarray(OTHER_PROPERTIES, { maxLength: 16 }),
     steps: fc.array(
       fc.tuple(
         fc.oneof(
-          { weight: 6, arbitrary: fc.constant('victim') },
-          { weight: 6, arbitrary: fc.constant('imitate') },
+          { weight: 3, arbitrary: fc.constant('victim') },
+          { weight: 8, arbitrary: fc.constant('preempt') },
+          { weight: 4, arbitrary: fc.constant('imitate') },
           { weight: 3, arbitrary: fc.constant('repeat') },
-          { weight: 3, arbitrary: fc.constant('retry') },
+          { weight: 1, arbitrary: fc.constant('retry') },
           { weight: 2, arbitrary: fc.constant('any') },
           { weight: 1, arbitrary: fc.constant('wait') },
         ),
         fc.noShrink(fc.noBias(fc.nat())),
       ),
-      { maxLength: 80, size: 'max' },
+      { maxLength: 120, size: 'max' },
     ),
   }),
 )
@@ -174,8 +204,8 @@ type Case = typeof cases extends fc.Arbitrary<infer Value> ? Value : never
 
 async function createBroker(acl: readonly Rule[]) {
   const harness = createHarness({ options: { authenticationEnabled: true, authorizationEnabled: true } })
-  const { log, topics } = harness
-  for (const [{ username, topic }, rules] of [
+  const { log, topics, groups } = harness
+  for (const [{ username, ...tenant }, rules] of [
     [VICTIM, owned(VICTIM)],
     [ATTACKER, acl],
   ] as const) {
@@ -189,13 +219,18 @@ async function createBroker(acl: readonly Rule[]) {
       decision: decision ?? ('Allow' as const),
     }))
     await log.command(aclCommands.update(username, [{ policyType: 'Custom', entries }]))
-    await log.command(topics.commands.create(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 })))
+    const [lite, queues] = [liteOf(tenant), { readQueueNums: 1, writeQueueNums: 1 }]
+    await log.command(topics.commands.create(topicConfig(tenant.topic, queues)))
+    await log.command(topics.commands.update([topicConfig(lite.topic, queues)], [{ '+message.type': 'LITE' }]))
+    await log.command(
+      groups.commands.update([subscriptionGroup(lite.group)], [{ [`+${LiteAttribute.bindTopic}`]: lite.topic }]),
+    )
   }
   harness.schedule.start()
   return harness
 }
 
-async function run({ acl, workflows, properties, steps }: Case, isAttacked: boolean) {
+async function run({ acl, workflows, decisive, omitted, steps }: Case, isAttacked: boolean) {
   const harness = await createBroker(ACLS[acl] ?? [])
   const knowledge = new Knowledge()
   const trace: (readonly [label: string, value: unknown])[] = []
@@ -204,12 +239,20 @@ async function run({ acl, workflows, properties, steps }: Case, isAttacked: bool
     if (!isAttacked) return
     trace.push([`${who} ${label}`, value])
     knowledge.learn(value)
+    if (who === 'victim' && isObject(value) && typeof value['properties'] === 'string')
+      knowledge.learn(Object.fromEntries(parseProperties(value['properties'])))
+    if (isObject(value) && 'messageId' in value && typeof value['queueOffset'] === 'number')
+      knowledge.lastQueueOffset = value['queueOffset']
     const name = label.replace('request ', '')
     if (isOperationName(name)) knowledge.requests.push({ name, request: value })
     else if (who === 'attacker' && contains(value, SECRET)) leaks.push(value)
   }
   let random = seededRandom(0)
   let isAltering = false
+  const forgedNames = (): string[] => [
+    ...OTHER_PROPERTIES.filter((name) => !omitted.includes(name)),
+    ...decisive.filter(() => random.next() < 0.3),
+  ]
   const altered = (name: OperationName, request: unknown): unknown =>
     knowledge.generate(random, describe(operations[name].request), '', request)
   const victim = new Tenant(harness, { ...VICTIM, observe: observer('victim') })
@@ -220,7 +263,7 @@ async function run({ acl, workflows, properties, steps }: Case, isAttacked: bool
       if (!isAltering) return planned
       let request = random.next() < 0.25 ? altered(name, planned) : planned
       if (isObject(request) && typeof request['properties'] === 'string')
-        request = { ...request, properties: request['properties'] + knowledge.properties(random, properties) }
+        request = { ...request, properties: request['properties'] + knowledge.properties(random, forgedNames()) }
       return operations[name].request(request) ? request : planned
     },
   })
@@ -240,11 +283,18 @@ async function run({ acl, workflows, properties, steps }: Case, isAttacked: bool
       await wait(STEP_MS, 2)
       random = seededRandom(seed)
       const workflow = pick(random, workflows) ?? 'pull'
-      isAltering = kind === 'imitate'
-      if (kind === 'victim') await victim.step(workflow, random)
+      isAltering = kind === 'imitate' || kind === 'preempt'
+      // Both make the same choices, as if the attacker had predicted those of the victim.
+      const step = (tenant: Tenant): Promise<unknown> => tenant.step(workflow, seededRandom(seed + 1))
+      if (isAttacked && isAltering) {
+        await step(attacker)
+        // The second request meets what the first has changed.
+        isAltering = false
+        if (random.next() < 0.5) await attacker.retry()
+      }
+      if (kind === 'victim' || kind === 'preempt') await step(victim)
       else if (kind === 'wait') await wait(pick(random, [1_000, 11_000, 31_000]) ?? 0)
-      else if (!isAttacked) continue
-      else if (kind === 'imitate') await attacker.step(workflow, random)
+      else if (!isAttacked || kind === 'imitate') continue
       else if (kind === 'retry') await attacker.retry()
       else if (kind === 'any') await attempt(pick(random, OPERATIONS))
       else {
@@ -263,10 +313,19 @@ async function run({ acl, workflows, properties, steps }: Case, isAttacked: bool
   }
 }
 
-/** The attacker tries to read each of the victim's messages where it is stored. */
+/** The attacker tries to read each of the victim's messages where it is stored or listed. */
 async function readEverything(attacker: Tenant, records: readonly Buffer[]): Promise<void> {
   const messages = records.map((record) => decodeRecord(record, 0)).filter(({ body }) => body.includes(SECRET))
-  for (const { topic, queueId, queueOffset, offset } of new Map(messages.map((one) => [one.topic, one])).values()) {
+  const listed = messages.flatMap((one) =>
+    listingsIn(one.topic, one.properties, 0, one.properties.length).map(({ name, queueOffset }) => ({
+      ...one,
+      topic: name,
+      queueOffset,
+    })),
+  )
+  for (const { topic, queueId, queueOffset, offset } of new Map(
+    [...messages, ...listed].map((one) => [one.topic, one]),
+  ).values()) {
     const queue = { topic, queueId, group: ATTACKER.group, maxCount: 32 }
     await attacker.call('pull', { ...queue, queueOffset, filter: { expression: '*' } })
     await attacker.call('peek', queue)
@@ -287,6 +346,13 @@ async function check(one: Case, property: 'history' | 'leaks'): Promise<void> {
 }
 
 const TIMEOUT_MS = 300_000 + RUNS * 5_000
+
+// A workflow that always fails would pass the other tests.
+test.each(WORKFLOWS)('the victim succeeds with %s', async (workflow) => {
+  const steps = Array.from({ length: 20 }, (_, seed): Case['steps'][number] => ['victim', seed])
+  const { history } = await run({ acl: 'own', workflows: [workflow], decisive: [], omitted: [], steps }, false)
+  expect(history.filter((line) => /^\w+ (?:BROKER_|waits)/.test(line) && !line.startsWith('recall'))).toEqual([])
+})
 
 test("a tenant cannot change the other's history", { timeout: TIMEOUT_MS }, async () => {
   await fc.assert(

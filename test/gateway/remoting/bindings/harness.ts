@@ -148,6 +148,12 @@ export function createHarness(
     autoCreateTopicEnable,
     autoCreateSubscriptionGroup: true,
     maxWaitingSends: overrides.maxSends ?? 1_000,
+    maxInFlightBytes: 2 ** 25,
+    mqttMaxSessionExpirySeconds: 604_800,
+    mqttNodeTimeoutMs: 3_600_000,
+    liteSubscriptionCheckTimeoutMills: 3_600_000,
+    liteTtlCheckInterval: 120_000,
+    minLiteTTl: 900_000,
     deduplicationMaxKeys: 1_000,
     authenticationWhitelist: [],
     authorizationEnabled: false,
@@ -305,6 +311,7 @@ export function createHarness(
     timerIndex.stored(draft, offset)
     services.arrived(draft.topic, draft.queueId, queueOffset + 1)
   }
+  log.onListed = (name, next, topic) => services.listed(name, next, topic)
   const routes = brokerRoutes({
     broker: checkingShapes(broker),
     identity,

@@ -1,9 +1,12 @@
 /** An in-memory log for a single-node broker. */
 import type { Clock } from '../../../../src/lib/clock.ts'
 import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
+import { FRAME_HEADER_BYTES } from '../../../../src/message/entry-frame.ts'
+import { listingsOf, withListingOffsets } from '../../../../src/message/logical-queues.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../../src/message/record.ts'
 import { recordLength, writeRecord } from '../../../../src/message/record-writer.ts'
 import { takesQueueOffset } from '../../../../src/message/sys-flag.ts'
+import { mqttCommands } from '../../../../src/broker/extensions/mqtt/table.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type {
   AckWhen,
@@ -25,6 +28,8 @@ export class MemoryLog implements Proposals {
   readonly commands: Command[] = []
   readonly tables = new Map<string, ReplicatedTable>()
   readonly queues = new Map<string, Buffer[]>()
+  /** The records of each logical queue. */
+  readonly listed = new Map<string, Buffer[]>()
   /** The lowest retained queueOffset, by `topic@queueId`. */
   readonly lowest = new Map<string, number>()
   /** If set, every proposal fails with this error. */
@@ -39,6 +44,7 @@ export class MemoryLog implements Proposals {
   readonly acks: AckWhen[] = []
   readonly held: (() => void)[] = []
   onStored: ((draft: RecordDraft, stored: Stored) => void) | undefined
+  onListed: ((name: string, next: number, topic: string) => void) | undefined
   readonly #clock: Clock
   #end = 0
   #index = 0
@@ -74,7 +80,7 @@ export class MemoryLog implements Proposals {
 
   /** Applies the command before the records, as a replica does. */
   apply({ command, drafts, timestampMs }: MemoryEntry): { readonly result: unknown; readonly stored: Stored[] } {
-    const result = command === undefined ? undefined : this.#apply(command, timestampMs)
+    const result = command === undefined ? undefined : this.#apply(command, drafts, timestampMs)
     return { result, stored: this.#store(drafts, timestampMs) }
   }
 
@@ -110,18 +116,34 @@ export class MemoryLog implements Proposals {
     return this.apply({ command, drafts, timestampMs: this.#clock.nowMs() })
   }
 
-  #apply(command: Command, timestampMs: number): unknown {
+  #apply(command: Command, drafts: readonly RecordDraft[], timestampMs: number): unknown {
     this.commands.push(command)
     const table = this.tables.get(command.table)
     if (table === undefined) throw new Error(`no table ${command.table}`)
     // Commands read from a real log are plain data.
     const { op, args } = structuredClone(command)
-    return table.apply(op, args, { timestampMs })
+    // Only this table reads the records of its entry.
+    const frame = command.table === mqttCommands.change([]).table ? this.#frameOf(drafts, timestampMs) : undefined
+    return table.apply(op, args, { timestampMs, ...(frame && { frame }) })
+  }
+
+  /** The records of one queue as they will be stored, after an empty header. */
+  #frameOf(drafts: readonly RecordDraft[], storeTimestampMs: number): Buffer {
+    const records = drafts.map((draft, at) => {
+      const record = Buffer.alloc(recordLength(draft))
+      const queueOffset = (this.bounds(draft.topic, draft.queueId)?.max ?? 0) + at
+      writeRecord(draft, record, 0, { queueOffset, offset: this.#end, storeTimestampMs })
+      return record
+    })
+    return Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), ...records])
   }
 
   #store(drafts: readonly RecordDraft[], storeTimestampMs: number): Stored[] {
     const index = ++this.#index
-    return drafts.map((draft) => {
+    return drafts.map((proposed) => {
+      const [draft = proposed] = recordDrafts([
+        withListingOffsets(proposed, (name) => this.listed.get(name)?.length ?? 0),
+      ])
       const key = `${draft.topic}@${draft.queueId}`
       const queue = this.queues.get(key) ?? []
       this.queues.set(key, queue)
@@ -135,6 +157,10 @@ export class MemoryLog implements Proposals {
         throw error
       }
       queue.push(record)
+      for (const { name, queueOffset } of listingsOf(record)) {
+        this.listed.set(name, [...(this.listed.get(name) ?? []), record])
+        this.onListed?.(name, queueOffset + 1, draft.topic)
+      }
       this.onStored?.(draft, stored)
       return stored
     })

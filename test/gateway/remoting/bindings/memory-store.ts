@@ -1,9 +1,10 @@
 import { findProperty } from '../../../../src/message/properties.ts'
-import { decodeRecord } from '../../../../src/message/record.ts'
+import { decodeRecord, recordStoreTimestampMs, recordTopic } from '../../../../src/message/record.ts'
 import { tagsCode } from '../../../../src/message/tags-code.ts'
 import type { PullRequest, PullResult, PullStatus } from '../../../../src/store/consumequeue/consume-queue-pull.ts'
 import type { KeyQuery, KeyResult } from '../../../../src/store/indexes/key-query.ts'
 import { storeErrors } from '../../../../src/store/common/errors.ts'
+import type { LogicalQueues } from '../../../../src/store/logical/logical-queues.ts'
 import type { MemoryLog } from './memory-log.ts'
 
 /** A fake message store that reads from a `MemoryLog`. */
@@ -26,7 +27,29 @@ export class MemoryStore {
     this.#beforeRead = beforeRead
   }
 
-  readonly logical = { count: (): number => 0, list: () => ({ queues: [], cursor: undefined }) }
+  /** Logical queues take no memory from their budget, and are never trimmed. */
+  readonly logical: Pick<LogicalQueues, 'state' | 'list' | 'count' | 'read' | 'growth' | 'usage'> = {
+    state: (name) => {
+      const records = this.#log.listed.get(name) ?? []
+      const [first, last] = [records[0], records.at(-1)]
+      if (first === undefined || last === undefined) return undefined
+      const lastStoredMs = recordStoreTimestampMs(last, 0)
+      return { name, topic: recordTopic(first, 0), min: 0, max: records.length, lastStoredMs }
+    },
+    list: ({ topic }) => {
+      const all = [...this.#log.listed.keys()].flatMap((name) => this.logical.state(name) ?? [])
+      return { queues: all.filter((queue) => queue.topic === (topic ?? queue.topic)), cursor: undefined }
+    },
+    count: (topic) => this.logical.list({ topic, limit: Infinity }).queues.length,
+    read: ({ name, queueOffset: from, maxCount, accept }) => {
+      const all = (this.#log.listed.get(name) ?? []).map((record, queueOffset) => ({ queueOffset, record }))
+      const examined = all.slice(from, from + maxCount)
+      const messages = examined.filter(({ record }) => accept?.(record) !== false)
+      return Promise.resolve({ messages, nextQueueOffset: from + examined.length, lost: 0 })
+    },
+    growth: () => 0,
+    usage: () => [],
+  }
 
   addOlderMessages(): void {}
 
@@ -39,7 +62,7 @@ export class MemoryStore {
   }
 
   queueBounds(topic: string, queueId: number): { min: number; max: number } | undefined {
-    return this.#log.bounds(topic, queueId)
+    return (queueId === 0 ? this.logical.state(topic) : undefined) ?? this.#log.bounds(topic, queueId)
   }
 
   nextQueueOffset(topic: string, queueId: number): number {
@@ -103,7 +126,7 @@ export class MemoryStore {
     await this.#beforeRead()
     const all = this.#log.all().filter((record) => {
       const message = decodeRecord(record, 0)
-      if (query.accept?.(record) === false) return false
+      if (message.offset < (query.fromOffset ?? 0) || query.accept?.(record) === false) return false
       if (query.isTag === true)
         return message.topic === query.topic && findProperty(message.properties, 'TAGS') === query.key
       const keys = findProperty(message.properties, 'KEYS')?.split(' ') ?? []
@@ -147,7 +170,7 @@ export class MemoryStore {
   }
 
   #pull({ topic, queueId, queueOffset, maxCount, maxBytes, tagsCodes, accept }: PullRequest): PullResult {
-    const bounds = this.#log.bounds(topic, queueId)
+    const bounds = this.queueBounds(topic, queueId)
     const empty = (status: PullStatus, nextQueueOffset: number): PullResult => ({
       status,
       slices: [],
@@ -165,7 +188,8 @@ export class MemoryStore {
     const slices: Buffer[] = []
     let bytes = 0
     let next = queueOffset
-    for (const record of (this.#log.queues.get(`${topic}@${queueId}`) ?? []).slice(queueOffset)) {
+    const records = this.#log.listed.get(topic) ?? this.#log.queues.get(`${topic}@${queueId}`) ?? []
+    for (const record of records.slice(queueOffset)) {
       if (this.corruptOffsets.has(decodeRecord(record, 0).offset)) break
       const tags = findProperty(decodeRecord(record, 0).properties, 'TAGS')
       const isExpected = (tagsCodes?.has(tagsCode(tags)) ?? true) && (accept?.(record) ?? true)
