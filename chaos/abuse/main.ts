@@ -33,8 +33,10 @@ import {
   fillCompactedTopics,
   filledTables,
   fillLogicalQueues,
+  fillPendingMessages,
   fillTable,
   LOGICAL_QUEUE_BYTES_MAX,
+  PENDING_BYTES_MAX,
   repeatEveryOperation,
   type Tenant,
   usageOf,
@@ -77,6 +79,7 @@ function propertiesOf(id: string): Record<string, string> {
     enablePropertyFilter: 'true',
     maxLogicalQueueBytes: `${LOGICAL_QUEUE_BYTES_MAX}`,
     maxCompactedBytes: `${COMPACTED_BYTES_MAX}`,
+    maxPendingMessageBytes: `${PENDING_BYTES_MAX}`,
     // The default alone is most of the memory that this suite allows.
     mqttMaxRetainedBytes: `${brief ? 4 << 20 : 96 << 20}`,
     metricsExporterType: 'PROM',
@@ -181,6 +184,8 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   for (const [budget, fill] of [
     ['compactedMessages', fillCompactedTopics],
     ['logicalQueues', fillLogicalQueues],
+    ['scheduledMessages', fillPendingMessages('scheduledMessages')],
+    ['openTransactions', fillPendingMessages('openTransactions')],
   ] as const) {
     await attack(`fill ${budget}`, () =>
       asTenant(shop, (tenant) =>

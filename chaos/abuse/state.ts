@@ -190,6 +190,39 @@ export function fillLogicalQueues(tenant: Tenant, other: Tenant): Promise<string
   })
 }
 
+/** The group's `maxPendingMessageBytes`. The default depends on the disk. */
+export const PENDING_BYTES_MAX = 16 << 20
+
+const PENDING_PROPERTIES = {
+  scheduledMessages: `${PropertyName.TIMER_DELAY_SEC}\u000186400\u0002`,
+  openTransactions: `${PropertyName.TRAN_MSG}\u0001true\u0002${PropertyName.PGROUP}\u0001absent\u0002`,
+}
+
+/** Like `fillCompactedTopics`, with timer or half messages. Deleting the topic must not free the tenant's share. */
+export const fillPendingMessages =
+  (budget: keyof typeof PENDING_PROPERTIES) =>
+  (tenant: Tenant, other: Tenant): Promise<string> => {
+    const sender = async (caller: Caller, { username }: Tenant) => {
+      const topic = `${username}-${++names}`
+      await caller.call('updateTopics', { topics: [topicConfig(topic)] })
+      const send = { topic, queueId: 0, body: Buffer.alloc(16_384), properties: PENDING_PROPERTIES[budget], bornMs: 0 }
+      return (): Promise<unknown> => caller.call('send', send)
+    }
+    return tenant.connect(async (caller) => {
+      const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
+      const { refusal, failure, bytes } = await repeat(await sender(caller, tenant), measure, STALLED_ROUNDS_MAX)
+      if (refusal?.message.includes(budget) !== true)
+        throw new Error(
+          `${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`,
+        )
+      await deleteOwnTopics(tenant)
+      if (!isRefusal(await (await sender(caller, tenant))().catch((error: unknown) => error)))
+        throw new Error(`deleting its topic has freed the tenant's share of ${budget}`)
+      await other.connect(async (honest) => (await sender(honest, other))())
+      return `${budget} ${Math.round(bytes / 1_024)} KiB`
+    })
+  }
+
 /** Abandons as many short leases as the tenant may have, so that the leader records their silence. Rejects unless all expire. */
 export async function abandonLeases(tenant: Tenant): Promise<string> {
   const measure = async (): Promise<number> => (await usageOf(tenant)).get('jmsLeases') ?? 0
