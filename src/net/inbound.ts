@@ -1,5 +1,6 @@
 /** An accepted connection in the listener layer (`listeners.ts`): who is charged for it, and to which budgets. */
 import type { Clock } from '../lib/clock.ts'
+import { InputWait, type InputWaits } from './input-wait.ts'
 import { Intake, type IntakeDeps, type Pool } from './intake.ts'
 import type { PendingWork } from './pending-work.ts'
 import { plainHost, type StreamSocket } from './sockets.ts'
@@ -7,6 +8,7 @@ import { plainHost, type StreamSocket } from './sockets.ts'
 export interface InboundDeps {
   readonly clock: Clock
   readonly work: PendingWork
+  readonly inputWaits: InputWaits
   /** Before and after authentication. */
   readonly pools: { readonly unauthenticated: Pool; readonly regular: Pool }
   readonly refusalOf: (inbound: Inbound, username: string) => string | undefined
@@ -19,6 +21,7 @@ export interface InboundDeps {
 export class Inbound {
   readonly socket: StreamSocket
   readonly remoteHost: string
+  readonly inputWait: InputWait
   /** Set by the protocol. While it returns true, the deadline to authenticate is extended: the server is the slow side. */
   isBusy: (() => boolean) | undefined
   /**
@@ -35,6 +38,7 @@ export class Inbound {
   constructor(socket: StreamSocket, deps: InboundDeps) {
     this.socket = socket
     this.remoteHost = plainHost(socket.remoteAddress)
+    this.inputWait = new InputWait(deps.inputWaits)
     this.#owner = this.remoteHost
     this.#deps = deps
   }
@@ -92,7 +96,8 @@ export class Inbound {
   /** Called once, by the reader of the socket. Most protocols use a `MeteredSocket`, which calls it. */
   openIntake(deps: Omit<IntakeDeps, 'socket' | 'owner' | 'pool' | 'clock'>): Intake {
     const { clock } = this.#deps
-    return (this.#intake = new Intake({ socket: this.socket, owner: this.#owner, pool: this.#pool, clock, ...deps }))
+    const { socket, inputWait } = this
+    return (this.#intake = new Intake({ socket, inputWait, owner: this.#owner, pool: this.#pool, clock, ...deps }))
   }
 
   get #pool(): Pool {

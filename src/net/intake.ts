@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer'
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { BufferBudget, BufferHolder } from './buffer-budget.ts'
 import type { FrameSplitter } from './frame.ts'
+import type { InputWait } from './input-wait.ts'
 import type { Reader, ReadScheduler } from './read-scheduler.ts'
 import type { StreamSocket } from './sockets.ts'
 
@@ -26,6 +27,8 @@ export interface IntakeDeps {
   readonly isStream?: boolean
   /** Undefined for outbound connections, which are few and bounded by per-connection limits. */
   readonly pool: Pool | undefined
+  /** Set for accepted connections. */
+  readonly inputWait?: InputWait
   readonly clock: Clock
   /** Bytes that the connection holds besides its input. */
   readonly otherBytes: () => number
@@ -116,6 +119,7 @@ export class Intake implements BufferHolder, Reader {
       this.#charge(startMs)
     }
     if (this.#isClosed) return
+    this.#deps.inputWait?.consumed(taken)
     if (!this.#isAdmitted && this.pendingFrameBytes > LARGE_FRAME_BYTES && this.#admissionRetry === undefined) {
       this.#seekAdmission(startMs + ADMISSION_WAIT_MS)
     }
@@ -180,6 +184,7 @@ export class Intake implements BufferHolder, Reader {
     // Read synchronously: a resumed stream would flow only in the next tick, outside the scheduler's time slice.
     const { socket } = this.#deps
     while (!this.#isPaused && !this.#isClosed && socket.readableLength > 0) if (socket.read() === null) break
+    if (!this.#isQueued) this.#deps.inputWait?.resumed()
   }
 
   stillQueued(): void {
@@ -233,6 +238,7 @@ export class Intake implements BufferHolder, Reader {
 
   #enqueue(): void {
     this.#isQueued = true
+    this.#deps.inputWait?.paused()
     this.#pool?.scheduler.enqueue(this)
     this.#applyFlow()
   }

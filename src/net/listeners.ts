@@ -13,6 +13,7 @@ import { BufferBudget } from './buffer-budget.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
 import { remotingErrors } from './errors.ts'
 import { Inbound, type InboundDeps } from './inbound.ts'
+import { InputWaits } from './input-wait.ts'
 import type { Pool } from './intake.ts'
 import { PendingWork } from './pending-work.ts'
 import { type Reader, ReadScheduler } from './read-scheduler.ts'
@@ -34,6 +35,8 @@ export interface ListenersDeps {
   readonly connectionLimitOf?: ((username: string) => number) | undefined
   /** In a worker of a proxy. `connectionLimitOf` then applies to all workers together. */
   readonly otherWorkers?: OtherWorkers | undefined
+  /** How long a send may wait to be read, or Infinity. Default `INPUT_WAIT_MAX_MS`. */
+  readonly inputWaitMaxMs?: () => number
 }
 
 export interface PortDeps {
@@ -71,6 +74,7 @@ interface Shared extends ListenersDeps {
   readonly budget: BufferBudget
   readonly unauthenticated: Pool | undefined
   readonly work: PendingWork
+  readonly inputWaits: InputWaits
   /** By user name. */
   readonly users: ConnectionLimiter<Inbound>
 }
@@ -93,6 +97,7 @@ export class Listeners {
           ? undefined
           : { budget: new BufferBudget(bytesMax, clock), scheduler: new ReadScheduler(clock, true) },
       work: new PendingWork(),
+      inputWaits: new InputWaits(clock, deps.inputWaitMaxMs),
       users: new ConnectionLimiter(),
     }
   }
@@ -137,11 +142,12 @@ export class Port {
     this.#deps = deps
     this.#shared = shared
     this.#warnings = new RateLimitedLogger(shared)
-    const { clock, work, scheduler, unauthenticated } = shared
+    const { clock, work, inputWaits, scheduler, unauthenticated } = shared
     const regular = { budget: shared.budget.part(deps.bufferBytesMax), scheduler }
     this.#inboundDeps = {
       clock,
       work,
+      inputWaits,
       pools: { regular, unauthenticated: unauthenticated ?? regular },
       refusalOf: (inbound, username) => this.#refusalOf(inbound, username),
       onAuthenticated: (inbound, username) => this.#authenticated(inbound, username),
@@ -160,6 +166,11 @@ export class Port {
   /** Open connections, without those in a TLS handshake. */
   get size(): number {
     return this.#connections.size
+  }
+
+  /** See `ReadScheduler.isBusy`. */
+  get isBusy(): boolean {
+    return this.#shared.scheduler.isBusy
   }
 
   /** Whether more than half of the memory budget is in use. */

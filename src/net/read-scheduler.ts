@@ -22,6 +22,8 @@ const SLICE_MS = 20
 const QUANTUM_MS = 2
 const COST_HALF_LIFE_MS = 1_000
 const NEGLIGIBLE_MS = 0.01
+/** The decayed cost of input that takes a fifth of the time. Storing and replicating it takes about as much again. */
+const BUSY_COST_MS = 0.2 * (COST_HALF_LIFE_MS / Math.LN2)
 /** A background queue ranks costs in steps of this size, which is more than an honest client needs to authenticate. */
 const HANDSHAKE_COST_MS = 10
 
@@ -44,6 +46,7 @@ export class ReadScheduler {
   /** Recorded only while readers compete. */
   readonly #ownerCostsMs = new Map<string, number>()
   #decayedAtMs = 0
+  #totalCost: Cost | undefined
   /** The order of arrival in a background queue. */
   readonly #arrivals = new WeakMap<Reader, number>()
   #lastArrival = 0
@@ -67,6 +70,11 @@ export class ReadScheduler {
   get allowanceMs(): number {
     const leftMs = this.#sliceMs - this.#spentMs
     return this.#queued.size > 0 ? Math.min(leftMs, QUANTUM_MS) : leftMs
+  }
+
+  /** Whether input has lately taken so much of the time that a request waits for those of other connections. */
+  get isBusy(): boolean {
+    return decayed(this.#totalCost, this.#clock.monotonicMs()) >= BUSY_COST_MS
   }
 
   /** Charges `ms`, and later the time of the promise callbacks that follow. */
@@ -122,11 +130,13 @@ export class ReadScheduler {
   }
 
   readonly #turnEnded = (): void => {
+    const nowMs = this.#clock.monotonicMs()
+    this.#totalCost = { ms: decayed(this.#totalCost, nowMs) + this.#spentMs, atMs: nowMs }
     if (this.#spentMs < this.#sliceMs) {
       // A burst of connections arrives one per turn. Carry the time spent over to the next turn. Otherwise the slice is never
       // used up, and the listen backlog drains no faster than connections are served.
-      const isBusy = this.#isBackground && this.#clock.monotonicMs() - this.#sliceStartMs < 2 * this.#spentMs
-      return this.#nextSlice(isBusy ? this.#spentMs : 0)
+      const isBurst = this.#isBackground && nowMs - this.#sliceStartMs < 2 * this.#spentMs
+      return this.#nextSlice(isBurst ? this.#spentMs : 0)
     }
     const idles = this.#isBackground || this.#hasAccepted
     this.#hasAccepted = false

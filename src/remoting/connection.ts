@@ -18,6 +18,7 @@ import type { Fields, HeaderRecord } from './fields.ts'
 import type { Body } from './frame-writer.ts'
 import { FrameSplitter } from '../net/frame.ts'
 import type { Inbound } from '../net/inbound.ts'
+import type { InputWait } from '../net/input-wait.ts'
 import { Intake } from '../net/intake.ts'
 import { Invocations, type OnResponse } from './invocations.ts'
 import type { ConnectionLimits } from './limits.ts'
@@ -162,6 +163,14 @@ export class Connection implements Origin {
 
   get isRestricted(): boolean {
     return this.#inbound?.isRestricted === true
+  }
+
+  get inputWait(): InputWait | undefined {
+    return this.#inbound?.inputWait
+  }
+
+  run(task: () => void): void {
+    this.#intake.run(task)
   }
 
   authenticated(username?: string): void {

@@ -52,8 +52,8 @@ export class Fields {
   }
 
   get(name: string): string | undefined {
-    // Every send is asked for a user name that most do not have, and decoding all fields costs more than its header.
-    if (this.#record === undefined && !this.#mayHave(name)) return undefined
+    // Sends are asked for a field or two, and decoding all of them costs more than the header's schema.
+    if (this.#record === undefined && !NOT_ASCII.test(name)) return this.#find(name)
     const record = this.toRecord()
     return Object.hasOwn(record, name) ? record[name] : undefined
   }
@@ -69,21 +69,28 @@ export class Fields {
     return Object.entries(this.toRecord())
   }
 
-  /** Whether a field's name starts like `name` and is as long. Names that are not ASCII always may match. */
-  #mayHave(name: string): boolean {
-    if (name === '' || NOT_ASCII.test(name)) return true
+  /** The value that `toRecord` would have for an ASCII name. */
+  #find(name: string): string | undefined {
     const { bytes, binary, json = [] } = this
-    const first = name.charCodeAt(0)
-    for (const { nameStart, nameEnd } of json) {
-      if (nameEnd - nameStart === name.length && bytes[nameStart] === first) return true
+    let value: string | undefined
+    for (const { nameStart, nameEnd, valueStart, valueEnd } of json) {
+      if (isName(bytes, nameStart, nameEnd, name)) value = jsonText(bytes, valueStart, valueEnd)
     }
     for (let at = binary?.start ?? 0, end = binary?.end ?? 0; at < end; ) {
-      const nameBytes = bytes.readUInt16BE(at)
-      if (nameBytes === name.length && bytes[at + 2] === first) return true
-      at += 6 + nameBytes + readLength(bytes, at + 2 + nameBytes)
+      const nameEnd = at + 2 + bytes.readUInt16BE(at)
+      const valueEnd = nameEnd + 4 + readLength(bytes, nameEnd)
+      if (valueEnd > nameEnd + 4 && isName(bytes, at + 2, nameEnd, name))
+        value = bytes.toString('utf8', nameEnd + 4, valueEnd)
+      at = valueEnd
     }
-    return false
+    return value
   }
+}
+
+function isName(bytes: Buffer, start: number, end: number, name: string): boolean {
+  if (end - start !== name.length) return false
+  for (let at = start; at < end; at++) if (bytes[at] !== name.charCodeAt(at - start)) return false
+  return true
 }
 
 export const noFields: Fields = Fields.ofRecord({})

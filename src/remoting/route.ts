@@ -6,6 +6,7 @@ import { assert } from '../lib/assert.ts'
 import type { Lease } from '../lib/buffer-pool.ts'
 import { errorCode, errorMessage, formatErrorForLog } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
+import type { InputWait } from '../net/input-wait.ts'
 import { requestCodeName, ResponseCode } from './codes.ts'
 import type { RemotingCommand } from './command.ts'
 import type { OnResponse } from './invocations.ts'
@@ -38,6 +39,10 @@ export interface Origin {
   /** Monotonic time of the last read from the client's connection. */
   readonly lastReadMs: number
   readonly closed: boolean
+  /** Set if the client connected to this server. */
+  readonly inputWait?: InputWait | undefined
+  /** Runs `task` in the connection's time slice, before its further requests. */
+  run?(task: () => void): void
   /**
    * Reports that the client has proved its identity. That lifts the limits for unauthenticated connections and charges the
    * connection to `username`, unless `refusalOf` gives a reason not to.

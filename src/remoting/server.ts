@@ -105,6 +105,11 @@ export class RemotingServer {
     return this.#port.isMemoryTight
   }
 
+  /** See `ReadScheduler.isBusy`. */
+  get isBusy(): boolean {
+    return this.#port.isBusy
+  }
+
   /**
    * Stops listening, waits up to `graceMs` for in-flight requests, then closes the remaining connections. Resolves when
    * all are closed. New requests still receive a response briefly, because a client without one cannot know whether its

@@ -8,7 +8,9 @@ import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { Retrier } from '../broker/foundation/forwarding/retrier.ts'
 import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import { levelRefusal } from '../broker/foundation/metadata/feature-level.ts'
+import { busy } from '../broker/foundation/replication/proposal-outcomes.ts'
 import { oncePerTurn } from '../lib/clock.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
 import { NamesrvProbe } from './namesrv-probe.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
@@ -16,6 +18,7 @@ import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
+import { INPUT_WAIT_MAX_MS, OVERDUE } from '../net/input-wait.ts'
 import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
 import { ServingHealth } from '../broker/foundation/group/serving-health.ts'
@@ -94,7 +97,7 @@ export class NodeNetwork {
   readonly #deps: NodeNetworkDeps
   readonly #addresses: PeerAddresses
   #healthListener: Listener | undefined
-  #forwardFailed: (error: Error) => void = () => {}
+  #failed: (error: Error) => void = () => {}
   #namesrvLost: (address: string) => void = () => {}
 
   constructor(deps: NodeNetworkDeps) {
@@ -107,6 +110,8 @@ export class NodeNetwork {
       clock,
       log,
       connectionLimitOf: deps.connectionLimitOf,
+      inputWaitMaxMs: () =>
+        options.brokerFastFailureEnable ? Math.max(INPUT_WAIT_MAX_MS, options.waitTimeMillsInSendQueue) : Infinity,
       unauthenticatedBufferBytesMax:
         options.authenticationEnabled || options.aclEnable ? UNAUTHENTICATED_BYTES_MAX : undefined,
     })
@@ -142,15 +147,20 @@ export class NodeNetwork {
       refusal: (level, what) => levelRefusal(deps.identity().featureLevel, level, what),
     }
     const forwarder = new Forwarder({ ...deps, ownId, locator, peers, featureLevel, clock, timeoutMs, limits })
-    const onFailure = (error: Error): void => this.#forwardFailed(error)
+    const onFailure = (error: Error): void => this.#failed(error)
     const leaderTerm = (): number | undefined => locator.current()?.term
     const retrier = new Retrier({ holdMs: timeoutMs, limits, leaderTerm, onFailure, clock, random: deps.parts.random })
     locator.onChange(oncePerTurn(clock, () => retrier.retry()))
     this.forwarder = forwarder
     this.retrier = retrier
     this.api = retrier.around(forwarder)
+    const [overdue, warnings] = [busy(OVERDUE), new RateLimitedLogger({ clock, log })]
+    const onOverdue = (client: string): void => {
+      this.#failed(overdue)
+      warnings.warn({ reason: OVERDUE, client }, 'rejecting sends: the broker is busy')
+    }
     const hasStableAddress = options.stableAddress !== undefined
-    this.dispatcher = new RequestDispatcher({ hasStableAddress, leadership, forwarder, retrier, clock, log })
+    this.dispatcher = new RequestDispatcher({ hasStableAddress, leadership, forwarder, retrier, onOverdue, clock, log })
     const { openFilesMax } = deps.parts
     const connectionsMax = remotingConnectionsMax(options, openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
@@ -202,9 +212,9 @@ export class NodeNetwork {
     this.#shareViews()
   }
 
-  /** Calls `listener` for each request that could not be forwarded to a leader. */
-  onForwardFailed(listener: (error: Error) => void): void {
-    this.#forwardFailed = listener
+  /** Calls `listener` for each request that could not be forwarded to a leader, or waited too long to be read. */
+  onFailed(listener: (error: Error) => void): void {
+    this.#failed = listener
   }
 
   /** Calls `listener` with the address when either side closes a name server connection. */

@@ -116,7 +116,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   }
   const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
   const { provided } = services
-  network.onForwardFailed((error) => provided.stats.rejected(error))
+  network.onFailed((error) => provided.stats.rejected(error))
   network.metrics?.serve({
     metrics: () =>
       metricsText({ ...provided, authFailures: deps.authThrottle.counts }, [

@@ -84,3 +84,17 @@ test('input is not parsed after a failed socket has dropped a deferred part of i
   clock.advance(100)
   expect(frames).toEqual(['good'])
 })
+
+test('is busy while input takes a large share of the time', () => {
+  const clock = new ManualClock()
+  const scheduler = new ReadScheduler(clock, false)
+  const reader: Reader = { owner: '10.0.0.7', stillQueued() {}, wake() {} }
+  const isBusyAt = (percent: number): boolean => {
+    for (let turn = 0; turn < 100; turn++) {
+      scheduler.charge(reader, percent / 2, clock.monotonicMs())
+      clock.advance(50)
+    }
+    return scheduler.isBusy
+  }
+  expect([isBusyAt(10), isBusyAt(30), isBusyAt(10)]).toEqual([false, true, false])
+})

@@ -18,6 +18,7 @@ import type { Clock } from '../../src/lib/clock.ts'
 import type { WorkLimits } from '../../src/lib/fair-shares.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
+import type { InputWait } from '../../src/net/input-wait.ts'
 import { operationsByName } from '../../testkit/operations.ts'
 import { ManualClock } from './manual-clock.ts'
 
@@ -85,9 +86,11 @@ export function forwardingNode({
       this: void,
       operation: Operation<Request, Result>,
       request: Request,
+      inputWait?: InputWait,
     ): Promise<CallOutcome<Result>> {
       const context = { principal: { username: '' }, session: new ForwardedSession('10.0.0.1', 1) }
-      const response = await receive?.('n1', null, Buffer.concat(encodeCall(operation, context, request, 1_000)))
+      const payload = Buffer.concat(encodeCall(operation, context, request, 1_000))
+      const response = await receive?.('n1', null, payload, { isClosed: false, inputWait })
       return decodeOutcome(operation.result, Buffer.concat(response?.payload ?? []))
     },
   }

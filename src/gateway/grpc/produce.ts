@@ -13,6 +13,7 @@ import type { MessageTypeName } from '../../message/message-type.ts'
 import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import { isDlqTopic, isRetryTopic } from '../../message/topic-name.ts'
+import { OVERDUE } from '../../net/input-wait.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 import { staticRouteOf } from '../../remoting/static-routes.ts'
 import type { Clients } from './clients.ts'
@@ -63,6 +64,8 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
           : received,
       )
       const [first] = messages
+      if (context.call.connection.socket.inbound.inputWait.isOverdue(first.bornMs))
+        throw new StatusError('TOO_MANY_REQUESTS', `${OVERDUE}, and was not stored; retry later`)
       const route = await metadata.route(topic)
       await checkTypes(topic, messages, context)
       if (messages.some(({ type }) => type === 'TRANSACTION')) deps.clients.addProducerTopic(context, topic)

@@ -23,6 +23,7 @@ import { SUCCESS, usernameOf } from './bindings/binding.ts'
 import { errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin, sessionOf } from './bindings/session.ts'
 import { policyOf } from './routes.ts'
+import { sendBornMs } from './stale-request-filter.ts'
 
 export const remotingRequest = operationOf('remotingRequest', {
   request: shape({
@@ -46,6 +47,7 @@ export const remotingRequest = operationOf('remotingRequest', {
   runsOn: 'leader',
   isInternal: true,
   permissions: noPermissions,
+  bornMs: ({ code, oneway, fields, body }) => sendBornMs({ code, oneway, fields: Fields.ofRecord(fields), body }),
 })
 
 export interface CallForwarderDeps {

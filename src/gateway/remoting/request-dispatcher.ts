@@ -24,7 +24,7 @@ import { ForwardedOrigin } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
 import { AttemptedCall, CallForwarder, type CallForwarderDeps } from './forwarding.ts'
 import { policyOf } from './routes.ts'
-import { StaleRequestFilter } from './stale-request-filter.ts'
+import { StaleRequestFilter, type StaleRequestFilterDeps } from './stale-request-filter.ts'
 import { unsupportedReason } from './unsupported-requests.ts'
 
 export interface RequestDispatcherDeps {
@@ -33,6 +33,7 @@ export interface RequestDispatcherDeps {
   readonly leadership: LeadershipState & Partial<Pick<Leadership, 'isLeaderless'>>
   readonly forwarder: CallForwarderDeps['forwarder']
   readonly retrier: CallForwarderDeps['retrier']
+  readonly onOverdue?: StaleRequestFilterDeps['onOverdue']
   readonly clock: Clock
   readonly log: Log
 }

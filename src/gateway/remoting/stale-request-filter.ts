@@ -5,16 +5,23 @@
  *
  * After a pause, requests are held until the sockets are drained, which reveals closed connections and leadership
  * changes. Only requests that a client is still waiting for are then executed.
+ *
+ * It also refuses the sends that have waited too long on an overloaded server (`net/input-wait.ts`). That comes before any other
+ * work, because the server can only catch up if a refusal costs much less than a send.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { sendPartsBornMs } from '../../message/send-parts.ts'
+import { OVERDUE } from '../../net/input-wait.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Call, Reply } from '../../remoting/route.ts'
+import { replyForCode } from './bindings/response-codes.ts'
 
 export interface StaleRequestFilterDeps {
   readonly clock: Clock
   readonly leadership: { readonly isReady: boolean }
   readonly dispatch: (call: Call) => void
+  /** Called for each send that is refused as overdue. */
+  readonly onOverdue?: ((client: string) => void) | undefined
 }
 
 const TICK_MS = 200
@@ -74,6 +81,15 @@ const overwriting: ReadonlySet<number> = new Set([
   RequestCode.AUTH_DELETE_ACL,
 ])
 
+const sendCodes: ReadonlySet<number> = new Set([
+  RequestCode.SEND_MESSAGE,
+  RequestCode.SEND_MESSAGE_V2,
+  RequestCode.SEND_BATCH_MESSAGE,
+  RaftmqCode.SEND_TO_MANY_QUEUES,
+])
+
+const overdueReply = replyForCode('BROKER_BUSY', OVERDUE)
+
 const staleReply: Reply = {
   code: ResponseCode.SERVICE_NOT_AVAILABLE,
   remark: 'service not available now, not executed: the request expired during a process pause',
@@ -99,8 +115,9 @@ export class StaleRequestFilter {
     })
   }
 
-  /** Returns true if the call is held, to be dispatched or rejected later. */
+  /** Returns true if the call is refused, or is held to be dispatched or rejected later. */
   intercept(call: Call): boolean {
+    if (this.#refuseOverdue(call)) return true
     // After a pause, sockets may be read before the timer fires.
     if (this.#waiting === undefined && call.connection.lastReadMs - this.#lastTickMs <= PAUSE_THRESHOLD_MS) return false
     // Clients never repeat one-way requests, except for consumer offset updates.
@@ -113,7 +130,18 @@ export class StaleRequestFilter {
 
   close(): void {
     this.#timer.cancel()
-    this.#release(() => true)
+    for (const call of this.#takeWaiting()) call.respond(staleReply)
+  }
+
+  #refuseOverdue(call: Call): boolean {
+    const { inputWait, remoteHost } = call.connection
+    if (inputWait?.isBehind !== true) return false
+    const bornMs = sendBornMs(call)
+    if (bornMs === undefined || !inputWait.isOverdue(bornMs)) return false
+    this.#deps.onOverdue?.(remoteHost)
+    call.respond(overdueReply)
+    call.release?.()
+    return true
   }
 
   #startHolding(): Call[] {
@@ -125,21 +153,25 @@ export class StaleRequestFilter {
       return this.#waiting
     }
     this.#pauseMs = pauseMs
-    clock.after(SOCKET_DRAIN_MS, () =>
-      clock.endOfTurn(() => {
-        const nowMs = clock.nowMs()
-        this.#release((call) => this.#isStale(call, nowMs))
-      }),
-    )
+    clock.after(SOCKET_DRAIN_MS, () => clock.endOfTurn(() => this.#release()))
     return (this.#waiting = [])
   }
 
-  #release(shouldReject: (call: Call) => boolean): void {
+  #takeWaiting(): readonly Call[] {
     const waiting = this.#waiting ?? []
     this.#waiting = undefined
-    for (const call of waiting) {
-      if (shouldReject(call)) call.respond(staleReply)
-      else this.#deps.dispatch(call)
+    return waiting
+  }
+
+  /** Thousands of requests may be held, and executing them in one turn would be the next pause. */
+  #release(): void {
+    for (const call of this.#takeWaiting()) {
+      const settle = (): void => {
+        if (this.#isStale(call, this.#deps.clock.nowMs())) call.respond(staleReply)
+        else if (!this.#refuseOverdue(call)) this.#deps.dispatch(call)
+      }
+      if (call.connection.run === undefined) settle()
+      else call.connection.run(settle)
     }
   }
 
@@ -154,7 +186,16 @@ export class StaleRequestFilter {
   }
 }
 
-function bornMsOf({ code, fields, body }: Call): number {
+type Request = Pick<Call, 'code' | 'oneway' | 'fields' | 'body'>
+
+/** When the client made a send whose response it waits for. Undefined for any other request. */
+export function sendBornMs(request: Request): number | undefined {
+  const { code, oneway, body } = request
+  // A request without a body is a probe, or is rejected anyway.
+  return sendCodes.has(code) && !oneway && body.length > 0 ? bornMsOf(request) : undefined
+}
+
+function bornMsOf({ code, fields, body }: Request): number {
   if (code === RaftmqCode.SEND_TO_MANY_QUEUES) return sendPartsBornMs(body)
   const field = timestampFields.get(code)
   return field === undefined ? 0 : Number(fields.get(field))

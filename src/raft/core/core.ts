@@ -58,6 +58,7 @@ export class RaftCore {
   readonly #bootstrap: Bootstrap
   #role: Follower | Candidate | Leader
   #lastTickMs: number
+  #stallEndedMs = -Infinity
 
   constructor(init: CoreInit) {
     const { configured, logState } = init
@@ -119,14 +120,22 @@ export class RaftCore {
    * Advances the clock, also between ticks. After a process pause, timeouts are extended by the gap so that buffered
    * messages are read before any peer is considered unreachable. Doing this before each message keeps contact times
    * recorded after the pause from being extended too.
+   *
+   * A process that is starved of CPU pauses in every turn of its event loop, and reads its messages in between. Part of each such
+   * pause counts, because it would otherwise never campaign.
    */
   advanceClock(nowMs: number): void {
     const node = this.#node
     node.nowMs = Math.max(node.nowMs, nowMs)
     const gapMs = nowMs - this.#lastTickMs
-    if (gapMs <= node.config.stallMs) return
+    const { stallMs } = node.config
+    if (gapMs <= stallMs) return
+    const isRepeated = this.#lastTickMs - this.#stallEndedMs < stallMs
+    const pausedMs = isRepeated ? gapMs - stallMs : gapMs
     this.#lastTickMs = nowMs
-    this.#role.stalled(gapMs)
+    this.#stallEndedMs = nowMs
+    node.slowPeers.stalled(pausedMs)
+    this.#role.stalled(pausedMs)
   }
 
   step(message: Message): void {

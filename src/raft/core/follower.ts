@@ -35,8 +35,12 @@ export class Follower {
 
   /** While true, this node rejects vote requests (leader stickiness, thesis §4.2.3). */
   get leaderAlive(): boolean {
-    const { nowMs, config } = this.#node
-    return this.#leader !== null && nowMs - this.#leaderContactMs < config.electionTimeoutMinMs
+    return this.#leader !== null && this.#hasRecentContact
+  }
+
+  get #hasRecentContact(): boolean {
+    const { nowMs, config, slowPeers } = this.#node
+    return nowMs - this.#leaderContactMs < config.electionTimeoutMinMs + slowPeers.graceMs
   }
 
   /** Returns true when the election timeout has elapsed and this node may campaign. */
@@ -77,8 +81,8 @@ export class Follower {
    * nodes would campaign together and split the vote.
    */
   shouldCampaignInsteadOf(peer: NodeId): boolean {
-    const { id, nowMs, config, membership, mayCampaign } = this.#node
-    if (!mayCampaign || nowMs - this.#leaderContactMs < config.electionTimeoutMinMs) return false
+    const { id, membership, mayCampaign } = this.#node
+    if (!mayCampaign || this.#hasRecentContact) return false
     return hasQuorum(membership, (voter) => voter === id || voter === peer)
   }
 
@@ -109,7 +113,8 @@ export class Follower {
     assert(this.#leader === null || this.#leader === leader, 'two leaders in term %', this.#node.term)
     this.#leader = leader
     this.#leaderContactMs = this.#node.nowMs
-    this.#deadlineMs = randomElectionDeadline(this.#node)
+    this.#node.slowPeers.contact(this.#node.nowMs)
+    this.#deadlineMs = randomElectionDeadline(this.#node) + this.#node.slowPeers.graceMs
     this.#node.acceptedUntrustedVoters = undefined
   }
 

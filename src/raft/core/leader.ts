@@ -150,7 +150,8 @@ export class Leader {
     this.transferIfDiskFull()
     if (nowMs >= this.#quorumCheckMs) {
       this.#quorumCheckMs = nowMs + config.heartbeatMs
-      if (!this.#followers.isQuorumActive(nowMs - config.electionTimeoutMaxMs)) return false
+      const timeoutMs = config.electionTimeoutMaxMs + this.#node.slowPeers.graceMs
+      if (!this.#followers.isQuorumActive(nowMs - timeoutMs)) return false
     }
     this.#updateFlushPolicy()
     if (nowMs >= this.#heartbeatDueMs) this.heartbeat()
@@ -252,6 +253,7 @@ export class Leader {
     )
       return
     progress.lastContactMs = this.#node.nowMs
+    if (progress.id !== this.#node.id) this.#node.slowPeers.contact(this.#node.nowMs)
     progress.isDisconnected = false
     this.#replication.handleReply(progress, message)
     const { commit } = this.#node

@@ -221,7 +221,7 @@ export class Replica<Draft> {
 
   /**
    * Resolves with an index that covers every entry committed before this call (ReadIndex, thesis §6.4). Rejects with
-   * `RAFT_NOT_LEADER`, `RAFT_BUSY` or `RAFT_STOPPED`. Settles within an election timeout, because a leader without a
+   * `RAFT_NOT_LEADER`, `RAFT_BUSY` or `RAFT_STOPPED`. Settles within two election timeouts, because a leader without a
    * quorum steps down.
    */
   readIndex(): Promise<Index> {

@@ -9,6 +9,7 @@ import { assert } from '../../lib/assert.ts'
 import type { Random } from '../../lib/prng.ts'
 import type { RaftConfig } from '../protocol/config.ts'
 import { LogRuns } from './log-runs.ts'
+import { SlowPeers } from './slow-peers.ts'
 import { isOnlyVoter, isRemoved, isVoter, Memberships } from '../membership/memberships.ts'
 import {
   pushCoalescingAcks,
@@ -62,6 +63,7 @@ export class NodeState {
   memberships: Memberships
   /** A random number that identifies this process, so that it can ignore messages meant for an earlier one. */
   readonly incarnation: number
+  readonly slowPeers: SlowPeers
   nowMs: number
   /** Voters whose untrusted votes count until there is a leader. Set by `raftmq recover`. */
   acceptedUntrustedVoters: ReadonlySet<NodeId> | undefined
@@ -102,6 +104,7 @@ export class NodeState {
     this.sink = init.sink
     this.log = init.log
     this.memberships = init.memberships
+    this.slowPeers = new SlowPeers(init.config)
     this.nowMs = init.nowMs
     this.incarnation = init.random.integer(1, 2 ** 31 - 1)
     const { hardState, log } = init

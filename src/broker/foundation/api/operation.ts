@@ -65,6 +65,8 @@ export interface OperationSpec<Request, Result> extends OperationPolicy {
   readonly checkedByHandler?: string
   /** The audit log entry; undefined if the request changes nothing. It must omit secrets, also those of an invalid request. */
   audit?(this: void, request: NoInfer<Request>): readonly [message: string, details?: object] | undefined
+  /** For a send whose client has a timeout: the wall-clock time at which it was made. See `net/input-wait.ts`. */
+  bornMs?(this: void, request: NoInfer<Request>): number | undefined
   /** The request of a retry, `elapsedMs` after the first attempt. By default it is the same. */
   repeated?(this: void, request: NoInfer<Request>, elapsedMs: number): NoInfer<Request>
 }

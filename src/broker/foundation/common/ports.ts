@@ -139,6 +139,8 @@ export type IsQueueClosed = (topic: string, queueId: number) => boolean
 export interface ResponseBacklog {
   /** Whether they take too much memory, so that no more messages should be read. */
   readonly isBackedUp: boolean
+  /** Whether the node is so busy with requests that a client gets few round trips. */
+  readonly isBusy: boolean
 }
 
 /** The rows of a cluster-wide table, as they are copied between broker groups (`RowTable.share`). */

@@ -43,7 +43,7 @@ export const messageOptions = {
   waitTimeMillsInSendQueue: option(integer(10, 60_000), {
     default: 200,
     isLive: true,
-    doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY.',
+    doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY, and so are those that have waited in socket buffers for longer than both this and 800 ms.',
   }),
   proposalTimeoutMs: option(integer(100, 60_000), {
     default: 2500,

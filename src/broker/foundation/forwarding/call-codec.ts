@@ -23,6 +23,7 @@ import {
   shape,
   type ShapeOf,
 } from '../../../lib/guards.ts'
+import type { InputWait } from '../../../net/input-wait.ts'
 import { Principal, ProtocolRequest, type RequestContext } from '../api/context.ts'
 import { type CallOutcome, invalidRequest, type Operation } from '../api/operation.ts'
 import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
@@ -129,3 +130,10 @@ export function errorOf({ code, message }: { readonly code?: string | undefined;
 }
 
 const isBrokerErrorCode = (code: string): code is BrokerErrorCode => Object.hasOwn(brokerErrors.specs, code)
+
+/** Whether a call that another process passed on is a send that has waited too long on that process's connection. */
+export function isOverdue({ operation, request }: DecodedCall, inputWait: InputWait | undefined): boolean {
+  if (inputWait?.isBehind !== true) return false
+  const bornMs = operation.bornMs?.(request)
+  return bornMs !== undefined && inputWait.isOverdue(bornMs)
+}

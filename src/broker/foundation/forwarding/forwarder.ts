@@ -6,6 +6,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { type WorkLimits, WorkShares } from '../../../lib/fair-shares.ts'
+import { OVERDUE } from '../../../net/input-wait.ts'
 import { type BrokerApi, fail } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext } from '../api/context.ts'
 import { wired } from '../api/feature.ts'
@@ -28,7 +29,7 @@ import type { OnServiceResponse } from '../peers/peer-link.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
 import { busy, diskFull, notLeader, outcomeUnknown } from '../replication/proposal-outcomes.ts'
-import { decodeCall, type DecodedCall, decodeOutcome, encodeCall, encodeOutcome } from './call-codec.ts'
+import { decodeCall, type DecodedCall, decodeOutcome, encodeCall, encodeOutcome, isOverdue } from './call-codec.ts'
 
 export interface ForwarderDeps {
   readonly ownId: string
@@ -222,6 +223,7 @@ export class Forwarder implements BrokerApi {
     } catch (error) {
       return fail(done, error)
     }
+    if (isOverdue(call, link?.inputWait)) return done(busy(OVERDUE))
     const { operation, request, principal, protocolRequest, remoteHost, remotePort, timeoutMs } = call
     const session = new ForwardedSession(remoteHost, remotePort, link)
     const context = {

@@ -39,6 +39,8 @@ interface Line {
   /** The number of held calls. Unlike the length of `held`, it stays correct while they are being resumed. */
   heldCount: number
   inFlight: number
+  /** Repeating the held calls was interrupted for lack of time, and none has failed since. */
+  isInterrupted: boolean
   /** The `order` and the time of the latest success. */
   storedOrder: number
   storedMs: number
@@ -64,6 +66,8 @@ interface PendingCall {
 }
 
 const RETRY_MS = 50
+/** Thousands of calls may be held, and repeating them in one turn would cost a slow new leader its term. */
+const SLICE_MS = 20
 /** A stall that costs a leader its term lasts longer than this. A leader that has crashed or stepped down fails a call sooner. */
 const STALL_MS = 200
 const STALLED_LEADERS_MAX = 2
@@ -76,7 +80,14 @@ export function isPoll<T>(request: T): request is T & { readonly waitMs: number 
   return isObject(request) && typeof request['waitMs'] === 'number'
 }
 
-const newLine = (): Line => ({ held: [], heldCount: 0, inFlight: 0, storedOrder: -1, storedMs: -Infinity })
+const newLine = (): Line => ({
+  held: [],
+  heldCount: 0,
+  inFlight: 0,
+  isInterrupted: false,
+  storedOrder: -1,
+  storedMs: -Infinity,
+})
 const isUnknown = (error: Error): boolean => errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
 const isOverload = (error: Error): boolean => ['BROKER_BUSY', 'FILTER_SANDBOX'].includes(errorCode(error) ?? '')
 
@@ -136,12 +147,14 @@ export class Retrier {
     }
     const settle: typeof callback = (...outcome) => {
       const [error] = outcome
-      if (--line.inFlight === 0 && line.heldCount > 0 && error === undefined) clock.endOfTurn(() => this.#resume(line))
+      if (--line.inFlight === 0 && line.heldCount > 0 && error === undefined)
+        clock.endOfTurn(() => this.#resumeAll([line]))
       if (error === undefined) {
         line.storedOrder = Math.max(line.storedOrder, pending.order)
         if (patience !== undefined) line.storedMs = clock.monotonicMs()
         return done(...outcome)
       }
+      line.isInterrupted = false
       // An unknown outcome is kept, because a later failure does not show that the earlier attempt had no effect.
       if (!isUnknown(pending.failure) || isPoll(request)) pending.failure = error
       pending.isRefused = isOverload(error)
@@ -190,7 +203,7 @@ export class Retrier {
   retry(): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    for (const line of Array.from(this.#waiting)) this.#resume(line)
+    this.#resumeAll(Array.from(this.#waiting))
   }
 
   close(): void {
@@ -227,13 +240,27 @@ export class Retrier {
     this.#timer ??= this.#deps.clock.after(RETRY_MS, () => this.retry())
   }
 
-  #resume(line: Line): void {
+  #resumeAll(lines: readonly Line[]): void {
+    const { clock } = this.#deps
+    const untilMs = this.#isClosed ? Infinity : clock.monotonicMs() + SLICE_MS
+    for (const line of lines) {
+      this.#resume(line, untilMs)
+      if (clock.monotonicMs() < untilMs || this.#waiting.size === 0) continue
+      this.#timer?.cancel()
+      this.#timer = clock.after(0, () => this.retry())
+      return
+    }
+  }
+
+  #resume(line: Line, untilMs: number): void {
     const held = line.held.sort((a, b) => a.order - b.order)
     line.held = []
     this.#waiting.delete(line)
-    const nowMs = this.#deps.clock.monotonicMs()
+    const { clock } = this.#deps
+    const nowMs = clock.monotonicMs()
     // Held sends wait for those in flight, which may fail too and may belong before or between the held ones.
-    let isBlocked = line.inFlight > 0
+    let isBlocked = line.inFlight > 0 && !line.isInterrupted
+    line.isInterrupted = false
     for (const pending of held) {
       const isOver = this.#isOver(pending, nowMs)
       if (isBlocked && !isOver) {
@@ -248,6 +275,8 @@ export class Retrier {
         isBlocked = pending.isRefused
         pending.attempt()
         isBlocked ||= line.held.length > 0
+        line.isInterrupted = !isBlocked && line.heldCount > 0 && clock.monotonicMs() >= untilMs
+        isBlocked ||= line.isInterrupted
       }
     }
   }

@@ -23,8 +23,8 @@ export interface SlowDiskStepDownDeps extends StepDownDeps {
 }
 
 const PERIOD_MS = 200
-/** A gap this long between checks means that the process was paused. */
-const PROCESS_PAUSE_MS = 5 * PERIOD_MS
+/** After a gap this long between checks, the process was paused or starved of CPU, and learned late that an fsync had ended. */
+const PROCESS_PAUSE_MS = 2.5 * PERIOD_MS
 
 export class SlowDiskStepDown {
   readonly #deps: SlowDiskStepDownDeps

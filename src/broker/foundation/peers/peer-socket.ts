@@ -3,6 +3,8 @@ import { nextTick } from 'node:process'
 import { BufferPool, type Lease } from '../../../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
 import { toError } from '../../../lib/errors.ts'
+import type { Inbound } from '../../../net/inbound.ts'
+import type { InputWait } from '../../../net/input-wait.ts'
 import type { Listeners } from '../../../net/listeners.ts'
 import { plainHost, shareReadBuffer, type Sockets, type StreamSocket, writeAll } from '../../../net/sockets.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
@@ -26,6 +28,8 @@ export interface PeerSocket {
   /** The remote address, for logging. */
   readonly remoteHost: string
   readonly isClosed: boolean
+  /** Set for an accepted connection. */
+  readonly inputWait?: InputWait | undefined
   close(): void
 }
 
@@ -81,7 +85,7 @@ export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNet
       const listener = listeners.port({
         protocol: 'peer',
         sockets,
-        accept: (inbound) => accept(wrap(inbound.socket, { limits, blocks, clock }, () => inbound.authenticated())),
+        accept: (inbound) => accept(wrap(inbound.socket, { limits, blocks, clock }, inbound)),
         ...PORT_LIMITS,
       })
       await listener.bind({ host, port })
@@ -101,7 +105,7 @@ const SLICE_MS = 10
 type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & { readonly blocks: BufferPool }
 
 /** Returns a function that reports the time spent on input, and pauses the socket until timers have run if that is too much. */
-function timeSlice(socket: StreamSocket, clock: Clock): (ms: number) => void {
+function timeSlice(socket: StreamSocket, clock: Clock, inputWait: InputWait | undefined): (ms: number) => void {
   let spentMs = 0
   const turnEnded = oncePerTurn(clock, () => (spentMs = 0))
   return (ms) => {
@@ -109,11 +113,16 @@ function timeSlice(socket: StreamSocket, clock: Clock): (ms: number) => void {
     turnEnded()
     if ((spentMs += ms) < SLICE_MS || socket.isPaused()) return
     socket.pause()
-    clock.after(0, () => socket.resume())
+    inputWait?.paused()
+    clock.after(0, () => {
+      socket.resume()
+      inputWait?.resumed()
+    })
   }
 }
 
-function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, admitted?: () => void): PeerSocket {
+function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound?: Inbound): PeerSocket {
+  const inputWait = inbound?.inputWait
   let spend: ((ms: number) => void) | undefined
   const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
   /** The frames queued in this tick, written with one system call. */
@@ -134,13 +143,14 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, admitte
   }
   return {
     remoteHost: plainHost(socket.remoteAddress),
+    inputWait,
     get isClosed() {
       return socket.destroyed
     },
     admit(yields) {
-      if (yields === true) spend = timeSlice(socket, clock)
+      if (yields === true) spend = timeSlice(socket, clock, inputWait)
       splitter.maxFrameBytes = limits.maxFrameBytes
-      admitted?.()
+      inbound?.authenticated()
     },
     send(kind, meta, payload, lease) {
       if (socket.destroyed || queuedBytes + socket.writableLength > limits.maxOutgoingBytes) return false
@@ -164,6 +174,7 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, admitte
         } catch (error) {
           socket.destroy(toError(error))
         }
+        inputWait?.consumed(chunk.length)
         spend?.(clock.monotonicMs() - startMs)
       })
       socket.once('close', () => events.closed(failure))

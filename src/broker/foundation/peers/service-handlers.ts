@@ -11,7 +11,7 @@ export type ServiceHandler = (
   meta: unknown,
   payload: Buffer,
   /** The connection on which the response will be sent. */
-  link?: { readonly isClosed: boolean },
+  link?: Pick<PeerSocket, 'isClosed' | 'inputWait'>,
 ) => Promise<{ readonly meta: unknown; readonly payload?: readonly Uint8Array[] }>
 
 export class ServiceHandlers {

@@ -14,6 +14,9 @@
  * One *large* request can occupy the log for longer than these limits without any overload. The requests behind it are
  * therefore *exempt* from them, up to a fixed size, so that the sender who causes a backlog is the one who is rejected.
  *
+ * On a node that is short of CPU, every step of a request waits for a slow turn of the event loop. A shorter log would not help, and
+ * would only make batches smaller, so the limits grow with the lateness of the periodic check.
+ *
  * Callers pass in byte counts and monotonic times in milliseconds.
  */
 import { assert } from '../../../lib/assert.ts'
@@ -40,6 +43,13 @@ const RECOVERY_MS = 1_000
 const PROCESS_PAUSE_MS = 1_000
 /** Interval between timeout checks of pending proposals. */
 export const SWEEP_PERIOD_MS = 20
+/** A busy node with enough CPU has shorter gaps between checks. */
+const PUNCTUAL_MS = 3 * SWEEP_PERIOD_MS
+/** The weight of the latest gap in the average lateness. */
+const LATENESS_WEIGHT = 1 / 4
+/** The slow turns that an entry needs, on the leader and on a follower. With `LOG_MS`, their limit stays well below a client timeout. */
+const LOG_TURNS = 4
+const LATENESS_MAX_MS = 200
 
 /** The part of a request's `bytes` that counts as large: all or nothing. */
 export const largeBytesOf = (bytes: number): number => (bytes > LARGE_BYTES ? bytes : 0)
@@ -64,6 +74,7 @@ export class LogBacklog {
   /** When the log last accepted bytes, or when the queue became non-empty. */
   #progressAtMs = 0
   #checkedAtMs = 0
+  #latenessMs = 0
   /** When measurement was last restarted. */
   #restartMs = 0
 
@@ -74,6 +85,10 @@ export class LogBacklog {
 
   get #waitMs(): number {
     return this.#options.queueWaitMs
+  }
+
+  get #logMs(): number {
+    return LOG_MS + LOG_TURNS * this.#latenessMs
   }
 
   /** Unresolved bytes in the queue and in the log. */
@@ -96,7 +111,7 @@ export class LogBacklog {
 
   /** The current queue timeout. */
   get queueTimeoutMs(): number {
-    return this.#isBacklogged ? this.#waitMs * BACKLOGGED_FRACTION : this.#waitMs
+    return (this.#isBacklogged ? this.#waitMs * BACKLOGGED_FRACTION : this.#waitMs) + 2 * this.#latenessMs
   }
 
   /**
@@ -121,7 +136,7 @@ export class LogBacklog {
 
   /** The unresolved bytes that a backlogged log can store in time. */
   limitBytes(nowMs: number): number {
-    return this.#drainableIn(LOG_MS + this.queueTimeoutMs, nowMs)
+    return this.#drainableIn(this.#logMs + this.queueTimeoutMs, nowMs)
   }
 
   /**
@@ -129,7 +144,7 @@ export class LogBacklog {
    * one large batch would share a single long flush and stall the queue.
    */
   capacity(nowMs: number): number {
-    const window = this.#drainableIn(LOG_MS, nowMs) - this.#loggedBytes
+    const window = this.#drainableIn(this.#logMs, nowMs) - this.#loggedBytes
     if (!this.#isBacklogged) return Math.max(window, INITIAL_WINDOW_BYTES - this.#loggedBytes)
     const paced = this.#paceBytes + (this.#rate.perMs(nowMs) ?? 0) * (nowMs - this.#pacedMs) * PACE
     this.#paceBytes = this.#loggedBytes === 0 ? window : Math.min(window, paced)
@@ -173,14 +188,19 @@ export class LogBacklog {
 
   /** Records that an entry has been unresolved since `sinceMs`. */
   waited(sinceMs: number, nowMs: number): void {
-    if (nowMs - Math.max(sinceMs, this.#restartMs) > LOG_MS) this.#markBacklogged(sinceMs)
+    if (nowMs - Math.max(sinceMs, this.#restartMs) > this.#logMs) this.#markBacklogged(sinceMs)
   }
 
   /** Periodic check of whether the log is accepting queued bytes. */
   check(nowMs: number): void {
-    if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) this.restart(nowMs)
+    const gapMs = nowMs - this.#checkedAtMs
+    if (gapMs > PROCESS_PAUSE_MS) this.restart(nowMs)
+    else {
+      const latenessMs = this.#latenessMs + LATENESS_WEIGHT * (Math.max(0, gapMs - PUNCTUAL_MS) - this.#latenessMs)
+      this.#latenessMs = Math.min(latenessMs, LATENESS_MAX_MS)
+    }
     this.#checkedAtMs = nowMs
-    if (this.#queuedBytes > 0 && nowMs - this.#progressAtMs >= this.#waitMs * STALL_FRACTION)
+    if (this.#queuedBytes > 0 && nowMs - this.#progressAtMs >= this.#waitMs * STALL_FRACTION + this.#latenessMs)
       this.#markBacklogged(this.#progressAtMs)
   }
 

@@ -154,6 +154,9 @@ const THROTTLED_MS = 1_000
  * by a second (ClientConfig.pullTimeDelayMillsWhenException), so it waits this long for the heartbeat.
  */
 const HEARTBEAT_WAIT_MS = 500
+/** The `pullBatchSize` of a stock push consumer that has not chosen one, and what it gets from a busy node (decision 61). */
+const DEFAULT_PUSH_COUNT = 32
+const BUSY_PUSH_COUNT = 256
 /** The pseudo-topic on which pulls wait for a heartbeat. They are woken when the members or topics of their group change. */
 export const SUBSCRIPTIONS = '@subscriptions'
 
@@ -237,7 +240,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
     }
-    const maxCount = Math.max(1, Math.min(request.maxCount, options.maxTransferCountOnMessageInMemory))
+    const maxCount = Math.max(1, Math.min(countFor(request), options.maxTransferCountOnMessageInMemory))
     const grant = deps.deliveryThrottle.grant(request.group, maxCount)
     if (grant?.messages === 0 && (store.queueBounds(topic, queueId)?.max ?? 0) > pull.queueOffset) return throttle(pull)
     // Reads that wait for a script filter stay small, and do not use up the large reads of other groups.
@@ -282,6 +285,15 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
           fail(pull.done, error)
         },
       )
+  }
+
+  /**
+   * A stock push consumer has one pull in flight per queue, and a busy node answers one per event loop turn, in which it also stores
+   * hundreds of sends. Such a consumer queues whatever it gets, unlike an application that pulls by itself.
+   */
+  function countFor({ maxCount, group }: PullRequest): number {
+    if (maxCount !== DEFAULT_PUSH_COUNT || !deps.responses.isBusy) return maxCount
+    return clients.consumerGroup(group)?.consumeType === 'CONSUME_PASSIVELY' ? BUSY_PUSH_COUNT : maxCount
   }
 
   /** Holds a pull that has messages to read until its group's quota allows some. */

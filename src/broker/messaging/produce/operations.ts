@@ -1,7 +1,7 @@
 /** The operations of storing messages. */
 import * as field from '../../foundation/api/fields.ts'
 import { arrayOf, isBoolean, isInteger, isString, maybe, shape } from '../../../lib/guards.ts'
-import { decodeSendParts, EXECUTED_PARTS_MAX } from '../../../message/send-parts.ts'
+import { decodeSendParts, EXECUTED_PARTS_MAX, sendPartsBornMs } from '../../../message/send-parts.ts'
 import { replyTopic } from '../../../message/topic-name.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
 import { onGroup, onNamed, onSomeTopic, toSend } from '../../foundation/api/permissions.ts'
@@ -17,6 +17,7 @@ export const produceOperations = defineOperations({
     isOrdered: true,
     takesSendId: true,
     isUnsafeToRetry: true,
+    bornMs: ({ bornMs }) => bornMs,
     permissions: ({ topic }) => toSend(topic),
   }),
   /** Stores batches for many queues (`message/send-parts.ts`), each with its own outcome. */
@@ -39,6 +40,7 @@ export const produceOperations = defineOperations({
     storesMessages: true,
     isOrdered: true,
     isUnsafeToRetry: true,
+    bornMs: ({ parts }) => (parts.length === 0 ? undefined : sendPartsBornMs(parts)),
     // Clients probe for support with an empty request.
     permissions: ({ parts }) =>
       parts.length === 0

@@ -17,8 +17,11 @@ interface Attempt {
 function fixture() {
   const clock = new ManualClock()
   const attempts: Attempt[] = []
+  /** The time that an attempt takes. */
+  const cost = { ms: 0 }
   const inner: BrokerApi = {
     call(_operation, _context, request, done) {
+      if (cost.ms > 0) clock.stall(cost.ms)
       const end: Attempt['end'] = (code) => void Reflect.apply(done, undefined, [code && brokerError(code, code)])
       attempts.push({ request: isObject(request) ? request : {}, end })
     },
@@ -50,7 +53,7 @@ function fixture() {
   }
   const send = (topic: string, from?: Partial<RequestContext>): void =>
     call('send', { topic, queueId: 0, body: Buffer.alloc(1), bornMs: 0 }, topic, from)
-  return { clock, leader, broker, attempts, outcomes, call, send }
+  return { clock, leader, broker, attempts, outcomes, call, send, cost }
 }
 
 test('repeats sends in their original order, with their original ids, before newer ones', () => {
@@ -179,4 +182,19 @@ test.each([
   }
   expect(attempts).toHaveLength(expected)
   expect(outcomes).toEqual(expected === 2 ? ['a: BROKER_OUTCOME_UNKNOWN'] : [])
+})
+
+test('repeats held sends over several turns on a slow node, in their order', () => {
+  const { clock, broker, attempts, send, cost } = fixture()
+  for (const topic of 'abcde') {
+    send(topic)
+    attempts[0]?.end('BROKER_NOT_LEADER')
+    attempts.length = 0
+  }
+  cost.ms = 10
+  broker.retry()
+  expect(attempts).toHaveLength(2)
+  send('f')
+  clock.advance(100)
+  expect(attempts.map(({ request }) => request['topic']).join('')).toBe('abcdef')
 })

@@ -190,6 +190,12 @@ test.each([
   expect([reported, log.texts]).toEqual([[], []])
 })
 
+test('does not blame the disk for the slow turns of a starved process', () => {
+  const { clock, log } = syncing()
+  for (let turn = 0; turn < 10; turn++) clock.stall(600)
+  expect(log.texts).toEqual([])
+})
+
 test('times a hung fsync from the end of a process pause', () => {
   const { clock, log } = syncing()
   clock.stall(2_500)

@@ -197,6 +197,20 @@ describe('a log that keeps up', () => {
     expect(model.backlog.isBacklogged).toBe(false)
   })
 
+  test('is not backlogged when entries wait for the slow turns of a starved process', () => {
+    const backlog = new LogBacklog({ queueWaitMs: WAIT_MS })
+    const [turnMs, bytes] = [250, 500 * RECORD_BYTES]
+    for (let nowMs = 0; nowMs < 1_000; nowMs += turnMs) backlog.check(nowMs)
+    for (let nowMs = 1_000; nowMs < 10_000; nowMs += turnMs) {
+      backlog.queued(bytes, nowMs)
+      backlog.logged(bytes, nowMs)
+      if (nowMs >= 1_000 + 2 * turnMs) backlog.drained(bytes, nowMs - 2 * turnMs, nowMs)
+      backlog.check(nowMs)
+    }
+    expect(backlog.isBacklogged).toBe(false)
+    expect(backlog.queueTimeoutMs).toBeGreaterThan(turnMs)
+  })
+
   test('rejects nothing after a process pause', () => {
     const model = new Model({ ...fast, flushMs: 20 })
     model.run(1_000, { perSecond: 50_000 })

@@ -206,7 +206,7 @@ export function createHarness(
   }
   /** Other nodes that have a replica of the log. */
   const peers: string[] = []
-  const responses = { isBackedUp: false }
+  const responses = { isBackedUp: false, isBusy: false }
   let unique = 0
   const configuration = {
     text: 'a=b\n',

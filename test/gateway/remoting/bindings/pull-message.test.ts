@@ -11,7 +11,7 @@ import { ForwardedOrigin } from '../../../../src/gateway/remoting/bindings/sessi
 async function withMessages(
   count: number,
   tagOf: (at: number) => string = () => 'A',
-  options: Readonly<Record<string, boolean>> = {},
+  options: Readonly<Record<string, boolean | number>> = {},
 ): Promise<Harness> {
   const harness = withTopic(4, { options })
   for (let at = 0; at < count; at++) {
@@ -88,6 +88,18 @@ describe('a pull', () => {
     expect(bodies(await harness.sendRequest(11, pullHeader('T')))).toEqual(['m0'])
     harness.responses.isBackedUp = false
     expect(bodies(await harness.sendRequest(11, pullHeader('T', { queueOffset: 1 })))).toEqual(['m1', 'm2'])
+  })
+
+  test('gives a default push consumer more than it asks for while the node is busy', async () => {
+    const harness = await withMessages(300, undefined, { maxTransferCountOnMessageInMemory: 8_192 })
+    const countFor = async (maxMsgNums: number): Promise<number> =>
+      bodies(await harness.sendRequest(11, pullHeader('T', { maxMsgNums }))).length
+    await harness.sendRequest(34, {}, heartbeat('CG'))
+    expect(await countFor(32)).toBe(32)
+    harness.responses.isBusy = true
+    expect([await countFor(32), await countFor(31)]).toEqual([256, 31])
+    await harness.sendRequest(34, {}, heartbeat('CG', { consumeType: 'CONSUME_ACTIVELY' }))
+    expect(await countFor(32)).toBe(32)
   })
 
   test('filters by the tags in the request', async () => {
