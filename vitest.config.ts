@@ -14,7 +14,7 @@ const integration = [
   'test/store/**/{corruption,corrupt-tail,many-queues,batch-records,level-database,timer-index,logical-queues}.test.ts',
   'test/gateway/remoting/bindings/forged-requests.test.ts',
   // These wait for real timeouts, or start servers or the compiler.
-  'test/client/**/{client-core,failure-reporter,moved-offset,transaction-types,two-groups,unresponsive-leader}.test.ts',
+  'test/client/**/{batch-handling,client-core,congestion,failure-reporter,moved-offset,transaction-types,two-groups,unresponsive-leader}.test.ts',
   'test/broker/management/metrics/metrics.test.ts',
   'test/namesrv/access.test.ts',
   'test/server/cluster-access.test.ts',

@@ -16,7 +16,8 @@ import { Idle } from '../core/idle.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { sharedController } from '../core/signals.ts'
-import type { FailureHandling } from './failure-handling.ts'
+import { BatchDelivery, BatchRun } from './batch-handling.ts'
+import type { FailureHandling, RetryDelayMs } from './failure-handling.ts'
 import { IntrusiveList, type Linked } from './intrusive-list.ts'
 import { Context, type ContextSettings, type MessageHandler } from './message-context.ts'
 
@@ -36,6 +37,9 @@ export interface DispatcherOptions {
   readonly retryPauseMs: number
 }
 
+/** A handler for one message at a time, or for batches. */
+type Handler = MessageHandler | { readonly maxMessages: number; readonly call: (run: BatchRun) => unknown }
+
 const OVERDUE_CHECK_MS = 1_000
 /** Messages that a worker handles before yielding to other feeds. */
 const WORKER_QUANTUM = 64
@@ -47,13 +51,13 @@ const TIME_SLICE_MS = 20
 
 export class HandlerScheduler {
   readonly #deps: DispatcherDeps
-  readonly #contextSettings: ContextSettings
+  readonly #contextSettings: ContextSettings & DispatcherOptions
   readonly #ordered: boolean
   readonly #ready: Feed[] = []
   readonly #running = new IntrusiveList<RunningDelivery>()
   readonly #idle = new Idle(() => this.#running.isEmpty)
   readonly #overdue: Timer
-  #handler: MessageHandler | undefined
+  #handler: Handler | undefined
   /** Resolves the iterator's pending `next()`. */
   #pendingNext: ((delivery: Delivery | undefined) => void) | undefined
   #workers = 0
@@ -74,7 +78,7 @@ export class HandlerScheduler {
   }
 
   /** Starts dispatching messages to `handler`. */
-  setHandler(handler: MessageHandler): void {
+  setHandler(handler: Handler): void {
     this.#handler = handler
     this.#pump()
   }
@@ -154,7 +158,9 @@ export class HandlerScheduler {
   /** Runs the handler on a message pushed by CONSUME_MESSAGE_DIRECTLY. */
   async handleDirectly(message: ReceivedMessage): Promise<void> {
     if (this.#handler === undefined) throw clientErrors.create('CLIENT_STATE', 'this consumer has no handler')
-    await this.#handler(message, new Context(this.#contextSettings, message.reconsumeTimes, undefined))
+    if (typeof this.#handler !== 'function')
+      await this.#handler.call(new BatchRun(this.#contextSettings, [message], undefined))
+    else await this.#handler(message, new Context(this.#contextSettings, message.reconsumeTimes, undefined))
   }
 
   #markReady(feed: Feed): void {
@@ -211,25 +217,35 @@ export class HandlerScheduler {
    * Runs one worker on a feed until the feed is empty, the quantum is used up or a handler returns a promise.
    * `alreadyHandled` is the part of the quantum already used.
    */
-  #work(feed: Feed, handler: MessageHandler, alreadyHandled = 0): void {
+  #work(feed: Feed, handler: Handler, alreadyHandled = 0): void {
     // Keeps `AsyncLocalStorage.enterWith` in an async handler from leaking into the next one. Synchronous handlers
     // share a resource, because one per message costs 10% of throughput.
     const resource = new AsyncResource('RaftmqMessages')
     let startMs = this.#deps.clock.monotonicMs()
-    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped && feed.canTake; handled++) {
-      const delivery = feed.take()
-      if (delivery === undefined) break
-      if (!this.#ordered) this.#markReady(feed)
-      const running = this.#begin(delivery, startMs)
+    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped && feed.canTake; ) {
+      const first = feed.take()
+      if (first === undefined) break
+      let running: RunningDelivery
       let result: unknown
+      if (typeof handler === 'function') {
+        running = this.#begin(first, new Context(this.#contextSettings, first.deliveries, first), startMs)
+        handled += 1
+      } else {
+        const batch = new BatchDelivery(first, handler.maxMessages)
+        running = this.#begin(batch, new BatchRun(this.#contextSettings, batch.messages, batch), startMs)
+        handled += batch.messages.length
+      }
       try {
-        result = resource.runInAsyncScope(handler, undefined, delivery.message, running.context)
+        result =
+          typeof handler === 'function'
+            ? resource.runInAsyncScope(handler, undefined, first.message, running.context)
+            : resource.runInAsyncScope(handler.call, undefined, running.context)
       } catch (error) {
         this.#failed(running, error)
         return
       }
       if (isPromiseLike(result)) {
-        const used = handled + 1
+        const used = handled
         result.then(
           () => {
             if (!running.isAbandoned && this.#succeeded(running)) this.#work(feed, handler, used)
@@ -248,12 +264,12 @@ export class HandlerScheduler {
     this.#releaseWorker(feed)
   }
 
-  #begin(delivery: Delivery, startMs: number): RunningDelivery {
-    const context = new Context(this.#contextSettings, delivery.deliveries, delivery)
+  #begin(delivery: Delivery, context: Context, startMs: number): RunningDelivery {
+    if (!this.#ordered) this.#markReady(delivery.feed)
     context.deadlineMs = Math.min(startMs + this.#deps.options.handlerTimeoutMs, delivery.untilMs)
     const running = new RunningDelivery(delivery, context, startMs)
     this.#running.add(running)
-    if (channels.receive.hasSubscribers) channels.receive.publish(this.#event(delivery))
+    if (channels.receive.hasSubscribers) for (const event of this.#events(running)) channels.receive.publish(event)
     return running
   }
 
@@ -274,9 +290,11 @@ export class HandlerScheduler {
   }
 
   #failed(running: RunningDelivery, thrown: unknown): void {
-    const { feed, message } = running.delivery
+    const { delivery, context } = running
+    const { feed } = delivery
     this.#recordResult(running, toError(thrown))
-    const { messageId, queueOffset } = message
+    const failed = context instanceof BatchRun ? context.messages.find((_, n) => context.errors[n]) : undefined
+    const { messageId, queueOffset } = failed ?? delivery.message
     const fields = { messageId, queue: feed.queue, queueOffset, error: formatErrorForLog(thrown) }
     this.#warnings.warn(fields, 'handler failed; the message will be retried or dead-lettered')
     this.#retry(running)
@@ -296,7 +314,7 @@ export class HandlerScheduler {
 
   async #sendBackOrDelay(running: RunningDelivery): Promise<void> {
     const { delivery, context } = running
-    const retryDelayMs = await this.#deps.failures.handle(delivery, context)
+    const retryDelayMs = await this.#handleFailure(running)
     if (running.isAbandoned) return
     if (retryDelayMs === undefined) this.#settle(running)
     else {
@@ -306,6 +324,12 @@ export class HandlerScheduler {
       else if (!this.#isStopped) delivery.release()
       this.#idle.check()
     }
+  }
+
+  #handleFailure({ delivery, context }: RunningDelivery): Promise<RetryDelayMs> {
+    const handle = (failed: Delivery): Promise<RetryDelayMs> => this.#deps.failures.handle(failed, context)
+    const isBatch = delivery instanceof BatchDelivery && context instanceof BatchRun
+    return isBatch ? delivery.failed(context, this.#ordered, handle) : handle(delivery)
   }
 
   /** Settles a message that was handled or sent back. */
@@ -339,14 +363,14 @@ export class HandlerScheduler {
 
   /** Reclaims the message and the worker from a handler that timed out. */
   async #abandon(running: RunningDelivery): Promise<void> {
-    const { delivery, context } = running
+    const { delivery } = running
     running.isAbandoned = true
     running.isDone = true
     this.#running.delete(running)
     running.abortOverdue(this.#deps.clock.monotonicMs())
     const fields = { queue: delivery.feed.queue, queueOffset: delivery.message.queueOffset }
     this.#deps.log.warn(fields, 'handler timed out; sending its message back for redelivery')
-    if ((await this.#deps.failures.handle(delivery, context)) === undefined) this.#settle(running)
+    if ((await this.#handleFailure(running)) === undefined) this.#settle(running)
     else delivery.release()
     this.#releaseWorker(delivery.feed)
   }
@@ -354,19 +378,27 @@ export class HandlerScheduler {
   /** Records metrics and publishes the diagnostics event for a finished handler. */
   #recordResult(running: RunningDelivery, error: Error | undefined): void {
     const nowMs = this.#deps.clock.monotonicMs()
-    const { startMs } = running
+    const { startMs, context } = running
     const { feed } = running.delivery
     feed.lastConsumeMs = nowMs
-    if (error === undefined) feed.rates.consumed({ startMs, nowMs })
+    if (context instanceof BatchRun) {
+      const failed = context.errors.filter((own) => own !== undefined).length
+      feed.rates.consumed({ startMs, nowMs }, context.messages.length - failed)
+      feed.rates.failed({ startMs, nowMs }, failed)
+    } else if (error === undefined) feed.rates.consumed({ startMs, nowMs })
     else feed.rates.failed({ startMs, nowMs })
     if (!channels.consumed.hasSubscribers) return
     const durationMs = nowMs - startMs
-    const event = { ...this.#event(running.delivery), durationMs }
-    channels.consumed.publish(error === undefined ? event : { ...event, error })
+    for (const [n, event] of this.#events(running).entries()) {
+      const own = context instanceof BatchRun ? context.errors[n] : error
+      channels.consumed.publish({ ...event, durationMs, ...(own && { error: own }) })
+    }
   }
 
-  #event({ feed, message }: Delivery): ReceiveEvent {
-    return { group: this.#contextSettings.group, queue: feed.queue, queueOffset: message.queueOffset }
+  #events({ delivery, context }: RunningDelivery): ReceiveEvent[] {
+    const { group } = this.#contextSettings
+    const messages = context instanceof BatchRun ? context.messages : [delivery.message]
+    return messages.map(({ queueOffset }) => ({ group, queue: delivery.feed.queue, queueOffset }))
   }
 }
 

@@ -2,6 +2,7 @@
 import { clientErrors } from '../core/errors.ts'
 import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
+import { type BatchHandler, type BatchRun, callBatchHandler } from './batch-handling.ts'
 import type { ObservedHandling } from './observed-handling.ts'
 import type { HandlerScheduler } from './handler-scheduler.ts'
 import type { MessageHandler } from './message-context.ts'
@@ -24,6 +25,13 @@ export class MessageOutlet {
     this.#claim('handler')
     await this.#observed.start()
     this.#scheduler.setHandler(this.#observed.wrap(handler))
+  }
+
+  /** Like `setHandler`, for batches of up to `maxMessages`. */
+  async setBatchHandler(handler: BatchHandler, maxMessages: number): Promise<void> {
+    this.#claim('handler')
+    await this.#observed.start()
+    this.#scheduler.setHandler({ maxMessages, call: (run: BatchRun) => callBatchHandler(handler, run, this.#observed) })
   }
 
   /**

@@ -71,14 +71,14 @@ export class ObservedHandling {
     }
   }
 
-  /** Starts instrumentation for a polled or iterated message. */
+  /** Starts instrumentation for a polled or iterated message, or one of a batch. */
   taken(message: ReceivedMessage, deliveries: number): void {
     if (!this.#isDisabled) this.#inFlight.set(message, this.#begin(message, deliveries))
   }
 
-  /** Ends instrumentation for a consumed message. */
-  done(message: ReceivedMessage): void {
-    this.#ended(message)
+  /** Ends instrumentation for a message that was consumed, or has failed with `error`. */
+  done(message: ReceivedMessage, error?: Error): void {
+    if (!this.#isDisabled) this.#ended(message, error)
   }
 
   /** Ends instrumentation for a message that was released unprocessed. */

@@ -3,7 +3,7 @@ import { oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { isRetryTopic, retryTopic } from '../../message/topic-name.ts'
 import type { Route } from '../../remoting/route.ts'
 import { brokerRequestRoutes } from '../core/broker-request-handlers.ts'
-import { signalOf, type RunOptions } from '../core/call-options.ts'
+import { runBatchesOptions, signalOf, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
@@ -14,6 +14,7 @@ import { consumedQueues } from '../core/topic-route.ts'
 import { checkFunction } from '../core/validation.ts'
 import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
+import type { BatchHandler } from './batch-handling.ts'
 import { ObservedHandling } from './observed-handling.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { HandlerScheduler } from './handler-scheduler.ts'
@@ -120,10 +121,23 @@ export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> 
    */
   async run(handler: MessageHandler, options?: RunOptions): Promise<void> {
     checkFunction('handler', handler)
-    const signal = signalOf('run', options)
+    await this.#run(signalOf('run', options), () => this.#outlet.setHandler(handler))
+  }
+
+  /**
+   * Like {@link run}, but passes the messages that have arrived to `handler` together. The consumer holds at most `concurrency` messages, so that also
+   * limits a batch. See {@link BatchHandler} for partial failures.
+   */
+  async runBatches(handler: BatchHandler, options?: RunBatchesOptions): Promise<void> {
+    checkFunction('handler', handler)
+    const { signal, maxMessages } = runBatchesOptions(options)
+    await this.#run(signal, () => this.#outlet.setBatchHandler(handler, maxMessages))
+  }
+
+  async #run(signal: AbortSignal | undefined, setHandler: () => Promise<void>): Promise<void> {
     this.#checkOpen()
     this.#checkSubscribed()
-    await this.#outlet.setHandler(handler)
+    await setHandler()
     signal?.addEventListener('abort', () => void this.close(), { once: true, signal: this.#core.closing })
     if (signal?.aborted === true) return this.close()
     await this.#start()
@@ -154,7 +168,8 @@ export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> 
   }
 
   /**
-   * Calls `run` with the OpenTelemetry span of an iterated message active. The span ends when the message is settled.
+   * Calls `run` with the OpenTelemetry span of an iterated message, or one of a batch, active. The span ends when the
+   * message is settled.
    */
   withSpan<T>(message: ReceivedMessage, run: () => T): T {
     return this.#observed.withSpan(message, run)

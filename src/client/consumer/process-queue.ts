@@ -97,9 +97,7 @@ export class ProcessQueue<M extends QueuedMessage> {
 
   /** The queue offset of the next message to take, or of the next pull if no message is waiting. */
   get nextOffset(): number {
-    const released = this.#released[0]
-    const next = released === undefined ? this.#messages[this.#next] : this.#messages[released - this.#firstSlot]
-    return next?.queueOffset ?? this.#pulledTo
+    return this.peek()?.message.queueOffset ?? this.#pulledTo
   }
 
   /** The range of buffered queue offsets, for diagnostics; undefined if empty. */
@@ -120,6 +118,13 @@ export class ProcessQueue<M extends QueuedMessage> {
     }
     assert(nextOffset >= floor, 'next pull offset % is before the end of the pulled messages, %', nextOffset, floor)
     this.#pulledTo = nextOffset
+  }
+
+  /** What `take` would return. */
+  peek(): Taken<M> | undefined {
+    const slot = this.#released[0] ?? this.#firstSlot + this.#next
+    const message = this.#messages[slot - this.#firstSlot]
+    return message && { message, slot }
   }
 
   /** Takes the next message in order, or returns undefined if no message is waiting. */

@@ -1,7 +1,7 @@
 /** Push consumer (RocketMQ DefaultMQPushConsumer). */
 import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import { signalOf, type RunOptions } from '../core/call-options.ts'
+import { runBatchesOptions, signalOf, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
@@ -12,6 +12,7 @@ import { ConsumerRates } from '../core/topic-rates.ts'
 import { checkFunction } from '../core/validation.ts'
 import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
+import type { BatchHandler } from './batch-handling.ts'
 import { ObservedHandling } from './observed-handling.ts'
 import { assignmentOf } from './assignment.ts'
 import { brokerAssignment } from './broker-assignment.ts'
@@ -162,10 +163,23 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
    */
   async run(handler: MessageHandler, options?: RunOptions): Promise<void> {
     checkFunction('handler', handler)
-    const signal = signalOf('run', options)
+    await this.#run(signalOf('run', options), () => this.#outlet.setHandler(handler))
+  }
+
+  /**
+   * Like {@link run}, but passes the messages that have arrived to `handler` together. The messages of a batch are of one queue, in order, unless they were
+   * popped. `concurrency` limits the batches that are handled at a time. See {@link BatchHandler} for partial failures.
+   */
+  async runBatches(handler: BatchHandler, options?: RunBatchesOptions): Promise<void> {
+    checkFunction('handler', handler)
+    const { signal, maxMessages } = runBatchesOptions(options)
+    await this.#run(signal, () => this.#outlet.setBatchHandler(handler, maxMessages))
+  }
+
+  async #run(signal: AbortSignal | undefined, setHandler: () => Promise<void>): Promise<void> {
     this.#checkOpen()
     if (this.#state === 'new') this.#checkSubscribed()
-    await this.#outlet.setHandler(handler)
+    await setHandler()
     signal?.addEventListener('abort', () => void this.close(), { once: true, signal: this.#core.closing })
     if (signal?.aborted === true) return this.close()
     if (this.#state === 'new') await this.start()
@@ -202,7 +216,8 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Calls `run` with the OpenTelemetry span of an iterated message active. The span ends when the message is settled.
+   * Calls `run` with the OpenTelemetry span of an iterated message, or one of a batch, active. The span ends when the
+   * message is settled.
    */
   withSpan<T>(message: ReceivedMessage, run: () => T): T {
     return this.#observed.withSpan(message, run)

@@ -99,6 +99,11 @@ export class QueueFeed implements Feed {
     return this.#deps.isOwned(this.queue) && !this.#deps.isPaused(this.queue)
   }
 
+  get nextDeliveries(): number | undefined {
+    const next = this.#messages.peek()
+    return next && next.message.reconsumeTimes + (this.#releaseCounts.get(next.slot) ?? 0)
+  }
+
   /** The offset to commit; undefined if it is already committed or the queue's lock is not held. */
   get uncommitted(): number | undefined {
     if (!this.#deps.isOwned(this.queue)) return undefined

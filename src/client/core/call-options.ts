@@ -1,7 +1,8 @@
 /** Per-call options. */
 import * as z from 'zod/mini'
+import { integer } from '../../lib/value-types.ts'
 import { withoutListenerLimit } from './signals.ts'
-import { abortSignal, parseOptions, type Fields } from './validation.ts'
+import { abortSignal, parseOptions, withDefault, type Fields } from './validation.ts'
 
 /** Options of a producer's `send`, `sendBatch` and `close`. */
 export interface SendOptions {
@@ -13,6 +14,23 @@ export interface SendOptions {
 export interface RunOptions {
   /** Aborting closes the consumer. */
   readonly signal?: AbortSignal | undefined
+}
+
+/** Options of a consumer's `runBatches`. */
+export interface RunBatchesOptions extends RunOptions {
+  /** Maximum messages per call of the handler, 1 to 65,536. A batch never waits for more messages. Default 256. */
+  readonly maxMessages?: number | undefined
+}
+
+const batchesSchema = z.strictObject({
+  signal: z.optional(abortSignal),
+  maxMessages: withDefault(integer(1, 65_536), 256),
+} satisfies Fields<RunBatchesOptions>)
+
+/** @throws `CLIENT_OPTION` */
+export function runBatchesOptions(options: RunBatchesOptions = {}): RunOptions & { readonly maxMessages: number } {
+  const { signal, maxMessages } = parseOptions(batchesSchema, options, 'runBatches')
+  return { signal: signal && withoutListenerLimit(signal), maxMessages }
 }
 
 const schema = z.strictObject({ signal: z.optional(abortSignal) } satisfies Fields<SendOptions & RunOptions>)

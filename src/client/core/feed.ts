@@ -7,6 +7,8 @@ export interface Feed {
   readonly queue: MessageQueue
   /** Whether `take` would return a message that may be handled now. */
   readonly canTake: boolean
+  /** The `deliveries` of the message that `take` would return; undefined if there is none. */
+  readonly nextDeliveries: number | undefined
   /** Number of messages taken and not yet settled or released. */
   readonly inFlight: number
   readonly rates: TopicRates

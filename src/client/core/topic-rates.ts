@@ -23,15 +23,15 @@ export class TopicRates {
     this.#pulled.add(messages, nowMs)
   }
 
-  consumed({ startMs, nowMs }: Interval): void {
-    this.#consumed.add(1, nowMs)
-    this.#consumeMs.add(nowMs - startMs, nowMs)
+  consumed({ startMs, nowMs }: Interval, messages = 1): void {
+    this.#consumed.add(messages, nowMs)
+    this.#consumeMs.add(messages * (nowMs - startMs), nowMs)
   }
 
-  failed({ startMs, nowMs }: Interval): void {
-    this.#failed.add(1, nowMs)
-    this.#failedInHour.add(1, nowMs)
-    this.#consumeMs.add(nowMs - startMs, nowMs)
+  failed({ startMs, nowMs }: Interval, messages = 1): void {
+    this.#failed.add(messages, nowMs)
+    this.#failedInHour.add(messages, nowMs)
+    this.#consumeMs.add(messages * (nowMs - startMs), nowMs)
   }
 
   /** ConsumeStatus. */

@@ -127,6 +127,10 @@ export class PoppedFeed implements Feed {
     return !this.#isDropped && !this.#deps.isPaused() && this.#waiting.length > 0
   }
 
+  get nextDeliveries(): number | undefined {
+    return this.#waiting[0]?.deliveries
+  }
+
   take(): PoppedDelivery | undefined {
     const delivery = this.#waiting.shift()
     if (delivery !== undefined) this.#inFlight += 1

@@ -107,6 +107,24 @@ describe('OpenTelemetry', () => {
     ])
   })
 
+  test('gives each message of a batch its own span, which records its own outcome', async () => {
+    const { api, spans, active } = telemetry()
+    const { producer, consumer } = await started(api)
+    await producer.sendBatch(['a', 'b'].map((body) => ({ topic: 'T', body })))
+    const seen: unknown[] = []
+    await consumer.subscribe('T').runBatches((messages, { fail }) => {
+      seen.push(...messages.map((message) => consumer.withSpan(message, active)))
+      for (const message of messages.slice(1)) fail(message, new Error('invalid row'))
+    })
+    await until('the redelivery', () => seen.length === 3)
+    expect(seen).toEqual(spans.slice(2))
+    expect(spans.slice(2).map(({ parentId, error, isEnded }) => [parentId, error, isEnded])).toEqual([
+      [spans[0]?.spanId, undefined, true],
+      [spans[1]?.spanId, 'invalid row', true],
+      [spans[1]?.spanId, undefined, true],
+    ])
+  })
+
   test('omits an empty tracestate instead of failing the send', async () => {
     const { api } = telemetry()
     const propagation: OpenTelemetry['propagation'] = {
