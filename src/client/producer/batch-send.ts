@@ -1,15 +1,11 @@
 /** Sends several messages as one batch request and splits the response into per-message results. */
-import { Lease } from '../../lib/buffer-pool.ts'
-import { decodeBatch, encodeBatch } from '../../message/batch.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey } from '../core/message-queue.ts'
-import type { Namespace } from '../core/namespace.ts'
-import type { BatchDone } from './batcher.ts'
-import { noop } from './callbacks.ts'
+import { type Done, noop } from './callbacks.ts'
+import type { BatchBody } from './encoded-batch.ts'
 import { checkMessage } from './message-check.ts'
-import { isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
+import { type Destination, isDelayed, type OutgoingMessage } from './outgoing-message.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
-import { requestAllocator } from './request-buffers.ts'
 import { choiceOf, type SendRequest, type SendResult } from './send-request.ts'
 import type { SendHandle } from './send.ts'
 import type { Sender } from './sender.ts'
@@ -19,74 +15,60 @@ export interface BatchSendDeps {
   readonly options: Pick<ResolvedProducerOptions, 'clock' | 'namespace' | 'maxBodyBytes'>
 }
 
-/** Sends `members` as one request to the destination of the first message. Returns a function that cancels it. */
+/** Computes the result of the nth message of a batch. */
+export type ResultOf = (n: number) => SendResult
+
+/** Sends a batch as one request. Returns a function that cancels it. */
 export function sendMembers(
   { sender, options }: BatchSendDeps,
-  { first, members }: { readonly first: OutgoingMessage; readonly members: readonly PreparedMessage[] },
-  done: BatchDone<SendResult>,
+  to: Destination,
+  batch: BatchBody,
+  done: Done<ResultOf>,
 ): (error: Error) => void {
   const { clock, namespace, maxBodyBytes } = options
-  const lease = new Lease()
-  const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace, lease })
-  // Capture only the IDs in the callback, so that message bodies can be garbage-collected before the response.
-  const ids = members.map(({ messageId }) => messageId)
-  const unpack = (): PreparedMessage[] => unpacked(request.body, ids)
-  if (request.body.length > maxBodyBytes) {
-    const reason = `batch size ${request.body.length} exceeds maxBodyBytes (${maxBodyBytes})`
-    done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', reason), undefined, unpack)
+  const { body, ids } = batch
+  if (body.length > maxBodyBytes) {
+    const reason = `batch size ${body.length} exceeds maxBodyBytes (${maxBodyBytes})`
+    done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', reason), undefined)
     return noop
   }
-  let handle: SendHandle | undefined = undefined
-  handle = sender.send(request, (error, response) => {
-    // Reuse the buffer only if every attempt got a response; otherwise a socket may still reference it.
-    if (response !== undefined && handle?.hadUnknownOutcome === false) lease.end()
-    done(error, response && batchResults(ids, response), unpack)
-  })
-  return (error) => sender.cancel(handle, error)
-}
-
-function batchRequest(
-  first: OutgoingMessage,
-  members: readonly PreparedMessage[],
-  { bornMs, namespace, lease }: { readonly bornMs: number; readonly namespace: Namespace; readonly lease: Lease },
-): SendRequest {
-  return {
-    topic: namespace.wrap(first.topic),
-    messageId: members[0]?.messageId ?? '',
-    messages: members.length,
-    body: encodeBatch(members, requestAllocator(lease)),
+  const request: SendRequest = {
+    topic: namespace.wrap(to.topic),
+    messageId: ids[0] ?? '',
+    messages: ids.length,
+    body,
     properties: '',
     sysFlag: 0,
     flag: 0,
     isBatch: true,
     isCombinable: true,
-    choice: choiceOf(first, namespace),
-    bornMs,
+    choice: choiceOf(to, namespace),
+    bornMs: clock.nowMs(),
   }
+  let handle: SendHandle | undefined = undefined
+  handle = sender.send(request, (error, response) => {
+    // Reuse the buffer only if every attempt got a response; otherwise a socket may still reference it.
+    if (response !== undefined && handle?.hadUnknownOutcome === false) batch.release()
+    done(error, response && resultsOf(ids, response))
+  })
+  return (error) => sender.cancel(handle, error)
 }
 
-function unpacked(batch: Buffer, ids: readonly string[]): PreparedMessage[] {
-  return decodeBatch(batch, undefined, ids.length).map(({ flag, body, properties }, n) => ({
-    messageId: ids[n] ?? '',
-    body,
-    properties: properties.toString(),
-    sysFlag: 0,
-    flag,
-  }))
-}
-
-/** Splits a batch result, whose offset message IDs are comma-separated, into per-message results. */
-function batchResults(ids: readonly string[], response: SendResult): SendResult[] {
-  const { status, queue, queueOffset, mayBeDuplicate } = response
-  const offsetIds = response.offsetMessageId.split(',')
-  return ids.map((messageId, n) => ({
+/**
+ * The offset message IDs of a batch result are comma-separated and equally long. Results are plain objects, because getters would not
+ * survive spreading or cloning, and a slice of a string is already a view.
+ */
+function resultsOf(ids: readonly string[], response: SendResult): ResultOf {
+  const { status, queue, queueOffset, mayBeDuplicate, offsetMessageId: offsetIds } = response
+  const step = offsetIds.indexOf(',') + 1 || offsetIds.length + 1
+  return (n) => ({
     status,
-    messageId,
-    offsetMessageId: offsetIds[n] ?? '',
+    messageId: ids[n] ?? '',
+    offsetMessageId: offsetIds.slice(n * step, (n + 1) * step - 1),
     queue,
     queueOffset: queueOffset + n,
     mayBeDuplicate,
-  }))
+  })
 }
 
 /**

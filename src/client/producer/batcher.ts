@@ -3,28 +3,31 @@
  * RocketMQ's ProduceAccumulator (`autoBatch`), it adds no delay by default, and a single message is sent as a plain
  * request.
  *
+ * A batch grows with the load, up to `maxBytes`. Messages are encoded into it at once, and only their IDs and callbacks are kept.
  * Each message still gets its own result. A rejected batch is resent message by message, so that one invalid message
  * does not fail the others.
  */
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
+import { BATCH_FIXED_BYTES } from '../../message/batch.ts'
 import { PropertyName } from '../../message/properties.ts'
-import { isRetryTopic } from '../../message/topic-name.ts'
+import { isRetryTopic, MQTT_TOPIC } from '../../message/topic-name.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { WithDefaults } from '../core/options.ts'
 import { callSafely, type Done } from './callbacks.ts'
-import { isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
+import { type BatchBody, decodeMembers, EncodedBatch } from './encoded-batch.ts'
+import { type Destination, isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
 import type { BatchOptions } from './producer-options.ts'
 
 /** `Handle` identifies an individually sent message for cancellation. */
 export interface BatcherDeps<Result, Handle> {
   readonly clock: Clock
   readonly limits: WithDefaults<Omit<BatchOptions, 'compression'>>
-  /** Sends two or more messages to the destination of `first`. */
-  sendBatch(first: OutgoingMessage, members: readonly PreparedMessage[], done: BatchDone<Result>): void
-  /** Sends one message to the destination of `first`. `done` is called exactly once, even after cancellation. */
-  sendSingle(first: OutgoingMessage, prepared: PreparedMessage, done: Done<Result>): Handle
+  /** Sends two or more messages. `done` gets a function that computes the result of the nth. */
+  sendBatch(to: Destination, batch: BatchBody, done: Done<(n: number) => Result>): void
+  /** Sends one message. `done` is called exactly once, even after cancellation. */
+  sendSingle(to: Destination, prepared: PreparedMessage, done: Done<Result>): Handle
   cancel(handle: Handle, error: Error): void
   /** Called after all pending batches are sent. */
   flushed(): void
@@ -32,26 +35,18 @@ export interface BatcherDeps<Result, Handle> {
   inFlight(): number
 }
 
-/** Batch callback. `unpack` decodes the original messages from the batch body. */
-export type BatchDone<Result> = (
-  error: Error | undefined,
-  results: Result[] | undefined,
-  unpack: () => readonly PreparedMessage[],
-) => void
-
-interface Member<Result, Handle> {
-  /** Cleared while the batch is in flight, to avoid holding a second copy. */
-  prepared: PreparedMessage | undefined
-  /** Cleared once the message is completed, cancelled or sent individually. */
-  done: Done<Result> | undefined
-  handle: Handle | undefined
-}
-
 interface PendingBatch<Result, Handle> {
-  readonly first: OutgoingMessage
-  readonly members: Member<Result, Handle>[]
+  readonly to: Destination
+  /** A single message is not copied, because it is sent as a plain request. Undefined once the batch is sent. */
+  content: PreparedMessage | EncodedBatch | undefined
+  /** By position. Cleared once the message is completed, cancelled or sent individually. */
+  readonly callbacks: (Done<Result> | undefined)[]
+  /** By position, for the messages that were sent individually. */
+  handles: Handle[] | undefined
+  /** Includes the cancelled messages. */
   bytes: number
-  isSent: boolean
+  maxMessages: number
+  cancelled: { messages: number; bytes: number } | undefined
 }
 
 /**
@@ -62,8 +57,8 @@ const SPLIT_BELOW_IN_FLIGHT = 1_024
 const SPLITS_MAX = 4
 const SPLIT_MESSAGES_MIN = 16
 
-/** Encoding overhead per message in a batch. */
-const MEMBER_OVERHEAD_BYTES = 22
+/** Brokers limit the entries that one request adds to logical queues. */
+const LISTED_MESSAGES_MAX = 256
 
 /** Properties that request special handling and prevent batching (RocketMQ DefaultMQProducer.canBatch, plus WAIT). */
 const UNBATCHABLE_PROPERTIES: readonly string[] = [
@@ -123,26 +118,21 @@ export class Batcher<Result, Handle> {
       this.#send(batch)
       batch = undefined
     }
-    const member: Member<Result, Handle> = { prepared, done, handle: undefined }
-    if (batch === undefined) {
-      batch = { first: message, members: [member], bytes, isSent: false }
-      this.#pending.set(key, batch)
-    } else {
-      batch.members.push(member)
-      batch.bytes += bytes
-    }
+    if (batch === undefined) this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages)))
+    else if (batch.content instanceof EncodedBatch) batch.content.add(prepared)
+    else batch.content = EncodedBatch.of([present(batch.content, 'a pending batch has content'), prepared])
+    if (message.topic === MQTT_TOPIC || message.properties?.[PropertyName.INNER_MULTI_DISPATCH] !== undefined)
+      batch.maxMessages = Math.min(batch.maxMessages, LISTED_MESSAGES_MAX)
+    const at = batch.callbacks.push(done) - 1
+    batch.bytes += bytes
     this.#messages += 1
     this.#bytes += bytes
-    if (batch.members.length >= limits.maxMessages) {
+    if (batch.callbacks.length >= batch.maxMessages) {
       this.#pending.delete(key)
       this.#send(batch)
     } else this.#scheduleFlush()
     const target = batch
-    return (error) => {
-      if (!target.isSent && member.done !== undefined) this.#uncount(preparedOf(member))
-      if (member.handle === undefined) settle(member, error, undefined)
-      else this.#deps.cancel(member.handle, error)
-    }
+    return (error) => this.#cancel(target, at, bytes, error)
   }
 
   /** Flushes the pending batch for the destination of `message`, to preserve order before sending it individually. */
@@ -177,78 +167,90 @@ export class Batcher<Result, Handle> {
     else clock.after(limits.lingerMs, flush)
   }
 
-  #send(batch: PendingBatch<Result, Handle>): void {
-    const { first } = batch
-    batch.isSent = true
-    if (batch.members.length === 1) return this.#sendOnly(batch)
-    const members = batch.members.filter((member) => member.done !== undefined)
-    const prepared = members.map(preparedOf)
-    for (const message of prepared) this.#uncount(message)
-    // Stock brokers ignore the lite topics in a batch.
-    if (members.length < 2 || first.liteTopic !== undefined) return this.#sendEach(first, members)
-    const isSplit = isForAnyQueue(first) && this.#deps.inFlight() < SPLIT_BELOW_IN_FLIGHT
-    const length = isSplit ? splitLength(members.length) : members.length
-    for (let at = 0; at < members.length; at += length) {
-      this.#sendSplit(first, members.slice(at, at + length), prepared.slice(at, at + length))
+  #cancel(batch: PendingBatch<Result, Handle>, at: number, bytes: number, error: Error): void {
+    const handle = batch.handles?.[at]
+    if (handle !== undefined) return this.#deps.cancel(handle, error)
+    if (batch.content !== undefined && batch.callbacks[at] !== undefined) {
+      batch.cancelled ??= { messages: 0, bytes: 0 }
+      batch.cancelled.messages += 1
+      batch.cancelled.bytes += bytes
+      this.#messages -= 1
+      this.#bytes -= bytes
     }
+    settle(batch, at, error, undefined)
   }
 
-  #sendSplit(
-    first: OutgoingMessage,
-    members: readonly Member<Result, Handle>[],
-    prepared: readonly PreparedMessage[],
-  ): void {
-    for (const member of members) member.prepared = undefined
-    this.#deps.sendBatch(first, prepared, (error, results, unpack) => {
+  #send(batch: PendingBatch<Result, Handle>): void {
+    const { to, callbacks, cancelled } = batch
+    let content = present(batch.content, 'a batch is sent once')
+    batch.content = undefined
+    const messages = callbacks.length - (cancelled?.messages ?? 0)
+    this.#messages -= messages
+    this.#bytes -= batch.bytes - (cancelled?.bytes ?? 0)
+    if (!(content instanceof EncodedBatch)) return this.#sendSingle(batch, 0, content)
+    // Stock brokers ignore the lite topics in a batch.
+    if (messages < 2 || to.liteTopic !== undefined) {
+      for (const [at, prepared] of decodeMembers(content.whole()).entries()) this.#sendSingle(batch, at, prepared)
+      return
+    }
+    const positions = cancelled && [...callbacks.keys()].filter((at) => callbacks[at] !== undefined)
+    if (cancelled !== undefined)
+      content = EncodedBatch.of(decodeMembers(content.whole()).filter((_, at) => callbacks[at] !== undefined))
+    const isSplit = isForAnyQueue(to) && this.#deps.inFlight() < SPLIT_BELOW_IN_FLIGHT
+    const length = isSplit ? splitLength(messages) : messages
+    for (const [part, body] of content.split(length).entries())
+      this.#sendPart(batch, body, (n) => positions?.[part * length + n] ?? part * length + n)
+  }
+
+  /** `positionOf` finds the nth message of `body` in the batch. */
+  #sendPart(batch: PendingBatch<Result, Handle>, body: BatchBody, positionOf: (n: number) => number): void {
+    this.#deps.sendBatch(batch.to, body, (error, resultOf) => {
       const code = errorCode(error)
-      if (code === 'CLIENT_REJECTED' || code === 'CLIENT_MESSAGE_ILLEGAL') {
-        const unpacked = unpack()
-        for (const [n, member] of members.entries()) member.prepared = unpacked[n]
-        this.#sendEach(first, members)
-      } else for (let n = 0; n < members.length; n++) settle(members[n], error, results?.[n])
+      if (code === 'CLIENT_REJECTED' || code === 'CLIENT_MESSAGE_ILLEGAL')
+        for (const [n, prepared] of decodeMembers(body).entries()) this.#sendSingle(batch, positionOf(n), prepared)
+      else for (let n = 0; n < body.ids.length; n++) settle(batch, positionOf(n), error, resultOf?.(n))
     })
   }
 
-  /** Fast path for a single message, the common case with many topics. */
-  #sendOnly({ first, members }: PendingBatch<Result, Handle>): void {
-    for (const member of members) if (member.done !== undefined) this.#uncount(preparedOf(member))
-    this.#sendEach(first, members)
+  /** Passes the callback directly to the sender, so that the batch can be garbage-collected. */
+  #sendSingle(batch: PendingBatch<Result, Handle>, at: number, prepared: PreparedMessage): void {
+    const done = batch.callbacks[at]
+    if (done === undefined) return
+    batch.callbacks[at] = undefined
+    batch.handles ??= []
+    batch.handles[at] = this.#deps.sendSingle(batch.to, prepared, done)
   }
+}
 
-  /** Removes a message from the pending counters. */
-  #uncount(prepared: PreparedMessage): void {
-    this.#messages -= 1
-    this.#bytes -= batchedSize(prepared)
-  }
-
-  /** Passes each callback directly to the sender, so that the batch can be garbage-collected. */
-  #sendEach(first: OutgoingMessage, members: readonly Member<Result, Handle>[]): void {
-    for (const member of members) {
-      const { done } = member
-      if (done === undefined) continue
-      member.done = undefined
-      member.handle = this.#deps.sendSingle(first, preparedOf(member), done)
-    }
+function newBatch<Result, Handle>(
+  { topic, queue, shardingKey, liteTopic }: OutgoingMessage,
+  content: PreparedMessage,
+  maxMessages: number,
+): PendingBatch<Result, Handle> {
+  return {
+    to: { topic, queue, shardingKey, liteTopic },
+    content,
+    callbacks: [],
+    handles: undefined,
+    bytes: 0,
+    maxMessages,
+    cancelled: undefined,
   }
 }
 
 function settle<Result, Handle>(
-  member: Member<Result, Handle> | undefined,
+  { callbacks }: PendingBatch<Result, Handle>,
+  at: number,
   error: Error | undefined,
   result: Result | undefined,
 ): void {
-  const done = member?.done
-  if (member === undefined || done === undefined) return
-  member.done = undefined
+  const done = callbacks[at]
+  if (done === undefined) return
+  callbacks[at] = undefined
   callSafely(done, error, result)
 }
 
-function preparedOf({ prepared }: Member<never, unknown>): PreparedMessage {
-  return present(prepared, 'a pending message has its payload')
-}
-
-const isForAnyQueue = ({ queue, shardingKey }: OutgoingMessage): boolean =>
-  queue === undefined && shardingKey === undefined
+const isForAnyQueue = ({ queue, shardingKey }: Destination): boolean => queue === undefined && shardingKey === undefined
 
 function splitLength(messages: number): number {
   const splits = Math.max(1, Math.min(SPLITS_MAX, Math.floor(messages / SPLIT_MESSAGES_MIN)))
@@ -263,5 +265,5 @@ function destination({ topic, queue, shardingKey, liteTopic }: OutgoingMessage):
 
 /** Approximate encoded size of a message in a batch. */
 export function batchedSize(prepared: PreparedMessage): number {
-  return prepared.body.length + prepared.properties.length + MEMBER_OVERHEAD_BYTES
+  return prepared.body.length + prepared.properties.length + BATCH_FIXED_BYTES
 }

@@ -5,15 +5,15 @@ import { abortedError, clientErrors } from '../core/errors.ts'
 
 export type Done<Result> = (error: Error | undefined, result: Result | undefined) => void
 
-/** Settles a promise from callback arguments. */
-export function settle<Result>(
-  resolve: (result: Result) => void,
-  reject: (error: Error) => void,
-  error: Error | undefined,
-  result: Result | undefined,
-): void {
-  if (result === undefined) reject(error ?? clientErrors.create('CLIENT_PROTOCOL', 'no result'))
-  else resolve(result)
+/**
+ * Returns a callback that settles a promise. A closure written in the promise's executor would share its scope, and keep the message in
+ * memory while it is in flight.
+ */
+export function settling<Result>(resolve: (result: Result) => void, reject: (error: Error) => void): Done<Result> {
+  return (error, result) => {
+    if (result === undefined) reject(error ?? clientErrors.create('CLIENT_PROTOCOL', 'no result'))
+    else resolve(result)
+  }
 }
 
 /**

@@ -60,6 +60,9 @@ export interface OutgoingMessage {
   readonly queue?: MessageQueue | undefined
 }
 
+/** The fields of a message that select its queue. */
+export type Destination = Pick<OutgoingMessage, 'topic' | 'queue' | 'shardingKey' | 'liteTopic'>
+
 /** An encoded message, reused for every attempt. */
 export interface PreparedMessage {
   readonly messageId: string

@@ -70,7 +70,7 @@ export interface ProducerOptions extends NamespacedOptions {
 
 /** Options of automatic batching. */
 export interface BatchOptions {
-  /** Maximum messages per batch, 1 to 4,096. Default 256. */
+  /** Maximum messages per batch, 1 to 4,096. Default 4,096, so that `maxBytes` is the usual limit. */
   readonly maxMessages?: number | undefined
   /** Maximum batch size in bytes, up to 4 MiB. Default 128 KiB. */
   readonly maxBytes?: number | undefined
@@ -113,7 +113,7 @@ export const producerFields = {
 const schema = z.strictObject(producerFields)
 
 const batchSchema = z.strictObject({
-  maxMessages: withDefault(integer(1, 4_096), 256),
+  maxMessages: withDefault(integer(1, 4_096), 4_096),
   maxBytes: withDefault(integer(1, 4 * MIB), 128 * 1024),
   lingerMs: withDefault(integer(0, 60_000), 0),
   compression: withDefault(oneOf(['none', 'lz4', 'zstd']), 'none'),

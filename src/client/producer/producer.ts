@@ -10,12 +10,13 @@ import type { MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { checkFunction } from '../core/validation.ts'
-import { checkBatch, sendMembers } from './batch-send.ts'
-import { batchedSize, Batcher, type BatchDone } from './batcher.ts'
-import { aborted, failImmediately, failLater, noop, settle, unlessAborted } from './callbacks.ts'
+import { checkBatch, type ResultOf, sendMembers } from './batch-send.ts'
+import { batchedSize, Batcher } from './batcher.ts'
+import { aborted, type Done, failImmediately, failLater, noop, settling, unlessAborted } from './callbacks.ts'
+import { type BatchBody, EncodedBatch } from './encoded-batch.ts'
 import { checkMessage } from './message-check.ts'
 import { observedSends, type ObservedSends } from './observed-sends.ts'
-import { prepareMessage, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
+import { type Destination, prepareMessage, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
 import { resolveProducerOptions, type ProducerOptions, type ResolvedProducerOptions } from './producer-options.ts'
 import { checkedRecall, recallMessage, type RecallRequest } from './recall.ts'
 import {
@@ -94,8 +95,8 @@ export class Producer {
       this.#batcher = new Batcher({
         clock,
         limits: batch,
-        sendBatch: (first, members, done) => void this.#sendMembers(first, members, done),
-        sendSingle: (first, prepared, done) => this.#sender.send(this.#request(first, prepared, true), done),
+        sendBatch: (to, body, done) => void this.#sendMembers(to, body, done),
+        sendSingle: (to, prepared, done) => this.#sender.send(this.#request(to, prepared, true), done),
         cancel: (handle, error) => this.#sender.cancel(handle, error),
         flushed: () => this.#sender.flush(),
         inFlight: () => this.#inFlight.messages,
@@ -142,7 +143,7 @@ export class Producer {
   send(message: OutgoingMessage, options?: SendOptions): Promise<SendResult> {
     return new Promise((resolve, reject) => {
       const signal = signalOf('send', options)
-      const done: SendDone = (error, result) => settle(resolve, reject, error, result)
+      const done = settling(resolve, reject)
       if (signal === undefined) this.#start(message, done)
       else unlessAborted(signal, done, (ended) => this.#start(message, ended))
     })
@@ -244,15 +245,20 @@ export class Producer {
     this.#checkStarted()
     checkTopicName(first.topic)
     const observed = this.#observed?.beginBatch(messages)
-    const members = (observed?.messages ?? messages).map((message) => this.#prepareMember(message))
+    // Batched messages are not compressed, because the batch format has no per-message sysFlag.
+    const plain = { ...this.#options, compressOverBytes: Number.POSITIVE_INFINITY }
+    const members = (observed?.messages ?? messages).map((one) => prepareMessage(one, this.#newMessageId(), plain))
+    const batch = EncodedBatch.of(members).whole()
     this.#batcher?.flushBefore(first)
     return new Promise((resolve, reject) => {
-      const done = (error: Error | undefined, results: SendResult[] | undefined): void => {
+      const settle = settling(resolve, reject)
+      const done: Done<ResultOf> = (error, resultOf) => {
+        const results = resultOf && batch.ids.map((_, n) => resultOf(n))
         observed?.done(error, results)
-        settle(resolve, reject, error, results)
+        settle(error, results)
       }
-      if (signal === undefined) this.#sendMembers(first, members, done)
-      else unlessAborted(signal, done, (ended) => this.#sendMembers(first, members, ended))
+      if (signal === undefined) this.#sendMembers(first, batch, done)
+      else unlessAborted(signal, done, (ended) => this.#sendMembers(first, batch, ended))
     })
   }
 
@@ -342,27 +348,17 @@ export class Producer {
   #sendTrace(message: OutgoingMessage): Promise<SendResult> {
     const prepared = prepareMessage(message, this.#newMessageId(), this.#options)
     return new Promise((resolve, reject) => {
-      this.#sender.send(this.#request(message, prepared), (error, result) => settle(resolve, reject, error, result))
+      this.#sender.send(this.#request(message, prepared), settling(resolve, reject))
     })
   }
 
-  #request(message: OutgoingMessage, prepared: PreparedMessage, isCombinable = false): SendRequest {
+  #request(message: Destination, prepared: PreparedMessage, isCombinable = false): SendRequest {
     const { clock, namespace } = this.#options
     return messageRequest(message, prepared, { bornMs: clock.nowMs(), isCombinable, namespace })
   }
 
-  /** Batched messages are not compressed, because the batch format has no per-message sysFlag. */
-  #prepareMember(message: OutgoingMessage): PreparedMessage {
-    const options = { ...this.#options, compressOverBytes: Number.POSITIVE_INFINITY }
-    return prepareMessage(message, this.#newMessageId(), options)
-  }
-
-  #sendMembers(
-    first: OutgoingMessage,
-    members: readonly PreparedMessage[],
-    done: BatchDone<SendResult>,
-  ): (error: Error) => void {
-    return sendMembers({ sender: this.#sender, options: this.#options }, { first, members }, done)
+  #sendMembers(to: Destination, batch: BatchBody, done: Done<ResultOf>): (error: Error) => void {
+    return sendMembers({ sender: this.#sender, options: this.#options }, to, batch, done)
   }
 
   #checkStarted(): void {

@@ -6,13 +6,13 @@ import { RequestCode, SerializeType } from '../../remoting/codes.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
-import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
+import type { Destination, PreparedMessage } from './outgoing-message.ts'
 import type { SendStatus } from './send-retry.ts'
 
 /** An explicit queue, a sharding key, the hash code of a lite topic, or undefined for round-robin. */
 export type QueueChoice = MessageQueue | string | number | undefined
 
-export function choiceOf({ queue, shardingKey, liteTopic }: OutgoingMessage, namespace: Namespace): QueueChoice {
+export function choiceOf({ queue, shardingKey, liteTopic }: Destination, namespace: Namespace): QueueChoice {
   if (queue !== undefined) return namespace.wrapQueue(queue)
   return liteTopic === undefined ? shardingKey : javaHashCode(liteTopic)
 }
@@ -64,7 +64,7 @@ export interface SendRequest {
 
 /** Builds the request for a single message. */
 export function messageRequest(
-  message: OutgoingMessage,
+  message: Destination,
   { messageId, body, properties, sysFlag, flag }: PreparedMessage,
   { bornMs, isCombinable, namespace }: Pick<SendRequest, 'bornMs' | 'isCombinable'> & { readonly namespace: Namespace },
 ): SendRequest {

@@ -177,6 +177,12 @@ const LAST_PAUSE_MS = 2_000
  */
 const BUSY_ATTEMPT_MIN_MS = 700
 
+/** A broker that took `tookMs` to refuse an attempt needs at least as long to read the next one, and then has to store it. */
+export function afterSlowRefusal(verdict: Verdict, tookMs: number, attemptTimeoutMs: number): Verdict {
+  const attemptMinMs = Math.min(2 * tookMs, attemptTimeoutMs)
+  return verdict === busy && attemptMinMs > BUSY_ATTEMPT_MIN_MS ? { ...busy, attemptMinMs } : verdict
+}
+
 /**
  * Backoff after `times` consecutive busy responses. Half of it is jitter, to spread out retries. `jitter` is in [0, 1).
  */

@@ -28,6 +28,7 @@ import { RetryQueue } from './retry-queue.ts'
 import type { SendDone, SendRequest, SendResult } from './send-request.ts'
 import type { SendResponse } from './send-response.ts'
 import {
+  afterSlowRefusal,
   BackOff,
   decideSend,
   draining,
@@ -299,7 +300,12 @@ export class Sender {
         backOffStart: this.#backOffStart(),
       }
     }
-    const verdict = verdictOfResponse(response.code, response.remark)
+    const tookMs = this.#lastRejection.backOffStart.nowMs - send.attemptStartMs
+    const verdict = afterSlowRefusal(
+      verdictOfResponse(response.code, response.remark),
+      tookMs,
+      this.#options.attemptTimeoutMs,
+    )
     // The group would have recognized the id if it had stored an earlier attempt, so the send is free to go elsewhere.
     if (verdict === draining && send.ids?.isRecognized === true && !send.mayBeDuplicate) send.hadUnknownOutcome = false
     this.#retryOrFail(

@@ -44,7 +44,8 @@ test('a producer avoids an unresponsive broker group', async () => {
 
 test('under load, batches go to each broker group in balanced runs', async () => {
   const { namesrv } = await twoGroups()
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000, attemptTimeoutMs: 60_000 }))
+  const batch = { maxMessages: 256 }
+  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000, attemptTimeoutMs: 60_000, batch }))
   await producer.start()
   await producer.send({ topic: 'T', body: 'warm-up' })
   const results = await Promise.all(Array.from({ length: 8_192 }, () => producer.send({ topic: 'T', body: 'x' })))

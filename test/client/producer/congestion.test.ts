@@ -121,6 +121,18 @@ test('sends that wait for a congested leader go to its successor', async () => {
   expect(received).toBe(1 + WINDOW_MIN)
 })
 
+test('a send that was refused slowly is not retried with too little time for an answer', async () => {
+  const fake = await clusterWithTopic()
+  const clock = skewedClock()
+  fake.fault = ({ code }) => {
+    if (!isSend(code) || clock.skewMs > 0) return undefined
+    clock.skewMs = 40_000
+    return busy
+  }
+  const producer = await producerOf(fake, { clock, sendTimeoutMs: 110_000, attemptTimeoutMs: 100_000 })
+  expect(await Promise.all(sendAll(producer, 1))).toEqual(['CLIENT_BUSY'])
+})
+
 test('a send whose deadline passes before it is written is not written', async () => {
   const fake = await clusterWithTopic()
   const clock = skewedClock()

@@ -57,6 +57,10 @@ export class MemoryStore {
     return this.recordAt(offset)
   }
 
+  isReadSingly(): boolean {
+    return false
+  }
+
   isVisible(): boolean {
     return true
   }

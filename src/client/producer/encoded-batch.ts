@@ -1,0 +1,84 @@
+/** Messages that are encoded into the body of their batch request as they arrive, so that only their IDs remain as objects. */
+import { Lease } from '../../lib/buffer-pool.ts'
+import { BATCH_FIXED_BYTES, decodeBatch, nextInBatch, writeBatchMember } from '../../message/batch.ts'
+import type { PreparedMessage } from './outgoing-message.ts'
+import { requestAllocator } from './request-buffers.ts'
+
+/** Consecutive messages of an encoded batch, for one request. */
+export interface BatchBody {
+  readonly body: Buffer
+  readonly ids: readonly string[]
+  /** Reports that no socket references `body`. The buffer is reused once all of its parts are released. */
+  release(): void
+}
+
+const EMPTY: Buffer = Buffer.alloc(0)
+/** A UTF-16 code unit takes at most this many bytes in UTF-8. */
+const UTF8_BYTES_MAX = 3
+
+export class EncodedBatch {
+  readonly #ids: string[] = []
+  #bytes = EMPTY
+  #length = 0
+  #lease = new Lease()
+
+  /** `prepareMessage` has validated the messages, and none is compressed. */
+  static of(messages: readonly PreparedMessage[]): EncodedBatch {
+    const batch = new EncodedBatch()
+    batch.#grow(messages.reduce((sum, message) => sum + maxLengthOf(message), 0))
+    for (const message of messages) batch.add(message)
+    return batch
+  }
+
+  add(message: PreparedMessage): void {
+    const end = this.#length + maxLengthOf(message)
+    if (end > this.#bytes.length) this.#grow(2 ** Math.ceil(Math.log2(end)))
+    this.#length = writeBatchMember(message, this.#bytes, this.#length)
+    this.#ids.push(message.messageId)
+  }
+
+  /** Ends the batch, and returns it as one body. */
+  whole(): BatchBody {
+    const lease = this.#lease
+    return { body: this.#bytes.subarray(0, this.#length), ids: this.#ids, release: () => lease.end() }
+  }
+
+  /** Ends the batch, and returns it in parts of at most `messages`. */
+  split(messages: number): BatchBody[] {
+    const whole = this.whole()
+    if (messages >= whole.ids.length) return [whole]
+    const parts: BatchBody[] = []
+    let released = 0
+    const release = (): void => void (++released === parts.length && whole.release())
+    for (let from = 0, end = 0; from < whole.ids.length; from += messages) {
+      const [ids, start] = [whole.ids.slice(from, from + messages), end]
+      for (let n = 0; n < ids.length; n++) end = nextInBatch(whole.body, end)
+      parts.push({ body: whole.body.subarray(start, end), ids, release })
+    }
+    return parts
+  }
+
+  #grow(length: number): void {
+    const lease = new Lease()
+    const bytes = requestAllocator(lease)(length)
+    this.#bytes.copy(bytes, 0, 0, this.#length)
+    this.#lease.end()
+    this.#lease = lease
+    this.#bytes = bytes
+  }
+}
+
+function maxLengthOf({ body, properties }: PreparedMessage): number {
+  return BATCH_FIXED_BYTES + body.length + UTF8_BYTES_MAX * properties.length
+}
+
+/** The messages of a body. They are views of it, so it must not be released. */
+export function decodeMembers({ body, ids }: BatchBody): PreparedMessage[] {
+  return decodeBatch(body, undefined, ids.length).map((member, n) => ({
+    messageId: ids[n] ?? '',
+    body: member.body,
+    properties: member.properties.toString(),
+    sysFlag: 0,
+    flag: member.flag,
+  }))
+}
