@@ -80,8 +80,12 @@ const TOPICS = [
 /** These change what a send does, and an arbitrary value mostly makes it fail. */
 const DECISIVE: readonly string[] = [
   ...propertiesFrom('request'),
-  ...[PropertyName.UNIQ_KEY, PropertyName.PGROUP, PropertyName.INNER_NUM, PropertyName.TIMER_DEL_UNIQKEY],
-  ...[PropertyName.TIMER_OUT_MS, PropertyName.CHECK_IMMUNITY_TIME_IN_SECONDS],
+  PropertyName.UNIQ_KEY,
+  PropertyName.PGROUP,
+  PropertyName.INNER_NUM,
+  PropertyName.TIMER_DEL_UNIQKEY,
+  PropertyName.TIMER_OUT_MS,
+  PropertyName.CHECK_IMMUNITY_TIME_IN_SECONDS,
 ]
 const OTHER_PROPERTIES = Object.values(PropertyName).filter((name) => !DECISIVE.includes(name))
 
