@@ -45,6 +45,8 @@ interface PendingBatch<Result, Handle> {
   handles: Handle[] | undefined
   /** Includes the cancelled messages. */
   bytes: number
+  /** The size of the previous batch, if that was full. */
+  readonly expectedBytes: number
   maxMessages: number
   cancelled: { messages: number; bytes: number } | undefined
 }
@@ -113,14 +115,16 @@ export class Batcher<Result, Handle> {
     const key = destination(message)
     const bytes = batchedSize(prepared)
     let batch = this.#pending.get(key)
+    let expectedBytes = 0
     if (batch !== undefined && batch.bytes + bytes > limits.maxBytes) {
+      expectedBytes = batch.bytes
       this.#pending.delete(key)
       this.#send(batch)
       batch = undefined
     }
-    if (batch === undefined) this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages)))
+    if (batch === undefined) this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages, expectedBytes)))
     else if (batch.content instanceof EncodedBatch) batch.content.add(prepared)
-    else batch.content = EncodedBatch.of([present(batch.content, 'a pending batch has content'), prepared])
+    else batch.content = EncodedBatch.of([present(batch.content, 'a pending batch has content'), prepared], batch.expectedBytes)
     if (message.topic === MQTT_TOPIC || message.properties?.[PropertyName.INNER_MULTI_DISPATCH] !== undefined)
       batch.maxMessages = Math.min(batch.maxMessages, LISTED_MESSAGES_MAX)
     const at = batch.callbacks.push(done) - 1
@@ -226,6 +230,7 @@ function newBatch<Result, Handle>(
   { topic, queue, shardingKey, liteTopic }: OutgoingMessage,
   content: PreparedMessage,
   maxMessages: number,
+  expectedBytes: number,
 ): PendingBatch<Result, Handle> {
   return {
     to: { topic, queue, shardingKey, liteTopic },
@@ -233,6 +238,7 @@ function newBatch<Result, Handle>(
     callbacks: [],
     handles: undefined,
     bytes: 0,
+    expectedBytes,
     maxMessages,
     cancelled: undefined,
   }

@@ -22,17 +22,18 @@ export class EncodedBatch {
   #length = 0
   #lease = new Lease()
 
-  /** `prepareMessage` has validated the messages, and none is compressed. */
-  static of(messages: readonly PreparedMessage[]): EncodedBatch {
+  /** `prepareMessage` has validated the messages, and none is compressed. `expectedBytes` is the size that it will probably reach. */
+  static of(messages: readonly PreparedMessage[], expectedBytes = 0): EncodedBatch {
     const batch = new EncodedBatch()
-    batch.#grow(messages.reduce((sum, message) => sum + maxLengthOf(message), 0))
+    const bytes = messages.reduce((sum, message) => sum + maxLengthOf(message), 0)
+    batch.#grow(expectedBytes > bytes ? capacityFor(expectedBytes) : bytes)
     for (const message of messages) batch.add(message)
     return batch
   }
 
   add(message: PreparedMessage): void {
     const end = this.#length + maxLengthOf(message)
-    if (end > this.#bytes.length) this.#grow(2 ** Math.ceil(Math.log2(end)))
+    if (end > this.#bytes.length) this.#grow(capacityFor(end))
     this.#length = writeBatchMember(message, this.#bytes, this.#length)
     this.#ids.push(message.messageId)
   }
@@ -67,6 +68,9 @@ export class EncodedBatch {
     this.#bytes = bytes
   }
 }
+
+/** Capacities double. They lie above the powers of two, at which `maxBytes` usually is, because `maxLengthOf` overestimates. */
+const capacityFor = (bytes: number): number => 9 * 2 ** Math.ceil(Math.log2(bytes / 9))
 
 function maxLengthOf({ body, properties }: PreparedMessage): number {
   return BATCH_FIXED_BYTES + body.length + UTF8_BYTES_MAX * properties.length

@@ -59,7 +59,7 @@ function checkOptionalFields({ keys, properties, deliverAt, queue }: OutgoingMes
     throw illegal('properties must be an object with string values')
   }
   // A Map has no enumerable keys, so its entries would be dropped silently.
-  if (isMap(properties)) {
+  if (properties !== undefined && isMap(properties)) {
     throw illegal('properties must be a plain object, got a Map; to forward a received message, use its userProperties')
   }
   if (deliverAt !== undefined && !isDate(deliverAt)) throw illegal(`deliverAt must be a Date, got ${String(deliverAt)}`)
