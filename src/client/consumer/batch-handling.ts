@@ -19,12 +19,12 @@ export interface BatchContext extends MessageContext {
    * Marks a message as consumed even if the handler then throws or times out.
    * @throws `CLIENT_OPTION` if it is not of this batch.
    */
-  ack(message: ReceivedMessage): void
+  readonly ack: (message: ReceivedMessage) => void
   /**
    * Marks a message as failed even if the handler then succeeds. `error` is logged and recorded in its span.
    * @throws `CLIENT_OPTION` if it is not of this batch.
    */
-  fail(message: ReceivedMessage, error?: unknown): void
+  readonly fail: (message: ReceivedMessage, error?: unknown) => void
 }
 
 /**

@@ -122,9 +122,14 @@ export class Batcher<Result, Handle> {
       this.#send(batch)
       batch = undefined
     }
-    if (batch === undefined) this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages, expectedBytes)))
+    if (batch === undefined)
+      this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages, expectedBytes)))
     else if (batch.content instanceof EncodedBatch) batch.content.add(prepared)
-    else batch.content = EncodedBatch.of([present(batch.content, 'a pending batch has content'), prepared], batch.expectedBytes)
+    else
+      batch.content = EncodedBatch.of(
+        [present(batch.content, 'a pending batch has content'), prepared],
+        batch.expectedBytes,
+      )
     if (message.topic === MQTT_TOPIC || message.properties?.[PropertyName.INNER_MULTI_DISPATCH] !== undefined)
       batch.maxMessages = Math.min(batch.maxMessages, LISTED_MESSAGES_MAX)
     const at = batch.callbacks.push(done) - 1

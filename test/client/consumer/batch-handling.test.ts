@@ -99,7 +99,7 @@ describe('without order', () => {
     const events: unknown[] = []
     const listen = (event: unknown): void => void events.push(event)
     channels.consumed.subscribe(listen)
-    onTestFinished(() => void channels.consumed.unsubscribe(listen))
+    onTestFinished(() => channels.consumed.unsubscribe(listen))
     const error = new Error('invalid row')
     const { returned, committed } = await consume((messages, { fail }) => fail(named(messages, 'c'), error))
     await committed()

@@ -11,6 +11,8 @@ import { storeParts } from '../../support/fake-parts.ts'
 import { clusterWithTopic, isSend, producerOf } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
+const isAborted = (n: number): boolean => n % 7 === 0
+const many = (name: string): string[] => Array.from({ length: 64 }, (_, n) => `${name}${n}`.padEnd(400, name))
 const ignore = (): void => undefined
 
 /** Bodies large enough to be written separately from the frame header. */
@@ -59,7 +61,6 @@ test.each([false, true])('leaves aborted messages out of a split batch (rejected
   if (isRejected) fake.fault = ({ code }) => (code === RequestCode.SEND_BATCH_MESSAGE ? { code: 13 } : undefined)
   const producer = await producerOf(fake)
   const controller = new AbortController()
-  const isAborted = (n: number): boolean => n % 7 === 0
   const sends = Array.from({ length: 100 }, (_, n) =>
     producer
       .send({ topic: 'T', body: `body ${n};` }, isAborted(n) ? { signal: controller.signal } : undefined)
@@ -79,7 +80,6 @@ test('the buffer of a split batch is not reused while one of its parts awaits a 
   let rejections = 1
   fake.fault = (call) => (isSend(call.code) && rejections-- > 0 ? { code: ResponseCode.SYSTEM_BUSY } : undefined)
   const producer = await producerOf(fake)
-  const many = (name: string): string[] => Array.from({ length: 64 }, (_, n) => `${name}${n}`.padEnd(400, name))
   const waiting = many('a').map((body) => producer.send({ topic: 'T', body }))
   await Promise.race(waiting)
   for (const name of ['b', 'c']) await Promise.all(many(name).map((body) => producer.send({ topic: 'T', body })))
