@@ -116,6 +116,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   }
   const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
   const { provided } = services
+  network.dispatcher.unknownOutcomes = provided.writePath.unknownOutcomes
   network.onFailed((error) => provided.stats.rejected(error))
   network.metrics?.serve({
     metrics: () =>

@@ -9,6 +9,7 @@ import {
   type LeadershipState,
 } from '../../broker/foundation/api/operation.ts'
 import { diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
+import type { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -58,6 +59,8 @@ class StaleCall extends AttemptedCall {}
 export class RequestDispatcher {
   /** For the `RemotingServer`. */
   readonly router: Router
+  /** Set after recovery, so that the refusal of a retry does not hide an unknown outcome. */
+  unknownOutcomes: UnknownOutcomes | undefined
   readonly #deps: RequestDispatcherDeps
   readonly #forwarder: CallForwarder
   readonly #staleRequests: StaleRequestFilter
@@ -72,7 +75,11 @@ export class RequestDispatcher {
 
   constructor(deps: RequestDispatcherDeps) {
     this.#deps = deps
-    this.#staleRequests = new StaleRequestFilter({ ...deps, dispatch: (call) => this.#dispatch(call) })
+    this.#staleRequests = new StaleRequestFilter({
+      ...deps,
+      dispatch: (call) => this.#dispatch(call),
+      unknownOutcomes: () => this.unknownOutcomes,
+    })
     this.router = new Router({
       routes: [],
       log: deps.log,

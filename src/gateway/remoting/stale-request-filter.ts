@@ -9,12 +9,14 @@
  * It also refuses the sends that have waited too long on an overloaded server (`net/input-wait.ts`). That comes before any other
  * work, because the server can only catch up if a refusal costs much less than a send.
  */
+import { busy } from '../../broker/foundation/replication/proposal-outcomes.ts'
+import type { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { sendPartsBornMs } from '../../message/send-parts.ts'
 import { OVERDUE } from '../../net/input-wait.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Call, Reply } from '../../remoting/route.ts'
-import { replyForCode } from './bindings/response-codes.ts'
+import { errorReply } from './bindings/response-codes.ts'
 
 export interface StaleRequestFilterDeps {
   readonly clock: Clock
@@ -22,6 +24,7 @@ export interface StaleRequestFilterDeps {
   readonly dispatch: (call: Call) => void
   /** Called for each send that is refused as overdue. */
   readonly onOverdue?: ((client: string) => void) | undefined
+  readonly unknownOutcomes?: (() => UnknownOutcomes | undefined) | undefined
 }
 
 const TICK_MS = 200
@@ -88,7 +91,8 @@ const sendCodes: ReadonlySet<number> = new Set([
   RaftmqCode.SEND_TO_MANY_QUEUES,
 ])
 
-const overdueReply = replyForCode('BROKER_BUSY', OVERDUE)
+const overdue = busy(OVERDUE)
+const overdueReply = errorReply(overdue)
 
 const staleReply: Reply = {
   code: ResponseCode.SERVICE_NOT_AVAILABLE,
@@ -139,9 +143,17 @@ export class StaleRequestFilter {
     const bornMs = sendBornMs(call)
     if (bornMs === undefined || !inputWait.isOverdue(bornMs)) return false
     this.#deps.onOverdue?.(remoteHost)
-    call.respond(overdueReply)
+    call.respond(this.#overdueReply(call))
     call.release?.()
     return true
+  }
+
+  #overdueReply({ fields }: Call): Reply {
+    const outcomes = this.#deps.unknownOutcomes?.()
+    if (outcomes === undefined || outcomes.isEmpty) return overdueReply
+    // `b` and `i` are the names in the short header.
+    const topic = fields.get('b') ?? fields.get('topic') ?? ''
+    return errorReply(outcomes.errorFor(topic, fields.get('i') ?? fields.get('properties') ?? '', overdue))
   }
 
   #startHolding(): Call[] {

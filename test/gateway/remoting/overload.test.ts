@@ -1,6 +1,8 @@
 /** Sends that have waited too long to be read, on a client's connection and on that of a node that forwards them. */
 import { expect, test } from 'vitest'
+import { outcomeUnknown } from '../../../src/broker/foundation/replication/proposal-outcomes.ts'
 import { produceOperations } from '../../../src/broker/messaging/produce/operations.ts'
+import { UnknownOutcomes } from '../../../src/broker/messaging/produce/unknown-outcomes.ts'
 import { remotingRequest } from '../../../src/gateway/remoting/forwarding.ts'
 import { InputWait, InputWaits } from '../../../src/net/input-wait.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
@@ -58,6 +60,18 @@ test('refuses overdue sends as not stored, until it reaches a recent one', () =>
   ])
   expect(handled).toEqual([])
   expect(read(requestOf(SEND_MESSAGE_V2, 700))).toMatchObject([{ code: ResponseCode.SUCCESS }])
+})
+
+test('does not say that the retry of a send with an unknown outcome was not stored', () => {
+  const { clock, node, requestOf, read } = leader()
+  node.dispatcher.unknownOutcomes = new UnknownOutcomes(clock)
+  node.dispatcher.unknownOutcomes.errorFor('T', 'UNIQ_KEY\u0001A\u0002', outcomeUnknown('timed out'))
+  const request = requestOf(SEND_MESSAGE_V2, 900)
+  const codes = ['A', 'B'].map((id) => {
+    const fields = { b: 'T', i: `UNIQ_KEY\u0001${id}\u0002`, ...request.fields }
+    return read({ ...request, fields })[0]?.code
+  })
+  expect(codes).toEqual([ResponseCode.SYSTEM_ERROR, ResponseCode.SYSTEM_BUSY])
 })
 
 test('executes other requests, and one-way sends, however long they have waited', () => {

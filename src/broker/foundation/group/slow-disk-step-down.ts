@@ -23,8 +23,11 @@ export interface SlowDiskStepDownDeps extends StepDownDeps {
 }
 
 const PERIOD_MS = 200
-/** After a gap this long between checks, the process was paused or starved of CPU, and learned late that an fsync had ended. */
-const PROCESS_PAUSE_MS = 2.5 * PERIOD_MS
+/**
+ * A process that is paused, or starved of CPU, learns late that an fsync has ended. It is recognized by the lateness of the checks, as
+ * a decaying sum. One late check counts for so little that the next one is below the limit again.
+ */
+const LATENESS = { limitMs: 250, perCheckMaxMs: 300, decay: 0.8 }
 
 export class SlowDiskStepDown {
   readonly #deps: SlowDiskStepDownDeps
@@ -32,6 +35,7 @@ export class SlowDiskStepDown {
   readonly #stepDown: StepDown
   #isUnhealthy = false
   #checkedAtMs: number
+  #latenessMs = 0
 
   constructor(deps: SlowDiskStepDownDeps) {
     this.#deps = deps
@@ -44,7 +48,9 @@ export class SlowDiskStepDown {
   #check(): void {
     const { state, leadership, replica, clock } = this.#deps
     const nowMs = clock.monotonicMs()
-    if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) state.slowDisk.processPaused(this.#checkedAtMs, nowMs)
+    const lateMs = Math.min(LATENESS.perCheckMaxMs, Math.max(0, nowMs - this.#checkedAtMs - PERIOD_MS))
+    this.#latenessMs = LATENESS.decay * this.#latenessMs + lateMs
+    if (this.#latenessMs > LATENESS.limitMs) state.slowDisk.processPaused(this.#checkedAtMs, nowMs)
     this.#checkedAtMs = nowMs
     const isFull = state.reserve.isReleased
     const isUnhealthy = state.slowDisk.isSlow(nowMs) || isFull

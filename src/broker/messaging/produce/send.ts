@@ -19,7 +19,6 @@ import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { withReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
-import { UnknownOutcomes } from './unknown-outcomes.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { WriteGuards } from './write-guards.ts'
@@ -38,8 +37,7 @@ export interface SendDeps {
 
 export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
   const { writePath } = deps
-  const { validator } = writePath
-  const unknownOutcomes = new UnknownOutcomes(deps.clock)
+  const { validator, unknownOutcomes } = writePath
   const messageId = offsetMessageIds(deps.identity.storeHost)
 
   return {

@@ -25,6 +25,11 @@ export class UnknownOutcomes {
     this.#clock = clock
   }
 
+  /** If true, `errorFor` changes no rejection. */
+  get isEmpty(): boolean {
+    return this.#untilMs.size === 0 || this.#clock.monotonicMs() >= this.#lastUntilMs
+  }
+
   /** The error to report for a send with these encoded properties that failed with `error`. */
   errorFor(topic: string, properties: string, error: Error): Error {
     const nowMs = this.#clock.monotonicMs()

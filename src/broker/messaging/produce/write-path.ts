@@ -38,6 +38,7 @@ import type { PendingBudgets } from '../schedule/pending-budgets.ts'
 import { countListings } from './listings.ts'
 import { produceOperations } from './operations.ts'
 import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send-validator.ts'
+import { UnknownOutcomes } from './unknown-outcomes.ts'
 import type { Release, WriteGuards } from './write-guards.ts'
 
 export type WritePathDeps = SendValidatorDeps & {
@@ -124,11 +125,13 @@ const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
 export class WritePath implements CopyWriter {
   readonly validator: SendValidator
   readonly throttle: WriteThrottle
+  readonly unknownOutcomes: UnknownOutcomes
   readonly #deps: WritePathDeps
 
   constructor(deps: WritePathDeps) {
     this.#deps = deps
     this.throttle = deps.throttle
+    this.unknownOutcomes = new UnknownOutcomes(deps.clock)
     this.validator = new SendValidator(deps)
   }
 

@@ -192,7 +192,7 @@ test.each([
 
 test('does not blame the disk for the slow turns of a starved process', () => {
   const { clock, log } = syncing()
-  for (let turn = 0; turn < 10; turn++) clock.stall(600)
+  for (let turn = 0; turn < 20; turn++) clock.stall(350)
   expect(log.texts).toEqual([])
 })
 
