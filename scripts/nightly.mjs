@@ -24,6 +24,7 @@ const simulation = [
   { name: 'sim', args: ['--campaign', '--scope', 'mqtt', '--seeds', '300'] },
   { name: 'sim', args: ['--campaign', '--scope', 'mirror', '--seeds', '1000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'deletion', '--seeds', '500'] },
+  { name: 'sim', args: ['--campaign', '--scope', 'starvation', '--seeds', '100'] },
   { name: 'test', args: ['test/sim/regression-seeds'], env: { REGRESSION_SEEDS: 'all' } },
   { name: 'sim-mutants', args: [] },
 ]

@@ -31,6 +31,7 @@ const chunkSeeds: Readonly<Record<Scope, number>> = {
   tier: 1,
   mqtt: 1,
   deletion: 1,
+  starvation: 1,
 }
 const shrinkRuns: Readonly<Record<Scope, number>> = {
   core: 400,
@@ -40,6 +41,7 @@ const shrinkRuns: Readonly<Record<Scope, number>> = {
   tier: 20,
   mqtt: 30,
   deletion: 30,
+  starvation: 1,
 }
 const FAILURES_SHOWN = 3
 const TRACE_LINES_SHOWN = 60

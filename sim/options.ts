@@ -39,7 +39,7 @@ const mode = argument(oneOf(['sync', 'async']))
 export const command = (): Command =>
   harnessCommand('sim')
     .option(
-      '--scope <core|node|cluster|mirror|tier|mqtt|deletion>',
+      '--scope <core|node|cluster|mirror|tier|mqtt|deletion|starvation>',
       'simulate the Raft core, one broker group or several',
       argument(oneOf(scopeNames)),
       'core',
@@ -94,6 +94,7 @@ const conflicts: readonly (readonly [
   [['flush'], ({ scope }) => scope === 'mirror', 'cannot be combined with --scope mirror'],
   [['flush'], ({ scope }) => scope === 'mqtt', 'cannot be combined with --scope mqtt'],
   [['flush'], ({ scope }) => scope === 'deletion', 'cannot be combined with --scope deletion'],
+  [['flush'], ({ scope }) => scope === 'starvation', 'cannot be combined with --scope starvation'],
 ]
 
 function rejectConflicts(output: OptionValues): void {

@@ -6,6 +6,7 @@ import { runMirrorSeed } from './mirror/run-seed.ts'
 import { runMqttSeed } from './mqtt/run-seed.ts'
 import { runNodeSeed } from './node/run-seed.ts'
 import type { RunSeed } from './seed-run.ts'
+import { runStarvationSeed } from './starvation/run-seed.ts'
 import { runTierSeed } from './tier/run-seed.ts'
 
 export const scopes = {
@@ -16,6 +17,7 @@ export const scopes = {
   mirror: runMirrorSeed,
   mqtt: runMqttSeed,
   deletion: runDeletionSeed,
+  starvation: runStarvationSeed,
 } satisfies Record<string, RunSeed>
 
 export type Scope = keyof typeof scopes

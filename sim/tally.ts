@@ -87,6 +87,7 @@ function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
     tier: emptyTally,
     mqtt: emptyTally,
     deletion: emptyTally,
+    starvation: emptyTally,
     ...tally,
   }
 }

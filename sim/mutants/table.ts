@@ -4,6 +4,7 @@ import { coreMutants } from './core-mutants.ts'
 import { deletionMutants } from './deletion-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { nodeMutants } from './node-mutants.ts'
+import { starvationMutants } from './starvation-mutants.ts'
 import { tierMutants } from './tier-mutants.ts'
 
 export const mutants: readonly Mutant[] = [
@@ -12,6 +13,7 @@ export const mutants: readonly Mutant[] = [
   ...clusterMutants,
   ...tierMutants,
   ...deletionMutants,
+  ...starvationMutants,
 ]
 
 /** The number of seeds within which a mutant must be detected. */
@@ -23,4 +25,5 @@ export const seedsMax: Readonly<Record<Scope, number>> = {
   tier: 30,
   mqtt: 100,
   deletion: 100,
+  starvation: 20,
 }

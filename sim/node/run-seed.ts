@@ -89,7 +89,7 @@ function drawModes({ flush, replication }: SeedRequest, random: Random): Modes {
   }
 }
 
-async function bootstrap({ cluster, messages, tables, features }: Harness): Promise<void> {
+export async function bootstrap({ cluster, messages, tables, features }: Harness): Promise<void> {
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
   const fixtures = features.map(({ fixture }) => fixture)

@@ -19,6 +19,8 @@ export interface SimulatedSocketDeps {
 
 /** Unread bytes at which the sender sees backpressure. */
 const WINDOW_BYTES = 256 * 1024
+/** What a starved process pays for producing output. It makes a replicated send much dearer than a refused one. */
+const BYTE_CPU_MS = 0.000_2
 
 export class SimulatedSocket extends Duplex implements StreamSocket {
   readonly endpoint: Endpoint
@@ -148,6 +150,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
       return
     }
     const bytes = Buffer.concat(chunks)
+    this.endpoint.clock.cpu.spend(bytes.length * BYTE_CPU_MS)
     this.#network.wrote(bytes)
     for (const chunk of this.#slices(bytes)) this.#network.transmit(this, () => peer.#receive(chunk))
     peer.#unreadBytes += bytes.length

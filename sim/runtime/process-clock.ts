@@ -4,12 +4,16 @@
  */
 import type { Clock, Timer } from '../../src/lib/clock.ts'
 import type { Event, Scheduler } from './scheduler.ts'
+import { StarvedCpu } from './starved-cpu.ts'
 
 /** The wall-clock time at the start of a simulation. */
 export const WALL_START_MS = 1_700_000_000_000
 const AFTER_TIMERS_MS = 0.001
+/** Clock readings stand for the code between them, which is how a starved process is charged for requests. */
+const READING_CPU_MS = 0.01
 
 export class ProcessClock implements Clock {
+  readonly cpu: StarvedCpu
   readonly #scheduler: Scheduler
   readonly #run: (work: () => void) => void
   readonly #bootMs: number
@@ -23,17 +27,18 @@ export class ProcessClock implements Clock {
   /** `run` wraps every callback of the process, for example to catch violations. */
   constructor(scheduler: Scheduler, run: (work: () => void) => void) {
     this.#scheduler = scheduler
+    this.cpu = new StarvedCpu(scheduler)
     this.#run = run
     this.#bootMs = scheduler.nowMs
   }
 
   nowMs(): number {
-    const { nowMs, skippedMs } = this.#scheduler
-    return Math.floor(WALL_START_MS + nowMs + skippedMs + this.#wallOffsetMs)
+    return Math.floor(WALL_START_MS + this.cpu.nowMs + this.#scheduler.skippedMs + this.#wallOffsetMs)
   }
 
   monotonicMs(): number {
-    return this.#scheduler.nowMs - this.#bootMs
+    this.cpu.spend(READING_CPU_MS)
+    return this.cpu.nowMs - this.#bootMs
   }
 
   after(delayMs: number, run: () => void): Timer {
@@ -64,6 +69,7 @@ export class ProcessClock implements Clock {
   }
 
   endOfTurn(run: () => void): void {
+    if (this.cpu.isActive) return this.cpu.enqueue('endOfTurn', () => this.#whenAwake(run))
     this.#turn.push(run)
     if (this.#turn.length === 1) {
       this.#arm(0, () => {
@@ -82,6 +88,7 @@ export class ProcessClock implements Clock {
   /** Delivers an I/O event, such as a message or disk completion. Deferred while paused and dropped after death. */
   input(work: () => void): void {
     if (this.#dead) return
+    if (this.cpu.isActive) return this.cpu.enqueue('inputs', () => this.#whenAwake(work))
     if (this.#inputs.length === 0 && this.#scheduler.nowMs >= this.#stalledUntilMs) return this.#run(work)
     this.#inputs.push(work)
     if (this.#inputs.length === 1) this.#drainInputs()
@@ -108,9 +115,10 @@ export class ProcessClock implements Clock {
   }
 
   #arm(delayMs: number, run: () => void): Event {
-    const event = this.#scheduler.after(delayMs, () => {
+    const event = this.#scheduler.at(this.cpu.nowMs + delayMs, () => {
       this.#events.delete(event)
-      this.#whenAwake(run)
+      if (!this.cpu.isActive) this.#whenAwake(run)
+      else this.cpu.enqueue('timers', () => event.cancelled || this.#whenAwake(run))
     })
     this.#events.add(event)
     return event

@@ -3,7 +3,7 @@ import { scopeNames, scopes } from '../../sim/scopes.ts'
 import type { SeedReport } from '../../sim/seed-run.ts'
 
 /** A smoke test; `npm run sim` runs thousands of seeds. */
-const seeds = { core: 120, node: 6, cluster: 2, mirror: 2, tier: 1, mqtt: 2, deletion: 2 } as const
+const seeds = { core: 120, node: 6, cluster: 2, mirror: 2, tier: 1, mqtt: 2, deletion: 2, starvation: 2 } as const
 
 describe('safety and liveness under random faults', () => {
   for (const scope of scopeNames) {
@@ -15,7 +15,7 @@ describe('safety and liveness under random faults', () => {
       const mean = (of: (report: SeedReport) => number): number =>
         reports.reduce((sum, report) => sum + of(report), 0) / reports.length
       expect(mean(({ commits }) => commits)).toBeGreaterThan(50)
-      expect(mean(({ leaders }) => leaders)).toBeGreaterThan(2)
+      expect(mean(({ leaders }) => leaders)).toBeGreaterThan(scope === 'starvation' ? 1 : 2)
     })
 
     test(`a ${scope} seed produces an identical trace on every run`, { timeout: 120_000 }, async () => {
@@ -25,7 +25,7 @@ describe('safety and liveness under random faults', () => {
         const { hash } = await scopes[scope]({ seed: 7, trace: (line) => lines.push(line) })
         runs.push({ lines, hash })
       }
-      expect(runs[0]?.lines.length).toBeGreaterThan(100)
+      expect(runs[0]?.lines.length).toBeGreaterThan(scope === 'starvation' ? 10 : 100)
       expect(runs[1]).toEqual(runs[0])
     })
   }
