@@ -83,7 +83,7 @@ export class StarvedCpu {
   #next(): (() => void) | undefined {
     for (let tried = 0; this.#batch.length === 0 && tried < PHASES.length; tried++) {
       this.#phase = (this.#phase + 1) % PHASES.length
-      this.#batch = this.#queues[PHASES[this.#phase] ?? 'timers'].splice(0).reverse()
+      this.#batch = this.#queues[PHASES[this.#phase] ?? 'timers'].splice(0).toReversed()
     }
     return this.#batch.pop()
   }
