@@ -3,8 +3,15 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
+import { Producer } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
-import type { Scenario } from '../scenario.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { SendLoad } from '../../src/tools/load/send-load.ts'
+import { starve } from '../cpu-starvation.ts'
+import { limitElections } from '../elections.ts'
+import type { FaultContext, Heal, Scenario } from '../scenario.ts'
+import { killLeader } from './processes.ts'
 
 function run(command: string, args: readonly string[]): void {
   execFileSync(command, args, { stdio: 'pipe' })
@@ -48,6 +55,35 @@ const PACKET_LOSS_SKIP_REASON =
 
 const findLossMethod = (): PacketLossMethod | undefined =>
   lossMethods.find(({ begin }) => checkInNamespace(begin)() === undefined)
+
+const FLOOD = { producers: 4, inFlight: 1_024, message: { topic: 'flood', body: Buffer.alloc(256) } }
+const STARVATION = { cores: 0.1, beforeKillMs: 4_000, afterKillMs: 12_000 }
+
+/** Unbatched sends cost the leader much more CPU time than the recorded load, and a closed loop saturates any machine. */
+async function killStarvedLeader(context: FaultContext): Promise<Heal> {
+  const { cluster } = context
+  const options = { namesrv: cluster.namesrv, group: 'flood', batch: false, log: silentLog } as const
+  const producers = Array.from({ length: FLOOD.producers }, () => new Producer(options))
+  const { inFlight, message } = FLOOD
+  for (const producer of producers) await producer.start().then(() => producer.send(message))
+  const limit = starve(cluster.nodes, STARVATION.cores)
+  const flood = new SendLoad({ clock: systemClock, producers, inFlight, message: () => message })
+  try {
+    context.note(`limit every node to ${limit.cores.toFixed(2)} cores, and flood the group with unbatched sends`)
+    await context.sleep(STARVATION.beforeKillMs)
+    const restart = await killLeader(context)
+    await context.sleep(STARVATION.afterKillMs)
+    const { acknowledged, failed, indeterminate } = flood.report()
+    context.note(
+      `of the flood, ${acknowledged} sends were acknowledged, ${failed} failed and ${indeterminate} have an unknown outcome`,
+    )
+    return restart
+  } finally {
+    limit.cancel()
+    await flood.stop()
+    await Promise.all(producers.map((producer) => producer.close()))
+  }
+}
 
 export const resourceScenarios: readonly Scenario[] = [
   {
@@ -114,6 +150,18 @@ export const resourceScenarios: readonly Scenario[] = [
     holdMs: 3_000,
     recoverWithinMs: 30_000,
     maxGapMs: 5_000,
+  },
+  {
+    name: 'kill-starved-leader',
+    family: 'resources',
+    number: '5, 21',
+    hypothesis:
+      'An overloaded group with a tenth of a core per node keeps acknowledging through a leader kill, with few elections.',
+    skipReason: () => (process.platform === 'linux' ? undefined : 'requires /proc'),
+    fault: limitElections(3, killStarvedLeader),
+    holdMs: 0,
+    recoverWithinMs: 30_000,
+    maxGapMs: 8_000,
   },
   {
     name: 'packet-loss',
