@@ -6,7 +6,7 @@ import { formatNumber } from '../../src/tools/report/text.ts'
 export const Failures = z.record(z.string(), z.number())
 export type Failures = z.infer<typeof Failures>
 
-const REASON_CHARS = 160
+const REASON_CHARS = 260
 
 export function countOf(failures: Failures, outcome?: 'refused' | 'unknown'): number {
   return Object.entries(failures).reduce(

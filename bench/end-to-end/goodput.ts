@@ -38,6 +38,7 @@ export function goodputSecondsOf({ warmSeconds }: Row, settings: Settings): numb
 
 export const goodputOf = ({ acknowledged, seconds }: Window): number => acknowledged / seconds
 
+/** The load continues afterwards. */
 export async function measureGoodput(session: Session, row: Row, settings: Settings): Promise<Curve> {
   const { warmUpFactor, sizes } = settings
   const bodyBytes = Math.max(...sizes)
@@ -49,12 +50,14 @@ export async function measureGoodput(session: Session, row: Row, settings: Setti
   const steps = await withCpuLimit(session.pids, LIMIT_CORES, async () => {
     const capacity = await offer(0, CAPACITY_SETTLE_SECONDS)
     await session.stop()
-    const windows = [{ title: 'Capacity', ...capacity }]
-    for (const { title, factor, settleSeconds } of capacity.acknowledged === 0 ? [] : STEPS)
-      windows.push({ title, ...(await offer(Math.ceil(factor * goodputOf(capacity)), settleSeconds)) })
+    const windows = [{ title: 'Closed loop', ...capacity }]
+    for (const { title, factor, settleSeconds } of capacity.acknowledged === 0 ? [] : STEPS) {
+      // An open loop can exceed the closed one, because more sends in flight make larger batches.
+      const peak = Math.max(...windows.map(goodputOf))
+      windows.push({ title, ...(await offer(Math.ceil(factor * peak), settleSeconds)) })
+    }
     return windows
   })
-  await session.stop()
   return { title: row.title, bodyBytes, steps }
 }
 

@@ -241,6 +241,7 @@ class Run {
           this.curves.push(curve)
           this.#log(`goodput:\n${goodputTable([curve])}`)
           if (settings.publishes) publishSection('goodput', `${goodputTable(this.curves)}\n\n${this.#conditions()}`)
+          await session.stop()
         }),
       )
     }

@@ -14,7 +14,7 @@ import java.util.regex.Pattern;
 
 /** An end-to-end load generator with the protocol of {@code bench/end-to-end/generator.ts}. Subclasses add the client. */
 abstract class EndToEnd {
-    private static final int REASON_CHARS = 160;
+    private static final int REASON_CHARS = 260;
     private static final Pattern NUMBERS = Pattern.compile("\\d+");
     private static final Pattern NEEDS_ESCAPING = Pattern.compile("[\"\\\\\\p{Cntrl}]");
 

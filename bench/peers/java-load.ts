@@ -14,7 +14,8 @@ export async function javaProgram(release: Release, main: string, ...shared: str
   const path = await programClassPath(release, source(main), ...shared.map(source))
   const jvm = [
     '-Xms256m',
-    '-Xmx512m',
+    // Under overload, the remoting client keeps the requests that it could not write, even after their timeout.
+    '-Xmx2g',
     `-Duser.home=${cacheDirectory('home')}`,
     '-Drocketmq.client.logUseSlf4j=false',
     QUIET_SLF4J,

@@ -24,6 +24,7 @@ const v2 = (directory: string, quota: number | 'max') => ({
   [`${directory}/cpu.stat`]: `usage_usec 7\n${STAT}throttled_usec 9\n`,
 })
 const limit = (level: number, cores: number) => ({ level, cores, periods: 50, throttledPeriods: 20 })
+const throttled = (limits: Parameters<typeof cpuMetrics>[0]) => cpuMetrics(limits).at(-1)?.samples
 const UNIFIED = '/ /cg rw shared:9 - cgroup2 cgroup2 rw'
 
 describe('CPU limits', () => {
@@ -48,33 +49,33 @@ describe('CPU limits', () => {
   test('finds none without cgroups or outside of the namespace, and then exports no samples', () => {
     expect(cpuLimits(() => undefined)).toEqual([])
     expect(limitsOf('0::/../other', [UNIFIED], v2('/cg', 10_000))).toEqual([])
-    const throttled = (limits: Parameters<typeof cpuMetrics>[0]) => cpuMetrics(limits).at(-1)?.samples
     expect([throttled([]), throttled([limit(1, 2)])]).toEqual([[], [{ labels: { level: '1' }, value: 20 }]])
   })
 })
 
-describe('CPU pressure', () => {
-  function watched() {
-    const clock = new ManualClock()
-    let [intervals, starved] = [0, 0]
-    const pressure = watchCpuPressure(clock, () => ({
-      busyMs: 5_000 * starved,
-      delayMs: 4_000 * starved,
-      delaySamples: 50 * intervals,
-      limits: [
-        { level: 0, cores: 2, periods: 50 * intervals, throttledPeriods: 0 },
-        { level: 1, cores: 0.1, periods: 50 * intervals, throttledPeriods: 45 * starved },
-      ],
-    }))
-    return (seconds: number, isStarved: boolean) => {
-      for (let at = 0; at < seconds; at += 5) {
-        intervals++
-        if (isStarved) starved++
-        clock.advance(5_000)
-      }
-      return pressure()
+function watched() {
+  const clock = new ManualClock()
+  let [intervals, starved] = [0, 0]
+  const pressure = watchCpuPressure(clock, () => ({
+    busyMs: 5_000 * starved,
+    delayMs: 4_000 * starved,
+    delaySamples: 50 * intervals,
+    limits: [
+      { level: 0, cores: 2, periods: 50 * intervals, throttledPeriods: 0 },
+      { level: 1, cores: 0.1, periods: 50 * intervals, throttledPeriods: 45 * starved },
+    ],
+  }))
+  return (seconds: number, isStarved: boolean) => {
+    for (let at = 0; at < seconds; at += 5) {
+      intervals++
+      if (isStarved) starved++
+      clock.advance(5_000)
     }
+    return pressure()
   }
+}
+
+describe('CPU pressure', () => {
   const calm = { busyPercent: 0, delayMs: 0, throttledPercent: 0 }
 
   test('ignores a burst at start-up', () => {

@@ -1,7 +1,7 @@
 /** Summarizes the CPU time that the process has lacked in the last minute, for `raftmq doctor`. */
 import type { Clock } from '../../lib/clock.ts'
 import { type CpuLimit, cpuLimits } from './cpu-limits.ts'
-import { eventLoopDelay } from './event-loop-delay.ts'
+import { eventLoopBusyMs, eventLoopDelay } from './event-loop-delay.ts'
 
 /** Medians over intervals of five seconds, so that a burst such as the one at start-up does not show. */
 export interface CpuPressure {
@@ -26,7 +26,7 @@ const INTERVALS = { min: 6, max: 12 }
 
 /** The delay is sampled only while `watchEventLoop` is active. */
 const processCounters = (): CpuCounters => ({
-  busyMs: performance.eventLoopUtilization().active,
+  busyMs: eventLoopBusyMs(),
   delayMs: eventLoopDelay.sumMs,
   delaySamples: eventLoopDelay.counts.reduce((sum, count) => sum + count),
   limits: cpuLimits(),
@@ -52,8 +52,9 @@ export function watchCpuPressure(clock: Clock, read = processCounters): () => Cp
   }
 }
 
+const ratio = (part: number, whole: number): number => Math.round(Math.max(0, part) / Math.max(1, whole))
+
 function between(before: CpuCounters, now: CpuCounters, elapsedMs: number): CpuPressure {
-  const ratio = (part: number, whole: number): number => Math.round(Math.max(0, part) / Math.max(1, whole))
   const limits = now.limits.map(({ level, cores, periods, throttledPeriods }) => {
     const old = before.limits.find((limit) => limit.level === level) ?? { periods, throttledPeriods }
     const throttledPercent = ratio(100 * (throttledPeriods - old.throttledPeriods), periods - old.periods)

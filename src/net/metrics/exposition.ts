@@ -2,7 +2,7 @@
 import type { Registry } from 'prom-client'
 import { BOUNDS_MS, type Histogram } from '../../lib/histogram.ts'
 import { type CpuLimit, cpuLimits } from './cpu-limits.ts'
-import { eventLoopDelay } from './event-loop-delay.ts'
+import { eventLoopBusyMs, eventLoopDelay } from './event-loop-delay.ts'
 
 type Labels = Readonly<Record<string, string>>
 
@@ -37,7 +37,7 @@ export function cpuMetrics(limits: readonly CpuLimit[] = cpuLimits()): Metric[] 
       name: 'raftmq_event_loop_busy_seconds_total',
       type: 'counter',
       help: 'Time in which the event loop was not waiting for events, including its waits for a CPU',
-      samples: [{ value: performance.eventLoopUtilization().active / 1_000 }],
+      samples: [{ value: eventLoopBusyMs() / 1_000 }],
     },
     {
       name: 'raftmq_cpu_limit_cores',
