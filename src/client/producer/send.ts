@@ -29,6 +29,8 @@ export class Send {
   attemptStartMs = 0
   /** The address at which the last attempt failed from overload. Another attempt there needs its retry budget. */
   overloadedAt: string | undefined = undefined
+  /** The congested address for which the send has waited. It may have waited for a route since. */
+  waitedFor: string | undefined = undefined
   /** Whether the retry budget has paid for the current attempt. */
   isPaid = false
   counted = 0

@@ -50,6 +50,10 @@ const MIN_ATTEMPT_MS = 5
 const SILENT_MS = 500
 const ADDRESSES_MAX = 1_024
 
+const congested = withoutStack(() =>
+  clientErrors.create('CLIENT_OVERLOADED', 'the send timed out waiting for a congested broker or connection'),
+)
+
 /** The start time and jitter of a backoff; see `busyPauseMs`. */
 interface BackOffStart {
   readonly nowMs: number
@@ -235,7 +239,7 @@ export class Sender {
     const { address } = send
     const { attemptTimeoutMs, sendTimeoutMs } = this.#options
     // Under lasting overload every send leaves the queue just before its deadline, and all of their outcomes would be unknown.
-    if (releasedBy !== undefined && send.deadlineMs - nowMs < Math.min(attemptTimeoutMs, sendTimeoutMs / 2)) {
+    if (send.waitedFor === address && send.deadlineMs - nowMs < Math.min(attemptTimeoutMs, sendTimeoutMs / 2)) {
       this.#expireCongested(send)
       return false
     }
@@ -380,6 +384,7 @@ export class Sender {
   }
 
   #wait(send: Send, queue = this.#backpressure): false {
+    send.waitedFor = send.address
     queue.add(send.address, send)
     this.#checkDeadlinesBy(send.deadlineMs)
     return false
@@ -398,9 +403,7 @@ export class Sender {
 
   #expireCongested(send: Send): void {
     const { lastVerdict } = send
-    send.lastError ??= withoutStack(() =>
-      clientErrors.create('CLIENT_OVERLOADED', 'the send timed out waiting for a congested broker or connection'),
-    )
+    send.lastError ??= congested
     this.#expire(send, lastVerdict?.error === 'CLIENT_BUSY' ? lastVerdict : verdictOfFailure('overloaded'))
   }
 
@@ -410,7 +413,9 @@ export class Sender {
   }
 
   #expire(send: Send, { error }: Verdict): void {
-    this.#end(send, this.#failure(send, send.hadUnknownOutcome ? 'CLIENT_OUTCOME_UNKNOWN' : error), undefined)
+    // Thousands of sends can expire in a second, and the stack would only show a timer.
+    const failure = withoutStack(() => this.#failure(send, send.hadUnknownOutcome ? 'CLIENT_OUTCOME_UNKNOWN' : error))
+    this.#end(send, failure, undefined)
   }
 
   #failure(send: Send, code: Parameters<typeof clientErrors.create>[0]): Error {

@@ -5,6 +5,7 @@ import type { Producer } from '../../../src/client/producer/producer.ts'
 import { type Clock, systemClock } from '../../../src/lib/clock.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { ResponseCode } from '../../../src/remoting/codes.ts'
+import type { Call } from '../../../src/remoting/route.ts'
 import { clusterWithTopic, isSend, producerOf } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
@@ -142,4 +143,24 @@ test('a send whose deadline passes before it is written is not written', async (
   clock.skewMs = 10_000
   expect(await Promise.all(outcomes)).toEqual(['CLIENT_OVERLOADED', 'CLIENT_OVERLOADED'])
   expect(fake.bodies('T')).toEqual(['before'])
+})
+
+test('sends that waited for a congested broker are not written just before their deadline, even after waiting for a route', async () => {
+  const fake = await clusterWithTopic()
+  const clock = skewedClock()
+  const producer = await producerOf(fake, { clock, batch: false, sendTimeoutMs: 600_000, attemptTimeoutMs: 200_000 })
+  const calls: Call[] = []
+  fake.fault = (call) => (isSend(call.code) ? (calls.push(call) === 1 ? busy : 'silence') : undefined)
+  const written = sendAll(producer, 1)
+  await until('the retry', () => calls.length === 2)
+  written.push(...sendAll(producer, WINDOW_MIN - 1))
+  await until('a full window', () => calls.length > WINDOW_MIN)
+  const waiting = sendAll(producer, 100)
+  fake.fault = undefined
+  clock.skewMs = 500_000
+  // Like a timeout, the first response makes the producer avoid the broker for a moment. The others empty the window.
+  for (const [at, call] of calls.slice(1).entries())
+    call.respond({ code: at === 0 ? ResponseCode.SERVICE_NOT_AVAILABLE : ResponseCode.MESSAGE_ILLEGAL })
+  expect(new Set(await Promise.all(waiting))).toEqual(new Set(['CLIENT_OVERLOADED']))
+  await Promise.all(written)
 })
