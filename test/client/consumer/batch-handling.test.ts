@@ -1,9 +1,12 @@
 /** `runBatches`: what a batch contains, and what happens to its messages after a partial failure. */
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { channels } from '../../../src/client/core/diagnostics.ts'
 import {
   Admin,
   type BatchHandler,
+  GroupSettings,
+  LiteConsumer,
   PopConsumer,
   Producer,
   PushConsumer,
@@ -192,4 +195,23 @@ test.each([
     })
   await until('the redeliveries', () => batches.length === expected.length)
   expect(batches).toEqual(expected)
+})
+
+test('a lite consumer gets one message per lite topic in a batch, and a failure repeats only that message', async () => {
+  const { namesrv } = opened(await startCluster({ nodes: 1 }))
+  const connection = opened(new AdminConnection({ namesrv }))
+  await new Admin(connection).createTopic({ topic: 'T', queues: 1, messageType: 'LITE' })
+  await new GroupSettings(connection).bind('G', { topic: 'T', mode: 'wildcard' })
+  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  await producer.start()
+  for (const body of 'aAbBcC') await producer.send({ topic: 'T', liteTopic: body < 'a' ? 'upper' : 'lower', body })
+  const batches: string[] = []
+  await opened(new LiteConsumer({ namesrv, group: 'G', topic: 'T', log: silentLog })).runBatches((messages, context) => {
+    context.delayLevel = 1
+    if (batches.push(textOf(messages)) === 1) context.fail(named(messages, 'a'))
+  })
+  await until('all messages are handled', () => batches.join('').length === 7)
+  expect(batches[0]).toMatch(/^(aA|Aa)$/)
+  expect(batches.filter((batch) => /[a-c].*[a-c]|[A-C].*[A-C]/.test(batch))).toEqual([])
+  expect([/[A-C]/g, /[a-c]/g].map((other) => batches.join('').replaceAll(other, ''))).toEqual(['aabc', 'ABC'])
 })
