@@ -66,7 +66,7 @@ interface PendingCall {
 }
 
 const RETRY_MS = 50
-/** Thousands of calls may be held, and repeating them in one turn would cost a slow new leader its term. */
+/** Thousands of calls may be held, and repeating or failing them in one turn would cost a slow node its term. */
 const SLICE_MS = 20
 /** A stall that costs a leader its term lasts longer than this. A leader that has crashed or stepped down fails a call sooner. */
 const STALL_MS = 200
@@ -261,9 +261,10 @@ export class Retrier {
     // Held sends wait for those in flight, which may fail too and may belong before or between the held ones.
     let isBlocked = line.inFlight > 0 && !line.isInterrupted
     line.isInterrupted = false
+    let isOutOfTime = false
     for (const pending of held) {
-      const isOver = this.#isOver(pending, nowMs)
-      if (isBlocked && !isOver) {
+      const isOver = !isOutOfTime && this.#isOver(pending, nowMs)
+      if (isOutOfTime || (isBlocked && !isOver)) {
         this.#keep(pending)
         continue
       }
@@ -275,9 +276,9 @@ export class Retrier {
         isBlocked = pending.isRefused
         pending.attempt()
         isBlocked ||= line.held.length > 0
-        line.isInterrupted = !isBlocked && line.heldCount > 0 && clock.monotonicMs() >= untilMs
-        isBlocked ||= line.isInterrupted
       }
+      isOutOfTime = line.heldCount > 0 && clock.monotonicMs() >= untilMs
+      line.isInterrupted = isOutOfTime && !isBlocked
     }
   }
 

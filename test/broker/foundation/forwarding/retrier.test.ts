@@ -17,8 +17,8 @@ interface Attempt {
 function fixture() {
   const clock = new ManualClock()
   const attempts: Attempt[] = []
-  /** The time that an attempt takes. */
-  const cost = { ms: 0 }
+  /** The time that it takes to make an attempt, and to give up a call. */
+  const cost = { ms: 0, failureMs: 0 }
   const inner: BrokerApi = {
     call(_operation, _context, request, done) {
       if (cost.ms > 0) clock.stall(cost.ms)
@@ -31,6 +31,9 @@ function fixture() {
     leaderTerm: () => leader.term,
     holdMs: 1_000,
     limits: { count: 10, bytes: 1_000 },
+    onFailure() {
+      if (cost.failureMs > 0) clock.stall(cost.failureMs)
+    },
     clock,
     random: seededRandom(1),
   })
@@ -197,4 +200,19 @@ test('repeats held sends over several turns on a slow node, in their order', () 
   send('f')
   clock.advance(100)
   expect(attempts.map(({ request }) => request['topic']).join('')).toBe('abcdef')
+})
+
+test('fails expired sends over several turns on a slow node, and then repeats the others', () => {
+  const { clock, broker, attempts, outcomes, send, cost } = fixture()
+  const expired = { deadlineMs: clock.monotonicMs() }
+  send('a', expired)
+  attempts[0]?.end('BROKER_NOT_LEADER')
+  for (const topic of 'bcd') send(topic, expired)
+  send('e')
+  cost.failureMs = 10
+  broker.retry()
+  expect(outcomes).toHaveLength(2)
+  clock.advance(100)
+  expect(outcomes).toEqual(Array.from('abcd', (topic) => `${topic}: BROKER_NOT_LEADER`))
+  expect(attempts.map(({ request }) => request['topic'])).toEqual(['a', 'e'])
 })
