@@ -6,8 +6,12 @@
  * Arrival times are unknown, so a request is overdue only if two upper bounds on its wait both exceed the limit:
  * - The time since the connection last had no unread input. A pipelining client can keep this high while every wait is short.
  * - The age of the newest request so far, by the client's clock. It is too high for a retry, or if that clock is behind.
+ *
+ * On a connection that clients share, a request cannot have waited longer than one that was read before it, whoever made that. A wrong
+ * timestamp can therefore prevent refusals, but never causes those of another client.
  */
 import type { Clock } from '../lib/clock.ts'
+import { evictOldest } from '../lib/evict-oldest.ts'
 
 /** Leaves a stock client's timeout of 3 s enough time for a follower's and a leader's backlog, and for the log. */
 export const INPUT_WAIT_MAX_MS = 800
@@ -16,6 +20,7 @@ export const OVERDUE = 'the request waited too long to be read'
 
 /** Fewer bytes than one read returns, also after TLS, so the kernel had no more. */
 const SHORT_READ_BYTES = 49_152
+const CLIENTS_AHEAD_MAX = 1_024
 
 /** What the connections of a server share. */
 export class InputWaits {
@@ -51,9 +56,10 @@ export class InputWait {
   /** Infinity while reading is paused. */
   #resumedMs = -Infinity
   #bytes = 0
-  /** The latest time at which a request was made, by our wall clock, and how far the client's clock is known to be ahead of it. */
+  /** The latest time at which a request was made, by our wall clock. */
   #newestMs = 0
-  #aheadMs = 0
+  /** How far the clocks of clients are known to be ahead of ours. */
+  #aheadMs: Map<string, number> | undefined
 
   constructor(shared: InputWaits) {
     this.#shared = shared
@@ -65,13 +71,17 @@ export class InputWait {
     return this.#resumedMs > polledMs && clock.monotonicMs() - this.#sinceMs > maxMs()
   }
 
-  /** For the request that was just read. `bornMs` is the wall-clock time at which the client made it, or 0 if that is unknown. */
-  isOverdue(bornMs: number): boolean {
+  /**
+   * For the request that was just read. `bornMs` is the wall-clock time at which the client made it, or 0 if that is unknown. `client`
+   * tells apart the clients that share the connection.
+   */
+  isOverdue(bornMs: number, client = ''): boolean {
     if (!this.isBehind) return false
     const nowMs = this.#shared.clock.nowMs()
     if (bornMs > 0 && bornMs < Infinity) {
-      this.#aheadMs = Math.max(this.#aheadMs, bornMs - nowMs)
-      this.#newestMs = Math.max(this.#newestMs, bornMs - this.#aheadMs)
+      const aheadMs = Math.max(this.#aheadMs?.get(client) ?? 0, bornMs - nowMs)
+      if (aheadMs > 0) evictOldest((this.#aheadMs ??= new Map()).set(client, aheadMs), CLIENTS_AHEAD_MAX)
+      this.#newestMs = Math.max(this.#newestMs, bornMs - aheadMs)
     }
     return nowMs - this.#newestMs > this.#shared.maxMs()
   }
@@ -99,6 +109,6 @@ export class InputWait {
 
   #caughtUp(): void {
     this.#sinceMs = this.#pausedMs
-    this.#aheadMs = 0
+    this.#aheadMs = undefined
   }
 }

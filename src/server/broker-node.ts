@@ -394,7 +394,7 @@ export class BrokerNode implements RunningBroker {
       [
         ...routes,
         publicOperationsRoute({ api: network.api, operations: this.#operations }),
-        ...this.#clusterAccess.relayRoutes(broker, authThrottle),
+        ...this.#clusterAccess.relayRoutes(broker, authThrottle, network.forwarder.refusalOf),
       ],
       this.#accessCheck,
     )

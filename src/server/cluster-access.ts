@@ -15,6 +15,7 @@ import type { AccessCheck } from '../gateway/remoting/access-check.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { Route } from '../remoting/route.ts'
+import type { RefusalOf } from '../broker/foundation/forwarding/call-codec.ts'
 import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import type { NodeNetwork } from './node-network.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
@@ -71,7 +72,7 @@ export class ClusterAccess {
   }
 
   /** The routes that serve other nodes' proxies. `local` executes operations on this node, without forwarding them. */
-  relayRoutes(local: BrokerApi, authThrottle: AuthThrottle): readonly Route<unknown>[] {
+  relayRoutes(local: BrokerApi, authThrottle: AuthThrottle, refusalOf: RefusalOf): readonly Route<unknown>[] {
     const { options, parts, leadership } = this.#deps
     return new RelayServer({
       broker: this.#verifying(local),
@@ -85,6 +86,7 @@ export class ClusterAccess {
       },
       leadership,
       authThrottle,
+      refusalOf,
       clock: parts.clock,
     }).routes
   }

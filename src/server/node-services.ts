@@ -116,7 +116,9 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   }
   const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
   const { provided } = services
-  network.dispatcher.unknownOutcomes = provided.writePath.unknownOutcomes
+  const { unknownOutcomes } = provided.writePath
+  network.dispatcher.unknownOutcomes = unknownOutcomes
+  network.forwarder.refusalOf = (...refusal) => unknownOutcomes.errorFor(...refusal)
   network.onFailed((error) => provided.stats.rejected(error))
   network.metrics?.serve({
     metrics: () =>

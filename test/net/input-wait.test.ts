@@ -47,6 +47,14 @@ test('a client whose clock is ahead is still refused when its requests wait long
   expect(wait.isOverdue(bornMs + 100)).toBe(true)
 })
 
+test('a timestamp in the future does not make the recent requests of other clients on the connection overdue', () => {
+  const { wait, fallBehind, agoMs } = connection()
+  fallBehind(1_000)
+  expect(wait.isOverdue(agoMs(-3_600_000), 'a')).toBe(false)
+  fallBehind(1_000)
+  expect([wait.isOverdue(agoMs(900), 'b'), wait.isOverdue(agoMs(50), 'b')]).toEqual([true, false])
+})
+
 test('a light client whose clock is behind is served although its input is deferred in every turn', () => {
   const { wait, fallBehind, agoMs } = connection()
   fallBehind(10_000, 1_000)

@@ -1,11 +1,13 @@
 /** `SendMessage`, `EndTransaction` and `RecallMessage` (RocketMQ ProducerProcessor, TransactionProcessor). */
 import type { SendResult } from '../../broker/foundation/api/shapes.ts'
+import { busy } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import { produceOperations } from '../../broker/messaging/produce/operations.ts'
+import { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import { decodeRecallHandle } from '../../broker/messaging/schedule/recall-handle.ts'
 import { transactionOperations } from '../../broker/messaging/transaction/operations.ts'
 import { sleep } from '../../lib/clock.ts'
 import { consistentHash } from '../../lib/consistent-hash.ts'
-import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { encodeBatch } from '../../message/batch.ts'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
@@ -46,10 +48,15 @@ const AVOID_MS = 5_000
 const DRAINING_RETRIES = 5
 const DRAINING_PAUSE_MS = 150
 
+const overdue = busy(OVERDUE)
+const notStored = busy(`${OVERDUE}, and was not stored; retry later`)
+
 export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }) {
   const { metadata, clock, options } = deps
   const writeQueues = new WeakMap<TopicRouteData, readonly Queue[]>()
   const avoidedUntilMs = new Map<string, number>()
+  /** The leader knows these too, but it does not see the retries that this gateway refuses. */
+  const unknownOutcomes = new UnknownOutcomes(clock)
 
   return {
     async SendMessage(request, context) {
@@ -64,8 +71,10 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
           : received,
       )
       const [first] = messages
-      if (context.call.connection.socket.inbound.inputWait.isOverdue(first.bornMs))
-        throw new StatusError('TOO_MANY_REQUESTS', `${OVERDUE}, and was not stored; retry later`)
+      if (context.call.connection.socket.inbound.inputWait.isOverdue(first.bornMs)) {
+        const errors = messages.map(({ properties }) => unknownOutcomes.errorFor(topic, properties, overdue))
+        throw errors.find((error) => error !== overdue) ?? notStored
+      }
       const route = await metadata.route(topic)
       await checkTypes(topic, messages, context)
       if (messages.some(({ type }) => type === 'TRANSACTION')) deps.clients.addProducerTopic(context, topic)
@@ -184,7 +193,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       if (['BROKER_NOT_LEADER', 'BROKER_DISK_FULL', 'BROKER_DRAINING'].includes(errorCode(error) ?? '')) {
         avoidedUntilMs.set(brokerName, clock.monotonicMs() + AVOID_MS)
       }
-      throw error
+      throw unknownOutcomes.errorFor(topic, first.properties, toError(error))
     })
     const { queueOffset, recallHandle } = result
     const transactionId =

@@ -23,7 +23,7 @@ import { SUCCESS, usernameOf } from './bindings/binding.ts'
 import { errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin, sessionOf } from './bindings/session.ts'
 import { policyOf } from './routes.ts'
-import { sendBornMs } from './stale-request-filter.ts'
+import { sendBornMs, sentMessageOf } from './stale-request-filter.ts'
 
 export const remotingRequest = operationOf('remotingRequest', {
   request: shape({
@@ -48,6 +48,7 @@ export const remotingRequest = operationOf('remotingRequest', {
   isInternal: true,
   permissions: noPermissions,
   bornMs: ({ code, oneway, fields, body }) => sendBornMs({ code, oneway, fields: Fields.ofRecord(fields), body }),
+  messageOf: ({ fields }) => sentMessageOf(Fields.ofRecord(fields)),
 })
 
 export interface CallForwarderDeps {

@@ -151,9 +151,7 @@ export class StaleRequestFilter {
   #overdueReply({ fields }: Call): Reply {
     const outcomes = this.#deps.unknownOutcomes?.()
     if (outcomes === undefined || outcomes.isEmpty) return overdueReply
-    // `b` and `i` are the names in the short header.
-    const topic = fields.get('b') ?? fields.get('topic') ?? ''
-    return errorReply(outcomes.errorFor(topic, fields.get('i') ?? fields.get('properties') ?? '', overdue))
+    return errorReply(outcomes.errorFor(...sentMessageOf(fields), overdue))
   }
 
   #startHolding(): Call[] {
@@ -205,6 +203,11 @@ export function sendBornMs(request: Request): number | undefined {
   const { code, oneway, body } = request
   // A request without a body is a probe, or is rejected anyway.
   return sendCodes.has(code) && !oneway && body.length > 0 ? bornMsOf(request) : undefined
+}
+
+/** `b` and `i` are the names in the short header. */
+export function sentMessageOf(fields: Call['fields']): [topic: string, properties: string] {
+  return [fields.get('b') ?? fields.get('topic') ?? '', fields.get('i') ?? fields.get('properties') ?? '']
 }
 
 function bornMsOf({ code, fields, body }: Request): number {

@@ -14,15 +14,19 @@ import {
 } from '../../broker/foundation/api/context.ts'
 import { afterDelivery, dispositionOf, type Operation } from '../../broker/foundation/api/operation.ts'
 import { brokerError } from '../../broker/foundation/common/errors.ts'
-import { decodeCall, type DecodedCall, isOverdue } from '../../broker/foundation/forwarding/call-codec.ts'
+import {
+  decodeCall,
+  type DecodedCall,
+  overdueError,
+  type RefusalOf,
+} from '../../broker/foundation/forwarding/call-codec.ts'
 import type { Leadership } from '../../broker/foundation/replication/leadership.ts'
-import { busy, diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
+import { diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { ClusterSecret } from '../../lib/cluster-secret.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
-import { OVERDUE } from '../../net/input-wait.ts'
 import { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProofVerifier } from '../../remoting/node-proof.ts'
@@ -52,6 +56,7 @@ export interface RelayServerDeps {
   readonly nodeIdentity: ClusterSecret | 'certificate' | 'none'
   readonly enforces: AccessControl
   readonly authThrottle: Pick<AuthThrottle, 'record'>
+  readonly refusalOf: RefusalOf
   readonly clock: Clock
 }
 
@@ -161,7 +166,8 @@ export class RelayServer {
     const { operation, request, principal, protocolRequest, timeoutMs } = relayed
     const disposition = dispositionOf(operation, leadership)
     if (disposition === 'diskFull') throw diskFull()
-    if (isOverdue(relayed, call.connection.inputWait)) throw busy(OVERDUE)
+    const overdue = overdueError(relayed, call.connection.inputWait, this.#deps.refusalOf)
+    if (overdue !== undefined) throw overdue
     if (disposition === 'forward') throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
     const context = { principal, protocolRequest, session, deadlineMs: clock.monotonicMs() + timeoutMs }
     const isHeld = isPoll(request)

@@ -206,10 +206,12 @@ test('a lite consumer gets one message per lite topic in a batch, and a failure 
   await producer.start()
   for (const body of 'aAbBcC') await producer.send({ topic: 'T', liteTopic: body < 'a' ? 'upper' : 'lower', body })
   const batches: string[] = []
-  await opened(new LiteConsumer({ namesrv, group: 'G', topic: 'T', log: silentLog })).runBatches((messages, context) => {
-    context.delayLevel = 1
-    if (batches.push(textOf(messages)) === 1) context.fail(named(messages, 'a'))
-  })
+  await opened(new LiteConsumer({ namesrv, group: 'G', topic: 'T', log: silentLog })).runBatches(
+    (messages, context) => {
+      context.delayLevel = 1
+      if (batches.push(textOf(messages)) === 1) context.fail(named(messages, 'a'))
+    },
+  )
   await until('all messages are handled', () => batches.join('').length === 7)
   expect(batches[0]).toMatch(/^(aA|Aa)$/)
   expect(batches.filter((batch) => /[a-c].*[a-c]|[A-C].*[A-C]/.test(batch))).toEqual([])

@@ -1,20 +1,32 @@
-/** Sends that have waited too long to be read, on a client's connection and on that of a node that forwards them. */
+/** Sends that have waited too long to be read, on a client's connection and on that of a node or a proxy that passes them on. */
 import { expect, test } from 'vitest'
+import { ForwardedSession } from '../../../src/broker/foundation/api/context.ts'
+import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
+import { decodeOutcome, encodeCall } from '../../../src/broker/foundation/forwarding/call-codec.ts'
 import { outcomeUnknown } from '../../../src/broker/foundation/replication/proposal-outcomes.ts'
 import { produceOperations } from '../../../src/broker/messaging/produce/operations.ts'
 import { UnknownOutcomes } from '../../../src/broker/messaging/produce/unknown-outcomes.ts'
 import { remotingRequest } from '../../../src/gateway/remoting/forwarding.ts'
+import { RelayServer } from '../../../src/gateway/routing/relay-server.ts'
+import { errorCode } from '../../../src/lib/errors.ts'
 import { InputWait, InputWaits } from '../../../src/net/input-wait.ts'
-import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
+import { RelayCode, RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Call, type Origin, type Reply, route } from '../../../src/remoting/route.ts'
+import { operationsByName } from '../../../testkit/operations.ts'
 import { forwardingNode } from '../../support/forwarding.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './bindings/harness.ts'
 
 const { SEND_MESSAGE_V2, PULL_MESSAGE } = RequestCode
 const body = Buffer.from('m')
+const withId = (id: string): string => `UNIQ_KEY\u0001${id}\u0002`
+
+type Request = Pick<Call, 'code' | 'version' | 'language' | 'oneway' | 'body'> & { fields: Record<string, string> }
+
+/** The outcome of every call that a proxy gets through to the broker. */
+const executed = brokerError('BROKER_REJECTED', 'executed')
 
 /** A leader whose input has been deferred for a second. */
 function leader() {
@@ -25,7 +37,24 @@ function leader() {
     handled.push(code)
     return { code: ResponseCode.SUCCESS }
   }
-  node.dispatcher.open([SEND_MESSAGE_V2, PULL_MESSAGE].map((code) => route({ code, request: EmptyHeader, handle })))
+  const outcomes = new UnknownOutcomes(clock)
+  outcomes.errorFor('T', withId('unknown'), outcomeUnknown('timed out'))
+  node.dispatcher.unknownOutcomes = outcomes
+  node.forwarder.refusalOf = (...refusal) => outcomes.errorFor(...refusal)
+  const relay = new RelayServer({
+    broker: { call: (_operation, _context, _request, done) => done(executed) },
+    leadership: { isReady: true, isAlone: false, isReadOnly: false, isServing: true, term: 1, onChange() {} },
+    operations: operationsByName,
+    brokerName: 'broker-a',
+    connectionLimitOf: () => Infinity,
+    nodeIdentity: 'none',
+    enforces: { authentication: false, authorization: false },
+    authThrottle: { record() {} },
+    refusalOf: node.forwarder.refusalOf,
+    clock,
+  })
+  const routes = [SEND_MESSAGE_V2, PULL_MESSAGE].map((code) => route({ code, request: EmptyHeader, handle }))
+  node.dispatcher.open([...routes, ...relay.routes])
   const inputWait = new InputWait(new InputWaits(clock))
   inputWait.paused()
   clock.advance(1_000)
@@ -37,9 +66,10 @@ function leader() {
     oneway,
     body,
   })
-  const read = (request: ReturnType<typeof requestOf>, origin: Partial<Origin> = { inputWait }): Reply[] => {
+  const connection = new FakeOrigin()
+  const read = (request: Request, origin: Partial<Origin> = { inputWait }): Reply[] => {
     const replies: Reply[] = []
-    const connection = Object.assign(new FakeOrigin(), { lastReadMs: clock.monotonicMs(), ...origin })
+    Object.assign(connection, { lastReadMs: clock.monotonicMs(), ...origin })
     const fields = Fields.ofRecord(request.fields)
     node.dispatcher.router.dispatch({
       ...request,
@@ -63,12 +93,10 @@ test('refuses overdue sends as not stored, until it reaches a recent one', () =>
 })
 
 test('does not say that the retry of a send with an unknown outcome was not stored', () => {
-  const { clock, node, requestOf, read } = leader()
-  node.dispatcher.unknownOutcomes = new UnknownOutcomes(clock)
-  node.dispatcher.unknownOutcomes.errorFor('T', 'UNIQ_KEY\u0001A\u0002', outcomeUnknown('timed out'))
+  const { requestOf, read } = leader()
   const request = requestOf(SEND_MESSAGE_V2, 900)
-  const codes = ['A', 'B'].map((id) => {
-    const fields = { b: 'T', i: `UNIQ_KEY\u0001${id}\u0002`, ...request.fields }
+  const codes = ['unknown', 'new'].map((id) => {
+    const fields = { b: 'T', i: withId(id), ...request.fields }
     return read({ ...request, fields })[0]?.code
   })
   expect(codes).toEqual([ResponseCode.SYSTEM_ERROR, ResponseCode.SYSTEM_BUSY])
@@ -90,6 +118,48 @@ test('refuses overdue sends that another node has forwarded', async () => {
   expect(handled).toEqual([PULL_MESSAGE])
   const send = { topic: 'T', queueId: 0, body, bornMs: clock.nowMs() - 900 }
   expect((await node.receive(produceOperations.send, send, inputWait))[0]).toMatchObject({ code: 'BROKER_BUSY' })
+})
+
+test('does not say that a forwarded retry of a send with an unknown outcome was not stored', async () => {
+  const { clock, node, inputWait, requestOf } = leader()
+  const properties = withId('unknown')
+  const request = { isChecked: true, sendId: undefined, ...requestOf(SEND_MESSAGE_V2, 900) }
+  const fields = { b: 'T', i: properties, ...request.fields }
+  const send = { topic: 'T', queueId: 0, body, properties, bornMs: clock.nowMs() - 900 }
+  expect([
+    errorCode((await node.receive(remotingRequest, { ...request, fields }, inputWait))[0]),
+    errorCode((await node.receive(produceOperations.send, send, inputWait))[0]),
+  ]).toEqual(['BROKER_OUTCOME_UNKNOWN', 'BROKER_OUTCOME_UNKNOWN'])
+})
+
+/** A proxy of that leader. `send` returns the code of the outcome. */
+function proxy() {
+  const { clock, requestOf, read } = leader()
+  read({ ...requestOf(RelayCode.HELLO, 0), fields: { brokerName: 'broker-a' } })
+  const send = (ageMs: number, { id = 'new', port = 1 } = {}): string | undefined => {
+    const context = { principal: { username: '' }, session: new ForwardedSession('10.0.0.1', port) }
+    const request = { topic: 'T', queueId: 0, body, properties: withId(id), bornMs: clock.nowMs() - ageMs }
+    const call = Buffer.concat(encodeCall(produceOperations.send, context, request, 1_000, port))
+    const [reply] = read({ ...requestOf(RelayCode.CALL, 0), body: call })
+    return errorCode(decodeOutcome(produceOperations.send.result, Buffer.concat([reply?.body ?? []].flat()))[0])
+  }
+  return { clock, send }
+}
+
+test('refuses overdue sends that a proxy passes on, until it reaches a recent one', () => {
+  const { send } = proxy()
+  expect([send(900), send(900, { id: 'unknown' }), send(700)]).toEqual([
+    'BROKER_BUSY',
+    'BROKER_OUTCOME_UNKNOWN',
+    executed.code,
+  ])
+})
+
+test('serves the other clients of a proxy after one of them has sent a timestamp in the future', () => {
+  const { clock, send } = proxy()
+  send(-3_600_000, { port: 2 })
+  clock.advance(1_000)
+  expect(send(50)).toBe(executed.code)
 })
 
 test('executes the requests that it held after a pause in the time slices of their connection', () => {

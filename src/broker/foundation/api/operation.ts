@@ -67,6 +67,8 @@ export interface OperationSpec<Request, Result> extends OperationPolicy {
   audit?(this: void, request: NoInfer<Request>): readonly [message: string, details?: object] | undefined
   /** For a send whose client has a timeout: the wall-clock time at which it was made. See `net/input-wait.ts`. */
   bornMs?(this: void, request: NoInfer<Request>): number | undefined
+  /** For a send whose client reports only its last attempt: what identifies the message in every attempt. */
+  messageOf?(this: void, request: NoInfer<Request>): readonly [topic: string, properties: string]
   /** The request of a retry, `elapsedMs` after the first attempt. By default it is the same. */
   repeated?(this: void, request: NoInfer<Request>, elapsedMs: number): NoInfer<Request>
 }

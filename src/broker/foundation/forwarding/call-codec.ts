@@ -23,10 +23,11 @@ import {
   shape,
   type ShapeOf,
 } from '../../../lib/guards.ts'
-import type { InputWait } from '../../../net/input-wait.ts'
+import { type InputWait, OVERDUE } from '../../../net/input-wait.ts'
 import { Principal, ProtocolRequest, type RequestContext } from '../api/context.ts'
 import { type CallOutcome, invalidRequest, type Operation } from '../api/operation.ts'
 import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
+import { busy } from '../replication/proposal-outcomes.ts'
 
 const unchecked = (_value: unknown): _value is unknown => true
 const carried = { value: unchecked, hasBody: isBoolean }
@@ -131,9 +132,20 @@ export function errorOf({ code, message }: { readonly code?: string | undefined;
 
 const isBrokerErrorCode = (code: string): code is BrokerErrorCode => Object.hasOwn(brokerErrors.specs, code)
 
-/** Whether a call that another process passed on is a send that has waited too long on that process's connection. */
-export function isOverdue({ operation, request }: DecodedCall, inputWait: InputWait | undefined): boolean {
-  if (inputWait?.isBehind !== true) return false
+/** The error to report for a send with these encoded properties that was refused with `error`, given its earlier attempts. */
+export type RefusalOf = (topic: string, properties: string, error: Error) => Error
+
+const overdue = busy(OVERDUE)
+
+/** The error for a call that another process passed on, if it is a send that has waited too long on that process's connection. */
+export function overdueError(
+  { operation, request, remoteHost, remotePort }: DecodedCall,
+  inputWait: InputWait | undefined,
+  refusalOf: RefusalOf,
+): Error | undefined {
+  if (inputWait?.isBehind !== true) return undefined
   const bornMs = operation.bornMs?.(request)
-  return bornMs !== undefined && inputWait.isOverdue(bornMs)
+  if (bornMs === undefined || !inputWait.isOverdue(bornMs, `${remoteHost}:${remotePort}`)) return undefined
+  const message = operation.messageOf?.(request)
+  return message === undefined ? overdue : refusalOf(...message, overdue)
 }

@@ -6,7 +6,6 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { type WorkLimits, WorkShares } from '../../../lib/fair-shares.ts'
-import { OVERDUE } from '../../../net/input-wait.ts'
 import { type BrokerApi, fail } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext } from '../api/context.ts'
 import { wired } from '../api/feature.ts'
@@ -29,7 +28,15 @@ import type { OnServiceResponse } from '../peers/peer-link.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
 import { busy, diskFull, notLeader, outcomeUnknown } from '../replication/proposal-outcomes.ts'
-import { decodeCall, type DecodedCall, decodeOutcome, encodeCall, encodeOutcome, isOverdue } from './call-codec.ts'
+import {
+  decodeCall,
+  type DecodedCall,
+  decodeOutcome,
+  encodeCall,
+  encodeOutcome,
+  overdueError,
+  type RefusalOf,
+} from './call-codec.ts'
 
 export interface ForwarderDeps {
   readonly ownId: string
@@ -64,6 +71,8 @@ const DEPOSED_GRACE_MS = 200
 const RESPONSE_MARGIN_MS = 100
 
 export class Forwarder implements BrokerApi {
+  /** Set after recovery, so that the refusal of a retry does not hide an unknown outcome. */
+  refusalOf: RefusalOf = (_topic, _properties, error) => error
   readonly #deps: ForwarderDeps
   readonly #inFlight: WorkShares
   readonly #attempts = new Set<Attempt>()
@@ -223,7 +232,8 @@ export class Forwarder implements BrokerApi {
     } catch (error) {
       return fail(done, error)
     }
-    if (isOverdue(call, link?.inputWait)) return done(busy(OVERDUE))
+    const overdue = overdueError(call, link?.inputWait, this.refusalOf)
+    if (overdue !== undefined) return done(overdue)
     const { operation, request, principal, protocolRequest, remoteHost, remotePort, timeoutMs } = call
     const session = new ForwardedSession(remoteHost, remotePort, link)
     const context = {

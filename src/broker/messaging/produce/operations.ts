@@ -18,6 +18,7 @@ export const produceOperations = defineOperations({
     takesSendId: true,
     isUnsafeToRetry: true,
     bornMs: ({ bornMs }) => bornMs,
+    messageOf: ({ topic, properties = '' }) => [topic, properties],
     permissions: ({ topic }) => toSend(topic),
   }),
   /** Stores batches for many queues (`message/send-parts.ts`), each with its own outcome. */
