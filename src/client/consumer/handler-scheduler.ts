@@ -34,6 +34,7 @@ export interface DispatcherOptions {
   readonly concurrency: number
   readonly ordered: boolean
   readonly handlerTimeoutMs: number
+  readonly invisibleMs: number
   readonly retryPauseMs: number
 }
 
@@ -74,7 +75,9 @@ export class HandlerScheduler {
     this.#contextSettings = { ...deps.options, group: namespace.unwrap(group), clock: deps.clock }
     this.#ordered = deps.options.ordered
     this.#warnings = new RateLimitedLogger(deps)
-    this.#overdue = deps.clock.every(OVERDUE_CHECK_MS, () => this.#checkTimeouts())
+    // A popped message is taken from its handler when a quarter of a short visibility timeout is left, and must still be settled.
+    const checkMs = Math.min(OVERDUE_CHECK_MS, deps.options.invisibleMs / 8)
+    this.#overdue = deps.clock.every(checkMs, () => this.#checkTimeouts())
   }
 
   /** Starts dispatching messages to `handler`. */

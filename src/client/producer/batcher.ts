@@ -37,7 +37,7 @@ export interface BatcherDeps<Result, Handle> {
 
 interface PendingBatch<Result, Handle> {
   readonly to: Destination
-  /** A single message is not copied, because it is sent as a plain request. Undefined once the batch is sent. */
+  /** A single message is not encoded, because it is sent as a plain request. Undefined once the batch is sent. */
   content: PreparedMessage | EncodedBatch | undefined
   /** By position. Cleared once the message is completed, cancelled or sent individually. */
   readonly callbacks: (Done<Result> | undefined)[]
@@ -233,13 +233,14 @@ export class Batcher<Result, Handle> {
 
 function newBatch<Result, Handle>(
   { topic, queue, shardingKey, liteTopic }: OutgoingMessage,
-  content: PreparedMessage,
+  first: PreparedMessage,
   maxMessages: number,
   expectedBytes: number,
 ): PendingBatch<Result, Handle> {
   return {
     to: { topic, queue, shardingKey, liteTopic },
-    content,
+    // The others are copied at once too. If the caller changed this body, it could fail their whole batch.
+    content: { ...first, body: Buffer.from(first.body) },
     callbacks: [],
     handles: undefined,
     bytes: 0,

@@ -13,8 +13,8 @@ export interface OutgoingMessage {
   /** The topic name. */
   readonly topic: string
   /**
-   * The body, which must not be empty. Strings are encoded as UTF-8. Byte arrays are not copied, so do not modify them
-   * until the send completes.
+   * The body, which must not be empty. Strings are encoded as UTF-8. Byte arrays are copied only if the message is
+   * batched, so do not modify them until the send completes.
    */
   readonly body: Uint8Array | string
   /** Tag for consumer-side subscriptions to filter by. */

@@ -136,6 +136,19 @@ describe('without order', () => {
     await committed()
     expect(returned.toSorted()).toEqual(['d 0', 'e 0'])
   })
+
+  test('timeouts are checked within the margin before a short visibility timeout', () => {
+    const periodsMs: number[] = []
+    const clock: typeof systemClock = {
+      ...systemClock,
+      every(periodMs, run) {
+        periodsMs.push(periodMs)
+        return systemClock.every(periodMs, run)
+      },
+    }
+    opened(new PopConsumer({ namesrv: '127.0.0.1:1', group: 'G', invisibleMs: 2_000, clock, log: silentLog }))
+    expect(periodsMs).toContain(250)
+  })
 })
 
 describe('in order', () => {

@@ -32,6 +32,14 @@ test.each(['send', 'sendCallback'] as const)('%s does not retain the messages of
   expect(producer.inFlight).toBe(4)
 })
 
+test('a batched message is copied when it is sent, also if it is the first of its batch', async () => {
+  const fake = await clusterWithTopic()
+  const producer = await producerOf(fake)
+  const body = Buffer.alloc(1)
+  await Promise.all(['a', 'b', 'c'].map((text) => producer.send({ topic: 'T', body: body.fill(text) })))
+  expect(fake.bodies('T')).toEqual(['a', 'b', 'c'])
+})
+
 test('a batch grows until it reaches maxBytes, and each message gets its own plain result', async () => {
   const fake = await clusterWithTopic()
   const producer = await producerOf(fake)
