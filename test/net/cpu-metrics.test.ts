@@ -84,6 +84,12 @@ describe('CPU pressure', () => {
     expect(after(15, false)).toMatchObject(calm)
   })
 
+  test('reports starvation after 20 s', () => {
+    const after = watched()
+    after(600, false)
+    expect(after(20, true)).toMatchObject({ throttledPercent: 90 })
+  })
+
   test('reports lasting starvation with the limit that causes it, until it has ended', () => {
     const after = watched()
     expect(after(600, true)).toEqual({ busyPercent: 100, delayMs: 80, throttledPercent: 90, limitCores: 0.1 })

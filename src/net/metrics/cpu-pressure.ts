@@ -1,4 +1,4 @@
-/** Summarizes the CPU time that the process has lacked in the last minute, for `raftmq doctor`. */
+/** Summarizes the CPU time that the process has lacked in the last 30 s, for `raftmq doctor`. */
 import type { Clock } from '../../lib/clock.ts'
 import { type CpuLimit, cpuLimits } from './cpu-limits.ts'
 import { eventLoopBusyMs, eventLoopDelay } from './event-loop-delay.ts'
@@ -22,7 +22,7 @@ export interface CpuCounters {
 }
 
 const INTERVAL_MS = 5_000
-const INTERVALS = { min: 6, max: 12 }
+const INTERVALS = 6
 
 /** The delay is sampled only while `watchEventLoop` is active. */
 const processCounters = (): CpuCounters => ({
@@ -38,14 +38,14 @@ export function watchCpuPressure(clock: Clock, read = processCounters): () => Cp
   let [before, beforeMs] = [read(), clock.monotonicMs()]
   clock.every(INTERVAL_MS, () => {
     const [now, nowMs] = [read(), clock.monotonicMs()]
-    intervals = [...intervals, between(before, now, nowMs - beforeMs)].slice(-INTERVALS.max)
+    intervals = [...intervals, between(before, now, nowMs - beforeMs)].slice(-INTERVALS)
     before = now
     beforeMs = nowMs
   })
   const median = (key: keyof CpuPressure): CpuPressure | undefined =>
     intervals.toSorted((a, b) => a[key] - b[key])[(intervals.length - 1) >> 1]
   return () => {
-    if (intervals.length < INTERVALS.min) return undefined
+    if (intervals.length < INTERVALS) return undefined
     const { throttledPercent = 0, limitCores = 0 } = median('throttledPercent') ?? {}
     const [busyPercent = 0, delayMs = 0] = [median('busyPercent')?.busyPercent, median('delayMs')?.delayMs]
     return { busyPercent, delayMs, throttledPercent, limitCores }

@@ -355,9 +355,11 @@ function* fsyncLatency(observation: Observation): Iterable<Finding> {
   for (const node of responding(observation)) {
     const [medianMs, p99Ms] = [Number(row(node, 'fsyncP50Ms')), Number(row(node, 'fsyncP99Ms'))]
     if (!(medianMs > FSYNC_MEDIAN_WARNING_MS || p99Ms > FSYNC_P99_WARNING_MS)) continue
+    const limitCores = Number(row(node, 'cpu.limitCores'))
+    const fix = 'Move storePathRootDir to a dedicated local SSD, or consider async flush (docs/concepts/durability.md).'
     yield (medianMs > FSYNC_MEDIAN_ERROR_MS ? error : warning)(
       `${nameOf(node)} flushes slowly: median ${medianMs.toFixed(1)} ms, 99th percentile ${p99Ms.toFixed(1)} ms`,
-      'Move storePathRootDir to a dedicated local SSD, or consider async flush (docs/concepts/durability.md).',
+      limitCores > 0 ? `Its CPU limit of ${limitCores} cores can cause this, so raise that first. ${fix}` : fix,
     )
   }
 }
