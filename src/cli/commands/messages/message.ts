@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { traceOf } from '../../../client/admin/messages/message-traces.ts'
-import { Messages } from '../../../client/admin/messages/messages.ts'
+import { MATCHES_MAX, Messages } from '../../../client/admin/messages/messages.ts'
 import type { ReceivedMessage } from '../../../client/core/received-message.ts'
 import { integerArgument, usageError, timeArgument } from '../../support/arguments.ts'
 import { bodyBytes, messageJson, clientTime } from '../../support/message-json.ts'
@@ -109,6 +109,8 @@ async function find(findFlags: FindFlags, command: Command, io: ClientIo): Promi
       return printStatus(io, `no messages found with that ${key === undefined ? 'tag' : 'key'}`)
     }
     await list(await found, flags, io)
+    if ((await found).length >= MATCHES_MAX)
+      printStatus(io, `a broker group returns only its newest ${MATCHES_MAX} matches; use --to to see older ones`)
   })
 }
 

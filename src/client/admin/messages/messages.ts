@@ -29,7 +29,7 @@ interface Query {
   readonly fromMs?: number | undefined
   /** Latest store time, in Unix milliseconds. Default: unbounded. */
   readonly toMs?: number | undefined
-  /** Maximum number of messages per broker group. Default 64. */
+  /** Maximum number of messages per broker group. Default 64, which is also the most that a broker returns. */
   readonly max?: number | undefined
 }
 
@@ -74,7 +74,8 @@ const rangeSchema = z.strictObject({
 
 const READ_BATCH = 32
 const LATEST_MS = Number.MAX_SAFE_INTEGER
-const MAX_DEFAULT = 64
+/** What a broker returns for one query at most (RocketMQ's maxMsgsNumBatch). */
+export const MATCHES_MAX = 64
 
 /** Request fields per index, and a predicate that filters out hash collisions. */
 const indexes = {
@@ -201,7 +202,7 @@ export class Messages {
 export async function queryIndex(
   connection: AdminConnection,
   route: TopicRoute,
-  { topic, fromMs = 0, toMs = LATEST_MS, max = MAX_DEFAULT }: Query,
+  { topic, fromMs = 0, toMs = LATEST_MS, max = MATCHES_MAX }: Query,
   key: string,
   index: keyof typeof indexes,
 ): Promise<ReceivedMessage[]> {
