@@ -47,6 +47,8 @@ export function readProbeRecords(directory: string, pid: number): ProbeRecord[] 
   return lines.map((line): ProbeRecord => JSON.parse(line))
 }
 
+const ignore = (): void => undefined
+
 let late: Late | undefined
 
 /** For load generators. The times are those of `performance.now`. */
@@ -102,8 +104,6 @@ function watchGarbageCollection(record: (work: Work) => void): void {
     }
   }).observe({ entryTypes: ['gc'] })
 }
-
-const ignore = (): void => undefined
 
 /** Returns a function that, during a slow log write, times a trivial job to tell a busy thread pool from a slow disk. */
 function watchStore(record: (work: Work) => void): (nowMs: number) => void {
