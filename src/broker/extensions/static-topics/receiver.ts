@@ -11,6 +11,7 @@ import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import type { DrainTable } from '../drain/table.ts'
 import type { Move, StaticTopicHandlers } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
 import { keyOfQueue, type StaticTopics } from './static-topics.ts'
@@ -20,6 +21,7 @@ export interface ReceiverDeps {
   readonly staticTopics: StaticTopics
   readonly queueHomes: QueueHomes
   readonly queueCopier: QueueCopier
+  readonly drainTable: Pick<DrainTable, 'isClosed'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -85,12 +87,22 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
         if (wasActivated(request)) return
         requireDelivered(request, request.pages)
         await propose(queueHomeCommands.set(request, { id: request.id, state: 'held', generation: request.generation }))
+        requireOpen()
       }),
+  }
+
+  /**
+   * A group that is closed for its removal has reported that it is empty. The source drops its messages once a move is confirmed, and
+   * otherwise serves the queue again after the removal.
+   */
+  function requireOpen(): void {
+    if (deps.drainTable.isClosed) throw busy('this group is being removed, and takes no queue')
   }
 
   /** Whether the queue has already been activated for this move or a later one. Throws unless this group has the topic with the same id. */
   function wasActivated(move: Move): boolean {
     const { topic, id, generation } = move
+    requireOpen()
     if (queueHomes.adoption(topic)?.id !== id) throw busy(`this group does not have the static topic ${topic} yet`)
     const holding = queueHomes.holding(keyOfQueue(move))
     if (holding?.state === 'incoming' && holding.generation === generation) return false
