@@ -7,7 +7,7 @@
  * - The time since the connection last had no unread input. A pipelining client can keep this high while every wait is short.
  * - The age of the newest request so far, by the client's clock. It is too high for a retry, or if that clock is behind.
  *
- * On a connection that clients share, a request cannot have waited longer than one that was read before it, whoever made that. A wrong
+ * On a connection that clients share, a request cannot have waited longer than one that was read before it, from any client. A wrong
  * timestamp can therefore prevent refusals, but never causes those of another client.
  */
 import type { Clock } from '../lib/clock.ts'
