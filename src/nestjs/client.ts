@@ -1,13 +1,21 @@
 import { ClientProxy, type ReadPacket, type WritePacket } from '@nestjs/microservices'
-import { lastValueFrom, type Observable } from 'rxjs'
+import { lastValueFrom, Subject, type Observable } from 'rxjs'
 import { integer } from '../lib/value-types.ts'
 import { checkArgument } from '../client/core/validation.ts'
 import { clientErrors, confirmed } from '../client/index.ts'
-import type { Codec, OutgoingMessage, Producer, ProducerOptions, ReplyMessage, SendResult } from '../client/index.ts'
+import type {
+  ClientHealth,
+  Codec,
+  OutgoingMessage,
+  Producer,
+  ProducerOptions,
+  ReplyMessage,
+  SendResult,
+} from '../client/index.ts'
 import { resolveProducerOptions } from '../client/producer/producer-options.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { connectProducer, nestLog, type RaftmqEvents, type RaftmqStatus } from './connection.ts'
+import { connectProducer, nestLog, NOT_CONNECTED, type RaftmqEvents } from './connection.ts'
 import { codecSchema, decodeReply, encodePayload, sequenceOf } from './payload.ts'
 import { topicOf } from './topics.ts'
 
@@ -46,6 +54,7 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
   readonly #codec: Codec<unknown> | undefined
   /** Unfinished `emit()` calls. They never reject. */
   readonly #emits = new Set<Promise<unknown>>()
+  readonly #healthChanges = new Subject<void>()
   #connecting: Promise<Producer> | undefined
   #producer: Producer | undefined
   #closing: Promise<void> | undefined
@@ -62,7 +71,12 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
     this.#codec = codec
   }
 
-  /** Connects, unless already connected. Rejects with `CLIENT_NO_NAMESRV`; the next call then tries again. */
+  /** The health of the producer. `closed` unless connected. */
+  get health(): ClientHealth {
+    return this.#producer?.health ?? NOT_CONNECTED
+  }
+
+  /** Connects, unless already connected. Rejects with `CLIENT_NO_NAMESRV` or `CLIENT_REJECTED`; the next call then tries again. */
   connect(): Promise<Producer> {
     this.#connecting ??= this.#connect()
     return this.#connecting
@@ -91,9 +105,10 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
     return this.close()
   }
 
-  /** Calls `callback` whenever the status becomes `event`, and immediately if it is the current status. */
-  override on(event: RaftmqStatus, callback: () => void): void {
-    this.status.subscribe((status) => status === event && callback())
+  /** Calls `callback` whenever the status becomes `event`, and immediately if it is the current status; or when `health` changes. */
+  override on(event: keyof RaftmqEvents, callback: RaftmqEvents['health']): void {
+    if (event === 'health') this.#healthChanges.subscribe(() => callback(this.health))
+    else this.status.subscribe((status) => status === event && callback(this.health))
   }
 
   /**
@@ -148,7 +163,8 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
   async #connect(): Promise<Producer> {
     try {
       const producer = await connectProducer(this.#options)
-      this.#producer = producer
+      this.#producer = producer.on('health', () => this.#healthChanges.next())
+      this.#healthChanges.next()
       this._status$.next('connected')
       return producer
     } catch (error) {

@@ -1,15 +1,18 @@
 /** Logging, status and connection set-up shared by the server and the client. */
 import { Logger } from '@nestjs/common'
-import { Producer, type ProducerOptions } from '../client/index.ts'
+import { Producer, responseCodeOf, type ClientHealth, type ProducerOptions } from '../client/index.ts'
 import { errorCode } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { SystemTopic } from '../message/topic-name.ts'
+import { ResponseCode } from '../remoting/codes.ts'
 
 /** `connected` lasts from a successful start until `close()`: clients reconnect and fail over on their own. */
 export type RaftmqStatus = 'connected' | 'disconnected'
 
-/** The events of `on()`, one for each status. */
-export type RaftmqEvents = Record<RaftmqStatus, () => void>
+/** The events of `on()`: one for each status, and `health` for each change of the `health` property. */
+export type RaftmqEvents = Record<RaftmqStatus, () => void> & { health: (health: ClientHealth) => void }
+
+/** The health of a transport that has no client at present. */
+export const NOT_CONNECTED: ClientHealth = { status: 'closed', problems: [] }
 
 const line = (fields: object, message: string): string => `${message} ${JSON.stringify(fields)}`
 
@@ -25,15 +28,16 @@ export function nestLog(context: string): Log {
 }
 
 /**
- * Starts a producer and checks that a name server responds, because Nest expects connecting to fail otherwise.
- * @throws `CLIENT_OPTION`, `CLIENT_NO_NAMESRV`
+ * Starts a producer and checks its name servers and credentials, because Nest expects connecting to fail otherwise.
+ * Brokers that are down do not fail it: sends wait for them.
+ * @throws `CLIENT_OPTION`, `CLIENT_NO_NAMESRV`, `CLIENT_REJECTED`
  */
 export async function connectProducer(options: ProducerOptions): Promise<Producer> {
   const producer = new Producer(options)
   try {
     await producer.start()
-    await producer.queues(SystemTopic.autoCreate).catch((error: unknown) => {
-      if (errorCode(error) === 'CLIENT_NO_NAMESRV') throw error
+    await producer.checkHealth().catch((error: unknown) => {
+      if (errorCode(error) === 'CLIENT_NO_NAMESRV' || responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error
     })
     return producer
   } catch (error) {

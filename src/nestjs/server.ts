@@ -1,15 +1,22 @@
 import { Server, type CustomTransportStrategy, type MessageHandler, type WritePacket } from '@nestjs/microservices'
-import { isObservable, lastValueFrom, of, ReplaySubject, takeUntil, throwError, type Observable } from 'rxjs'
+import { isObservable, lastValueFrom, of, ReplaySubject, Subject, takeUntil, throwError, type Observable } from 'rxjs'
 import { resolveConsumerOptions } from '../client/consumer/consumer-options.ts'
 import { namespacedFields } from '../client/core/options.ts'
 import { checkArgument } from '../client/core/validation.ts'
 import { clientErrors, LiteConsumer, PushConsumer } from '../client/index.ts'
-import type { Codec, MessageContext, Producer, PushConsumerOptions, ReceivedMessage } from '../client/index.ts'
+import type {
+  ClientHealth,
+  Codec,
+  MessageContext,
+  Producer,
+  PushConsumerOptions,
+  ReceivedMessage,
+} from '../client/index.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { PropertyName } from '../message/properties.ts'
-import { connectProducer, nestLog, type RaftmqEvents, type RaftmqStatus } from './connection.ts'
+import { connectProducer, nestLog, NOT_CONNECTED, type RaftmqEvents, type RaftmqStatus } from './connection.ts'
 import { RaftmqContext } from './context.ts'
 import { codecSchema, decodePayload, encodeReply, errorReply } from './payload.ts'
 import { filterOf, groupsOf, type Declaration, type Group, type Handler } from './subscriptions.ts'
@@ -26,6 +33,7 @@ export interface RaftmqServerOptions extends PushConsumerOptions {
 
 /** The longest timeout of `Producer.request`. Also applies to a request without a valid TTL. */
 const TTL_MAX_MS = 3_600_000
+const WORST_FIRST = ['closed', 'unhealthy', 'starting', 'healthy'] as const
 
 /**
  * A Nest microservice transport.
@@ -46,6 +54,7 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
   readonly #log: Log
   readonly #declarations: Declaration[] = []
   readonly #consumers = new Map<string, PushConsumer | LiteConsumer>()
+  readonly #healthChanges = new Subject<void>()
   #replier: Producer | undefined
   #started: Promise<void> | undefined
   #closing: Promise<void> | undefined
@@ -59,6 +68,14 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
     checkArgument('codec', codecSchema, codec)
     this.#codec = codec
     this.#log = log
+  }
+
+  /** The worst health of the consumers, with the problems of all. `closed` unless listening. */
+  get health(): ClientHealth {
+    const all = Array.from(this.#consumers.values(), ({ health }) => health)
+    const status = WORST_FIRST.find((worst) => all.some((health) => health.status === worst))
+    if (status !== undefined) return { status, problems: all.flatMap(({ problems }) => problems) }
+    return this.#started === undefined ? NOT_CONNECTED : (this.#replier?.health ?? { status: 'starting', problems: [] })
   }
 
   /** Called by Nest. Unlike the base class, does not chain handlers: each has its own tags and group. */
@@ -89,9 +106,10 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
     return this.#closing
   }
 
-  /** Calls `callback` whenever the status becomes `event`, and immediately if it is the current status. */
-  on(event: RaftmqStatus, callback: () => void): void {
-    this.status.subscribe((status) => status === event && callback())
+  /** Calls `callback` whenever the status becomes `event`, and immediately if it is the current status; or when `health` changes. */
+  on(event: keyof RaftmqEvents, callback: RaftmqEvents['health']): void {
+    if (event === 'health') this.#healthChanges.subscribe(() => callback(this.health))
+    else this.status.subscribe((status) => status === event && callback(this.health))
   }
 
   /** Returns the `PushConsumer` or `LiteConsumer` of each group, by name, for example to pause it. Empty unless listening. */
@@ -104,6 +122,7 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
   async #start(): Promise<void> {
     const consumers = groupsOf(this.#declarations, this.#options, this.#log).map((group) => {
       const consumer = consumerOf(group)
+      consumer.on('health', () => this.#healthChanges.next())
       this.#consumers.set(group.options.group, consumer)
       return { consumer, group }
     })

@@ -105,6 +105,26 @@ async function firstDeadLetter(group: string): Promise<string> {
   return await until('a dead letter', async () => (await reader.poll({ timeoutMs: 200 }))[0]?.body.toString(), 60_000)
 }
 
+test('reports a missing topic in its health until the topic is created', async () => {
+  @Controller()
+  class Handlers {
+    @EventPattern<string>('Later')
+    later(): void {}
+  }
+  const strategy = new RaftmqServer({ namesrv: cluster.namesrv, group: 'health', ...patient })
+  const seen: string[] = []
+  strategy.on('health', ({ status, problems }) => seen.push([status, ...problems.map(({ code }) => code)].join(' ')))
+  const app = await NestFactory.createMicroservice(moduleOf({ controllers: [Handlers] }), { strategy, logger: false })
+  onTestFinished(() => app.close())
+  await app.listen()
+  await until('the first check', () => strategy.health.status === 'unhealthy')
+  await emit('Later', 1)
+  await until('recovery', () => strategy.health.status === 'healthy')
+  expect(client.health.status).toBe('healthy')
+  await app.close()
+  expect(seen).toEqual(['unhealthy CLIENT_NO_ROUTE', 'healthy', 'closed'])
+})
+
 test('a lite handler takes keys in parallel, each in order, and retries a failure in place', async () => {
   const seen: string[] = []
   @Controller()

@@ -7,6 +7,7 @@ import { runBatchesOptions, signalOf, type RunBatchesOptions, type RunOptions } 
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
+import { MonitoredClient } from '../core/health.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { subscriptionOf, type SubscriptionData } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
@@ -41,7 +42,7 @@ export interface PoppingMode {
 }
 
 /** The methods that {@link PopConsumer} and {@link LiteConsumer} share. */
-export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> {
+export abstract class PoppingConsumer extends MonitoredClient implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedPopOptions
   readonly #core: ClientCore
   readonly #subscriptions: Map<string, SubscriptionData>
@@ -58,6 +59,7 @@ export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> 
 
   /** @internal */
   protected constructor(options: ResolvedPopOptions, subscriptions: Map<string, SubscriptionData>, mode: PoppingMode) {
+    super()
     this.#options = options
     this.#subscriptions = subscriptions
     this.#mode = mode
@@ -67,6 +69,7 @@ export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> 
       options: this.#options,
       // A follower that becomes leader notifies only the clients registered with it.
       heartbeatsFollowers: true,
+      subscriptions: () => this.#subscriptions.values(),
       heartbeatData: (clientId) =>
         consumerHeartbeat(clientId, [...this.#subscriptions.values()], { ...this.#options, consumeType: POP }),
       routes: [
@@ -84,6 +87,7 @@ export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> 
       ],
     })
     this.#core = core
+    this.monitor(core.health)
     this.#failures = new FailureReporter(this.#options, 'failed to look up a topic route')
     this.#feeds = new PoppedFeeds({
       core,
@@ -115,9 +119,19 @@ export abstract class PoppingConsumer implements AsyncIterable<ReceivedMessage> 
   }
 
   /**
+   * Starts popping. `run` and iteration call this implicitly. A `PopConsumer` does not fail if a server or topic is unavailable,
+   * or the credentials are refused: see {@link health} and {@link checkHealth}.
+   * @throws `CLIENT_STATE`, `CLIENT_CLOSED`; `CLIENT_REJECTED` if the broker rejects an SQL filter, and the error of a
+   * `LiteConsumer` that cannot subscribe. The last two also close the consumer.
+   */
+  async start(): Promise<void> {
+    this.#checkOpen()
+    await this.#start()
+  }
+
+  /**
    * Starts the consumer and passes every message to `handler` until `close()`. Resolves once the consumer has started.
-   * @throws `CLIENT_OPTION`, `CLIENT_STATE`, `CLIENT_CLOSED`; `CLIENT_REJECTED` if the broker rejects an SQL filter
-   * or a lite subscription, which also closes the consumer.
+   * @throws `CLIENT_OPTION` and the errors of {@link start}.
    */
   async run(handler: MessageHandler, options?: RunOptions): Promise<void> {
     checkFunction('handler', handler)

@@ -4,6 +4,7 @@ import { integer } from '../../lib/value-types.ts'
 import { maxOffset, minOffset, searchOffset } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
+import { MonitoredClient } from '../core/health.ts'
 import { compareQueues, queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
 import type { Namespace } from '../core/namespace.ts'
@@ -48,7 +49,7 @@ const ITERATION_MS = 60_000
  * `subscribe` shares a topic's queues with the group; `assign` reads specific queues regardless of other members.
  * Delivery is at least once: messages count as consumed at the next `poll` or `commit`, and never at `close`.
  */
-export class PullConsumer implements AsyncIterable<ReceivedMessage> {
+export class PullConsumer extends MonitoredClient implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedPullOptions
   readonly #namespace: Namespace
   readonly #core: ClientCore
@@ -66,12 +67,14 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
 
   /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PullConsumerOptions) {
+    super()
     this.#options = resolvePullOptions(options)
     this.#namespace = this.#options.namespace
     const rates = new ConsumerRates(this.#options.clock)
     const core = new ClientCore({
       options: this.#options,
       heartbeatsFollowers: true,
+      subscriptions: () => this.#membership.subscriptions,
       heartbeatData: (clientId) =>
         consumerHeartbeat(clientId, this.#membership.subscriptions, { ...this.#options, consumeType: PULL }),
       onConnectionLost: () => this.#membership.connectionLost(),
@@ -85,6 +88,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
       }),
     })
     this.#core = core
+    this.monitor(core.health)
     this.#offsets = offsetStoreOf(core, this.#options)
     this.#observed = new ObservedHandling(this.#options)
     this.#polled = new PollBuffer({
@@ -171,7 +175,8 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Joins the group and starts pulling. The first `poll` calls this implicitly.
+   * Joins the group and starts pulling. The first `poll` calls this implicitly. It does not fail if a server or topic is
+   * unavailable, or the credentials are refused: see {@link health} and {@link checkHealth}.
    * @throws `CLIENT_STATE`, `CLIENT_CLOSED`; `CLIENT_REJECTED` if the broker rejects an SQL filter.
    */
   start(): Promise<void> {

@@ -4,6 +4,7 @@ import { retryTopic } from '../../message/topic-name.ts'
 import { runBatchesOptions, signalOf, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
+import { MonitoredClient } from '../core/health.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
@@ -48,7 +49,7 @@ const PUSH = 'CONSUME_PASSIVELY'
  *
  * Delivery is at least once. With `ordered`, the messages of each queue are handled strictly in sequence.
  */
-export class PushConsumer implements AsyncIterable<ReceivedMessage> {
+export class PushConsumer extends MonitoredClient implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedConsumerOptions
   readonly #core: ClientCore
   readonly #membership: Membership
@@ -62,6 +63,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
 
   /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PushConsumerOptions) {
+    super()
     this.#options = resolveConsumerOptions(options)
     const { clock, log, ordered, model, clientRebalance } = this.#options
     const rates = new ConsumerRates(clock)
@@ -69,6 +71,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     const core = new ClientCore({
       options: this.#options,
       heartbeatsFollowers: true,
+      subscriptions: () => this.#membership.subscriptions,
       heartbeatData: (clientId) =>
         consumerHeartbeat(clientId, this.#membership.subscriptions, { ...this.#options, consumeType: PUSH }),
       onConnectionLost: () => this.#membership.connectionLost(),
@@ -86,6 +89,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
       }),
     })
     this.#core = core
+    this.monitor(core.health)
     this.#popped = clientRebalance ? undefined : this.#poppedFeeds(core, rates)
     this.#membership = new Membership({
       core,
@@ -144,7 +148,8 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Joins the group and starts pulling. `run` and iteration call this implicitly.
+   * Joins the group and starts pulling. `run` and iteration call this implicitly. It does not fail if a server or topic is
+   * unavailable, or the credentials are refused: see {@link health} and {@link checkHealth}.
    * @throws `CLIENT_STATE`; `CLIENT_REJECTED` if the broker rejects an SQL filter, which also closes the consumer.
    */
   async start(): Promise<void> {

@@ -5,6 +5,7 @@ import { LanguageCode } from '../../lib/client-versions.ts'
 import { sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { isRetryTopic } from '../../message/topic-name.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
@@ -28,6 +29,8 @@ import { credentialsOf } from './credentials.ts'
 import { channels, type RouteEvent } from './diagnostics.ts'
 import { abortedError, clientErrors, shouldReroute, toClientError } from './errors.ts'
 import type { FailureReporterDeps } from './failure-reporter.ts'
+import { findProblems } from './health-check.ts'
+import { HealthMonitor } from './health.ts'
 import { newClientId, type Identity } from './identity.ts'
 import { LeaderFallback } from './leader-fallback.ts'
 import { NamesrvSelector } from './namesrv-selector.ts'
@@ -35,6 +38,7 @@ import type { ResolvedClientOptions } from './options.ts'
 import { RouteCache } from './route-cache.ts'
 import { RouteRefresher } from './route-refresher.ts'
 import { sharedController } from './signals.ts'
+import type { SubscriptionData } from './subscription.ts'
 import { leaderOf, parseBrokerGroups, type TopicRoute } from './topic-route.ts'
 
 export interface ClientCoreDeps {
@@ -45,6 +49,8 @@ export interface ClientCoreDeps {
   readonly heartbeatData?: (clientId: string) => HeartbeatData | undefined
   /** Whether to send heartbeats to followers too. Consumers do, because followers may serve pulls. */
   readonly heartbeatsFollowers?: boolean
+  /** A consumer's subscriptions. It is unhealthy while one of their topics is missing. */
+  readonly subscriptions?: () => Iterable<SubscriptionData>
   readonly onConnectionLost?: (address: string) => void
   /** Called with each heartbeat response. */
   readonly onHeartbeat?: (address: string, status: GroupStatus) => void
@@ -67,6 +73,8 @@ const OUTGOING_BYTES = 8 * 1024 * 1024
 const LOST_MAX = 1_024
 /** Switch name servers after this many unchanged results, in case the current one is partitioned from the brokers. */
 const NAMESRV_ROTATE_EVERY = 3
+/** By then most producers have sent something, so their first health check needs no further connection. */
+const PRODUCER_CHECK_DELAY_MS = 1_000
 
 export class ClientCore {
   readonly options: ResolvedClientOptions
@@ -75,6 +83,11 @@ export class ClientCore {
   readonly routes: RouteCache
   readonly remoting: RemotingClient
   readonly fallback: LeaderFallback
+  /**
+   * Idle in a client without heartbeats.
+   * @internal
+   */
+  readonly health: HealthMonitor
   /**
    * Rate-limited reporting for failures that affect all queues of a broker: one warning per minute, not one per queue.
    */
@@ -123,7 +136,18 @@ export class ClientCore {
       debug: (fields, text) => log.debug(fields, text),
       warn: (fields, text) => rateLimited.warn(fields, text),
     }
-    this.queueFailures = { clock, log: queueLog }
+    this.queueFailures = { clock, log: queueLog, onFailure: (error) => this.health.queueFailed(error) }
+    this.health = new HealthMonitor({
+      clock,
+      log,
+      findProblems: () =>
+        findProblems({
+          routes: this.routes,
+          topics: this.#requiredTopics(),
+          invokeNamesrv: (request) => this.invokeNamesrv(request),
+          heartbeat: async (address) => void (await this.#heartbeat(address)),
+        }),
+    })
     this.routes = new RouteCache({
       clock,
       backOffMs: ROUTE_BACK_OFF_MS,
@@ -149,9 +173,15 @@ export class ClientCore {
     const { clock, heartbeatIntervalMs, routeRefreshMs } = this.options
     this.#keepAlive = clock.keepAlive()
     this.#timers.push(
-      clock.every(heartbeatIntervalMs, () => this.heartbeatAll()),
+      clock.every(heartbeatIntervalMs, () => {
+        this.heartbeatAll()
+        // Without a route, the client sends no request whose failure would reveal an outage.
+        if (this.routes.brokers().length === 0) this.health.suspect()
+      }),
       clock.every(routeRefreshMs, () => this.#refresher.begin()),
     )
+    const { heartbeatData, subscriptions } = this.#deps
+    if (heartbeatData !== undefined) this.health.start(subscriptions === undefined ? PRODUCER_CHECK_DELAY_MS : 0)
   }
 
   /** Closes all connections. Pending requests fail. */
@@ -159,6 +189,7 @@ export class ClientCore {
     if (this.#closing.signal.aborted) return
     this.#closing.abort(clientErrors.create('CLIENT_CLOSED', 'the client is closed'))
     for (const timer of this.#timers) timer.cancel()
+    this.health.close()
     this.#refresher.close()
     this.#leaderWatch.close()
     this.fallback.close()
@@ -304,17 +335,28 @@ export class ClientCore {
 
   /** Sends a heartbeat and returns whether it succeeded. Never rejects. */
   async heartbeatTo(address: string): Promise<boolean> {
-    const data = this.#deps.heartbeatData?.(this.clientId)
-    if (data === undefined || this.#isUnregistered || this.closing.aborted) return false
     try {
-      const status = await heartbeat(this.invoke, address, data)
-      // The request is a separate statement because `?.()` skips evaluating its arguments.
-      this.#deps.onHeartbeat?.(address, status)
-      return true
+      return await this.#heartbeat(address)
     } catch (error) {
       this.options.log.debug({ address, error: errorMessage(error) }, 'heartbeat failed')
+      if (this.routes.isLeader(address)) this.health.suspect()
       return false
     }
+  }
+
+  /** Returns false if this client sends no heartbeats, or no longer does. */
+  async #heartbeat(address: string): Promise<boolean> {
+    const data = this.#deps.heartbeatData?.(this.clientId)
+    if (data === undefined || this.#isUnregistered || this.closing.aborted) return false
+    const status = await heartbeat(this.invoke, address, data)
+    // The request is a separate statement because `?.()` skips evaluating its arguments.
+    this.#deps.onHeartbeat?.(address, status)
+    return true
+  }
+
+  /** Retry topics are left out, because brokers create them on demand. */
+  #requiredTopics(): string[] {
+    return Array.from(this.#deps.subscriptions?.() ?? [], ({ topic }) => topic).filter((topic) => !isRetryTopic(topic))
   }
 
   /** Unregisters from every connected broker and stops heartbeats permanently. Best effort. */
@@ -342,8 +384,17 @@ export class ClientCore {
 
   async #queryRoute(topic: string, unchangedCount: number): Promise<TopicRoute | undefined> {
     if (unchangedCount % NAMESRV_ROTATE_EVERY === NAMESRV_ROTATE_EVERY - 1) this.#namesrv.rotate()
-    // A name server that has just started has no routes, so a topic is missing only if it is missing on all of them.
-    return this.#namesrv.firstDefined((address, timeoutMs) => queryRoute(this.invoke, address, topic, { timeoutMs }))
+    try {
+      // A name server that has just started has no routes, so a topic is missing only if it is missing on all of them.
+      const route = await this.#namesrv.firstDefined((address, timeoutMs) =>
+        queryRoute(this.invoke, address, topic, { timeoutMs }),
+      )
+      if (route === undefined && this.#deps.subscriptions !== undefined && !isRetryTopic(topic)) this.health.suspect()
+      return route
+    } catch (error) {
+      this.health.suspect()
+      throw error
+    }
   }
 
   /** Asks the name server that announced a new leader. A pending refresh may be waiting for one that is down. */
@@ -358,6 +409,7 @@ export class ClientCore {
 
   #routeChanged(route: TopicRoute): void {
     this.#leaderWatch.start()
+    if ([...route.brokers.values()].some((group) => leaderOf(group) === undefined)) this.health.suspect()
     if (channels.route.hasSubscribers) {
       const leaders = Object.fromEntries(
         [...route.brokers.values()].map((group) => [group.brokerName, leaderOf(group)]),
@@ -375,6 +427,7 @@ export class ClientCore {
   #watch(connection: Connection, address: string): void {
     if (this.#lost.delete(address)) void this.heartbeatOnce(address)
     connection.onClose(() => {
+      if (this.routes.isLeader(address) || this.options.namesrv.includes(address)) this.health.suspect()
       // Name server connections carry no state and are reopened on demand.
       if (this.closing.aborted || this.options.namesrv.includes(address)) return
       if (this.#lost.size >= LOST_MAX) this.#lost.clear()

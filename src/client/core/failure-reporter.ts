@@ -6,6 +6,8 @@ import type { Log } from '../../lib/log.ts'
 export interface FailureReporterDeps {
   readonly clock: Clock
   readonly log: Pick<Log, 'debug' | 'warn'>
+  /** Called with every failure. */
+  readonly onFailure?: (error: unknown) => void
 }
 
 /** Longer than a failover takes. */
@@ -31,6 +33,7 @@ export class FailureReporter {
    */
   report(error: unknown, fields: object, requestedAtMs = Infinity): void {
     const { clock, log } = this.#deps
+    this.#deps.onFailure?.(error)
     const nowMs = clock.monotonicMs()
     if (nowMs - requestedAtMs > LONG_POLL_MS && errorCode(error) === 'CLIENT_CONNECTION_LOST') this.reset()
     const text = errorMessage(error)

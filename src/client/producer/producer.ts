@@ -6,6 +6,7 @@ import type { Route } from '../../remoting/route.ts'
 import { signalOf, type SendOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
+import { MonitoredClient } from '../core/health.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
@@ -49,7 +50,7 @@ export type SendCallback = SendDone
  * A message whose response was lost is resent, and a RaftMQ broker stores it only once (`idempotent`). Delivery to
  * consumers is at least once.
  */
-export class Producer {
+export class Producer extends MonitoredClient {
   readonly #options: ResolvedProducerOptions
   readonly #core: ClientCore
   readonly #sender: Sender
@@ -72,6 +73,7 @@ export class Producer {
    * @throws `CLIENT_OPTION` if an option is invalid.
    */
   constructor(options: ProducerOptions, extras?: ProducerExtras) {
+    super()
     this.#options = resolveProducerOptions(options)
     const { clock, random, group, batch, trace } = this.#options
     this.#requests = new PendingRequests({ clock, max: this.#options.maxInFlight })
@@ -80,6 +82,7 @@ export class Producer {
       routes: [...this.#requests.routes(), ...(extras?.routes ?? [])],
       heartbeatData: (clientID) => ({ clientID, producerDataSet: [{ groupName: group }], consumerDataSet: [] }),
     })
+    this.monitor(this.#core.health)
     const empty = { messages: 0, bytes: 0 }
     const hooks = { batched: () => this.#batcher ?? empty, freed: () => this.#capacity.wake() }
     this.#inFlight = new InFlight({ limits: this.#options, ...hooks })
@@ -124,7 +127,7 @@ export class Producer {
   }
 
   /**
-   * Starts the producer. Connections are opened on first use.
+   * Starts the producer, without waiting for a server: see {@link health} and {@link checkHealth}.
    * @throws `CLIENT_STATE` if it was already started.
    */
   async start(): Promise<void> {

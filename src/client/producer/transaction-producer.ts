@@ -12,6 +12,7 @@ import { succeeded } from '../core/broker-client.ts'
 import { signalOf, type SendOptions } from '../core/call-options.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors, unconfirmedError } from '../core/errors.ts'
+import { MonitoredClient } from '../core/health.ts'
 import { checkGroupName } from '../core/names.ts'
 import { Namespace } from '../core/namespace.ts'
 import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
@@ -88,7 +89,7 @@ const flags = { commit: 8, rollback: 12 } as const
  * })
  * ```
  */
-export class TransactionProducer {
+export class TransactionProducer extends MonitoredClient {
   readonly #producer: Producer
   readonly #options: TransactionProducerOptions
   readonly #namespace: Namespace
@@ -103,6 +104,7 @@ export class TransactionProducer {
 
   /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: TransactionProducerOptions) {
+    super()
     parseOptions(schema, options, 'TransactionProducer')
     const { check: _check, ...rest } = options
     checkGroupName(options.group)
@@ -119,7 +121,14 @@ export class TransactionProducer {
         },
       }),
     ]
-    this.#producer = new Producer(rest, { routes, attach: (...deps) => ([this.#core, this.#trace] = deps) })
+    this.#producer = new Producer(rest, {
+      routes,
+      attach: (core, trace) => {
+        this.#core = core
+        this.#trace = trace
+        this.monitor(core.health)
+      },
+    })
   }
 
   /** The ID that identifies this client to brokers. */
@@ -128,7 +137,7 @@ export class TransactionProducer {
   }
 
   /**
-   * Starts the producer. Connections are opened on first use.
+   * Starts the producer, without waiting for a server: see {@link health} and {@link checkHealth}.
    * @throws `CLIENT_STATE` if it was already started.
    */
   async start(): Promise<void> {
