@@ -1,9 +1,9 @@
 /** Logging, status and connection set-up shared by the server and the client. */
 import { Logger } from '@nestjs/common'
-import { Producer, responseCodeOf, type ClientHealth, type ProducerOptions } from '../client/index.ts'
+import { shouldReroute } from '../client/core/errors.ts'
+import { Producer, type ClientHealth, type ProducerOptions } from '../client/index.ts'
 import { errorCode } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { ResponseCode } from '../remoting/codes.ts'
 
 /** `connected` lasts from a successful start until `close()`: clients reconnect and fail over on their own. */
 export type RaftmqStatus = 'connected' | 'disconnected'
@@ -37,7 +37,8 @@ export async function connectProducer(options: ProducerOptions): Promise<Produce
   try {
     await producer.start()
     await producer.checkHealth().catch((error: unknown) => {
-      if (errorCode(error) === 'CLIENT_NO_NAMESRV' || responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error
+      const code = errorCode(error)
+      if (code === 'CLIENT_NO_NAMESRV' || (code === 'CLIENT_REJECTED' && !shouldReroute(error))) throw error
     })
     return producer
   } catch (error) {
