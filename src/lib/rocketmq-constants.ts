@@ -14,3 +14,6 @@ export const TO_DEAD_LETTERS = -1
 export const DELAY_LEVEL_SECONDS: readonly number[] = [
   1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200,
 ]
+
+/** The delay level of a message's first retry. Each further retry uses the next level. */
+export const FIRST_RETRY_LEVEL = 3

@@ -113,7 +113,11 @@ export function offsetMessageIds(storeHost: Host): (offset: number) => string {
   }
 }
 
-/** Whether a client would know the message by this id: by its unique key or, if it has none, by its offset message id. */
-export function hasMessageId({ properties, storeHost, offset }: StoredMessage, id: string | undefined): boolean {
+/**
+ * Whether the record at a client's offset is the message that the client means by `id`, its unique key or offset message id. The offset
+ * alone proves nothing: after a truncation, a restore or the promotion of a mirror, another message can be there. Some clients send no id.
+ */
+export function isNamedBy({ properties, storeHost, offset }: StoredMessage, id: string | undefined): boolean {
+  if (id === undefined || id === '') return true
   return id === findProperty(properties, PropertyName.UNIQ_KEY) || id === encodeOffsetMessageId(storeHost, offset)
 }

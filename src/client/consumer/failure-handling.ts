@@ -6,8 +6,6 @@
  */
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { sendBack } from '../core/broker-client.ts'
-import type { ClientCore } from '../core/client-core.ts'
 import type { Delivery, SendBack } from '../core/feed.ts'
 import type { Context } from './message-context.ts'
 import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
@@ -57,31 +55,5 @@ export class FailureHandling {
       this.#deps.log.warn(fields, 'failed to send a message back to the broker; retrying it locally')
       return pauseMs
     }
-  }
-}
-
-interface SendBackOptions {
-  readonly group: string
-  readonly model: 'cluster' | 'broadcast'
-  readonly maxReconsumeTimes: number
-}
-
-export function sendBackVia(core: ClientCore, options: SendBackOptions): SendBack {
-  const { model, group, maxReconsumeTimes } = options
-  const { requestTimeoutMs, log } = core.options
-  return async (message, delayLevel) => {
-    const { brokerName, offset, queueOffset, messageId, storedTopic } = message
-    if (model === 'broadcast') {
-      // A broadcast group has no dead-letter topic.
-      log.warn({ topic: message.topic, queueOffset }, 'handler failed in broadcast mode; skipping the message')
-      return
-    }
-    const origin = { originMessageId: messageId, originTopic: storedTopic }
-    const request = { group, brokerName, offset, ...origin, delayLevel, maxReconsumeTimes }
-    await core.callLeader(
-      { topic: storedTopic, brokerName, queueId: message.queueId },
-      (address, limits) => sendBack(core.invoke, address, request, limits),
-      { timeoutMs: requestTimeoutMs, signal: core.closing },
-    )
   }
 }

@@ -300,7 +300,7 @@ export class QueueFeed implements Feed {
     }
     log.info(moved, 'offset is out of range; continuing at the offset returned by the broker')
     if (response.nextOffset >= messages.pulledTo) return messages.append([], response.nextOffset)
-    // Drain the buffer before moving backwards. A message that has failed may never leave it, because the broker cannot take back what it does not have.
+    // Drain the buffer before moving backwards. A message that has failed may never leave it, because an ordered consumer retries it locally.
     while (messages.size > this.#releaseCounts.size && !this.#isDropped && messages === this.#messages)
       await this.#waitForWake()
     if (!this.#isDropped && messages === this.#messages) this.reset(response.nextOffset)

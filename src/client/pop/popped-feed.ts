@@ -18,7 +18,7 @@ import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates, TopicRates } from '../core/topic-rates.ts'
 import { acknowledgeLiteBatch, popLite } from './lite-requests.ts'
 import { acknowledge, acknowledgeBatch, changeInvisible, type Checkpoint, pop, type Popped } from './pop-requests.ts'
-import { DELAY_LEVEL_SECONDS, TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
+import { DELAY_LEVEL_SECONDS, FIRST_RETRY_LEVEL, TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
 
 export interface PoppedFeedOptions {
   readonly group: string
@@ -362,9 +362,7 @@ const originOf = ({ brokerName, entry }: Checkpoint): Origin => ({
   queueId: entry.q,
 })
 
-/** Delay level of the first redelivery; each later one uses the next level. */
-const FIRST_LEVEL = 3
-/** Sooner, because the later messages of the lite topic wait. The official SDKs do the same. */
+/** Sooner than `FIRST_RETRY_LEVEL`, because the later messages of the lite topic wait. The official SDKs do the same. */
 const FIRST_LITE_LEVEL = 1
 /** The handler's signal aborts this long before the visibility timeout, leaving time to settle the message. */
 const ABORT_MARGIN_MS = 2_000
@@ -420,7 +418,7 @@ class PoppedDelivery implements Delivery {
     if (delayLevel < 0 || this.deliveries >= this.feed.options.maxReconsumeTimes) {
       return send(this.message, TO_DEAD_LETTERS)
     }
-    const firstLevel = this.popped.lite === undefined ? FIRST_LEVEL : FIRST_LITE_LEVEL
+    const firstLevel = this.popped.lite === undefined ? FIRST_RETRY_LEVEL : FIRST_LITE_LEVEL
     const level = delayLevel > 0 ? delayLevel : firstLevel + this.deliveries
     const seconds = DELAY_LEVEL_SECONDS[Math.min(level, DELAY_LEVEL_SECONDS.length) - 1] ?? 1
     this.#isSentBack = true

@@ -7,7 +7,7 @@ import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { produceOperations } from '../../broker/messaging/produce/operations.ts'
 import { sleep } from '../../lib/clock.ts'
 import { retryFlag } from '../../message/pop-retries.ts'
-import { decodeProperties } from '../../message/properties.ts'
+import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
 import { STATIC_BROKER_NAME } from '../../message/topic-name.ts'
 import { staticRouteOf } from '../../remoting/static-routes.ts'
@@ -137,7 +137,8 @@ export function consumeHandlers(deps: ConsumeDeps) {
           const properties = decodeProperties(stored.properties)
           // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
           if (!matches(properties)) ack(background(context), message).catch(statusOf)
-          else if (deliveries > settings.retryMaxTimes) deadLetter(background(context), message).catch(statusOf)
+          else if (deliveries > settings.retryMaxTimes)
+            deadLetter(background(context), message, properties.get(PropertyName.UNIQ_KEY)).catch(statusOf)
           else {
             const converted = bodyOf(stored)
             const body = converted instanceof Promise ? await converted : converted
@@ -181,7 +182,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
 
     async ForwardMessageToDeadLetterQueue(request, context) {
       const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
-      await settle(subscription, request, context, (message) => deadLetter(context, message), true)
+      await settle(subscription, request, context, (message) => deadLetter(context, message, request.messageId), true)
       return { status: OK }
     },
   } satisfies Partial<MethodHandlers>
@@ -269,12 +270,15 @@ export function consumeHandlers(deps: ConsumeDeps) {
     return callBroker(deps, [brokerName, liteOperations.ackLite], context, { topic, group, acks: [receipt] })
   }
 
-  async function deadLetter(context: RequestContext, message: InFlight): Promise<void> {
+  /** With `messageId`, the broker refuses a receipt from another log, and the message is delivered again with a new one. */
+  async function deadLetter(context: RequestContext, message: InFlight, messageId: string | undefined): Promise<void> {
     const { brokerName, offset } = message.handle
     const lite = liteReceiptOf(message)
     if (lite !== undefined) return callBroker(deps, [brokerName, liteOperations.deadLetterLite], context, lite)
     await callBroker(deps, [brokerName, produceOperations.sendBack], context, {
       group: message.group,
+      topic: message.topic,
+      messageId,
       offset,
       delayLevel: -1,
     })

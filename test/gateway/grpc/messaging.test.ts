@@ -187,6 +187,8 @@ describe('ReceiveMessage', () => {
     await client.send(message(topic, 'exhausted'), message(topic, 'forwarded'))
     const [exhausted, forwarded = exhausted] = await receiveAll(client, [topic, group], 2)
     await client.settle('ChangeInvisibleDuration', group, exhausted)
+    const stale = await client.settle('ForwardMessageToDeadLetterQueue', group, forwarded, { messageId: 'another' })
+    expect(stale.code).not.toBe('OK')
     expect((await client.settle('ForwardMessageToDeadLetterQueue', group, forwarded)).code).toBe('OK')
     const dead: string[] = []
     await until('both are dead letters', async () => {

@@ -102,6 +102,11 @@ export const differences: Readonly<Record<string, Difference>> = {
     raftmq: 'code=1',
     stock: 'code=0',
   },
+  'end a transaction with another message id': {
+    reason: 'END_TRANSACTION fails if the record at its offset is another message',
+    stock: 'code=0',
+    raftmq: 'code=1',
+  },
   'end a transaction with state UNKNOWN': {
     reason: 'END_TRANSACTION with an unknown state returns SUCCESS; RocketMQ sends no response',
     stock: 'failed: Error: the broker did not respond to request 37 within 5 s',
@@ -110,7 +115,7 @@ export const differences: Readonly<Record<string, Difference>> = {
   'the messages after all transactions': {
     reason: 'A repeated END_TRANSACTION succeeds and stores nothing; RocketMQ stores the message again',
     stock: `code=0 ${['guarded@0', 'committed@1', 'committed@2', 'revoked@3'].map(ended).join('; ')}`,
-    raftmq: `code=0 ${['guarded@0', 'committed@1'].map(ended).join('; ')}`,
+    raftmq: `code=0 ${['committed@0'].map(ended).join('; ')}`,
   },
   'offsets are cloned to a group with an illegal name': {
     reason: 'CLONE_GROUP_OFFSET rejects an illegal group name with SUBSCRIPTION_GROUP_NOT_EXIST',

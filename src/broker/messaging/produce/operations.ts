@@ -78,7 +78,7 @@ export const produceOperations = defineOperations({
       group: field.name,
       offset: isInteger,
       topic: maybe(field.name),
-      /** In a static topic, `offset` may refer to the log of any group, and this identifies the message. */
+      /** The record at `offset` must have this id. In a static topic, `offset` may refer to the log of any group. */
       messageId: maybe(field.propertyValue),
       delayLevel: int32,
       maxReconsumeTimes: maybe(int32),

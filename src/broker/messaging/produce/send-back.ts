@@ -5,8 +5,9 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { pace } from '../../../lib/pacing.ts'
 import type { Random } from '../../../lib/prng.ts'
+import { FIRST_RETRY_LEVEL } from '../../../lib/rocketmq-constants.ts'
 import { Perm, TopicFlag } from '../../../lib/topic-flags.ts'
-import { hasMessageId } from '../../../message/message-id.ts'
+import { isNamedBy } from '../../../message/message-id.ts'
 import { findProperty, PropertyName, removeProperty } from '../../../message/properties.ts'
 import { copyUnits, draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
@@ -23,7 +24,6 @@ import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata
 import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type DelayLevels, delayedIfFits } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'
 import { isDlqTopic } from '../../../message/topic-name.ts'
 import type { Requester } from '../../foundation/api/context.ts'
@@ -37,7 +37,6 @@ export interface SendBackDeps {
   readonly checkpoints: Pick<PopCheckpoints, 'popTimeOf'>
   readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
   readonly writePath: Pick<WritePath, 'writeCopy'>
-  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   readonly delayLevels: DelayLevels
   readonly stats: Pick<BrokerStats, 'sentBack'>
   readonly identity: BrokerIdentity
@@ -45,9 +44,6 @@ export interface SendBackDeps {
   readonly clock: Pick<Clock, 'endOfTurn'>
   readonly options: { readonly brokerPermission: number }
 }
-
-/** The delay level of the first retry. Each further retry uses the next level. */
-const FIRST_DELAY_LEVEL = 3
 
 export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sendBack'> {
   const { autoCreate, identity, options } = deps
@@ -65,8 +61,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       if (!isWritable(planned))
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
       const record = await deps.store.anyRecordAt(request.offset, owner)
-      const mustMatch = request.messageId !== undefined && deps.queueLocations.isStatic(request.topic ?? '')
-      if (record === undefined || (mustMatch && !hasMessageId(decodeRecord(record, 0), request.messageId)))
+      if (record === undefined || !isNamedBy(decodeRecord(record, 0), request.messageId))
         throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
       deps.authorizer.checkMessage(produceOperations.sendBack, context, record, (stored) =>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
@@ -114,7 +109,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
         ...(await deadLetterOf(autoCreate, message, { group: request.group, owner, reconsumeTimes, popTimeMs })),
         storeHost,
       }
-    const requestedLevel = request.delayLevel === 0 ? FIRST_DELAY_LEVEL + message.reconsumeTimes : request.delayLevel
+    const requestedLevel = request.delayLevel === 0 ? FIRST_RETRY_LEVEL + message.reconsumeTimes : request.delayLevel
     const delayLevel = Math.min(requestedLevel, deps.delayLevels.max)
     // A retry topic that a send created may have more queues than the group is configured with.
     const queues = Math.min(retries.writeQueueNums, group.retryQueueNums)

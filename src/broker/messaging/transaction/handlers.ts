@@ -1,6 +1,6 @@
 /** Ends transactions and resumes their checks (RocketMQ EndTransactionProcessor, resumeCheckHalfMessage). */
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import { decodeOffsetMessageId, hasMessageId } from '../../../message/message-id.ts'
+import { decodeOffsetMessageId, isNamedBy } from '../../../message/message-id.ts'
 import { PropertyName, replaceProperty } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft, recordQueueOffset, recordTopic } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
@@ -12,7 +12,6 @@ import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { type TransactionHandlers, transactionOperations } from './operations.ts'
 import type { Transactions } from './transactions.ts'
@@ -28,7 +27,6 @@ export interface TransactionHandlersDeps {
   readonly transactions: Pick<Transactions, 'end'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
-  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
   readonly deduplicator: Pick<Deduplicator, 'whileEnding'>
   readonly writePath: CopyWriter
 }
@@ -81,24 +79,22 @@ export function transactionHandlers(
       offset,
       outcome,
       isFromCheck = false,
-      topic = '',
       messageId,
     }: RequestOf<typeof transactionOperations.endTransaction>,
     context: RequestContext,
   ): Promise<ResultOf<typeof transactionOperations.endTransaction>> {
     // A send is acknowledged when it commits, which can be before it is applied.
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
-    const mustMatch = messageId !== undefined && deps.queueLocations.isStatic(topic)
-    const half = authorizer.isEnforced || mustMatch ? await store.recordAt(offset, ownerOf(context)) : undefined
+    const half = authorizer.isEnforced ? await store.recordAt(offset, ownerOf(context)) : undefined
     // A missing record is rejected here, because one that appeared later would be ended without authorization.
-    if (half === undefined ? authorizer.isEnforced : mustMatch && !hasMessageId(decodeRecord(half, 0), messageId))
+    if (half === undefined ? authorizer.isEnforced : !isNamedBy(decodeRecord(half, 0), messageId))
       throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
     if (half !== undefined)
       authorizer.checkMessage(transactionOperations.endTransaction, context, half, (message) =>
         onTopic(originalTopic(message), 'Pub'),
       )
     const run = (): Promise<boolean> =>
-      deps.transactions.end({ group, queueOffset, offset, isCommit: outcome === 'commit', isFromCheck })
+      deps.transactions.end({ group, queueOffset, offset, messageId, isCommit: outcome === 'commit', isFromCheck })
     const isAuthorized =
       authorizer.isEnforced &&
       half !== undefined &&

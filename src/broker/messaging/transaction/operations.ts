@@ -16,7 +16,7 @@ export const transactionOperations = defineOperations({
       queueOffset: isInteger,
       outcome: literal('commit', 'rollback', 'unknown'),
       isFromCheck: maybe(isBoolean),
-      /** In a static topic, `offset` may refer to the log of any group, and this identifies the message. */
+      /** The record at `offset` must have this id. In a static topic, `offset` may refer to the log of any group. */
       messageId: maybe(field.propertyValue),
     }),
     result: shape({ wasAlreadyEnded: isBoolean }),

@@ -5,6 +5,7 @@
  */
 import { type Clock, sleep } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
+import { isNamedBy } from '../../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { recordLength } from '../../../message/record-writer.ts'
@@ -44,6 +45,7 @@ export interface TransactionEnd {
   /** From the send response or the transaction check. */
   readonly queueOffset: number
   readonly offset: number
+  readonly messageId?: string | undefined
   readonly isCommit: boolean
   readonly isFromCheck: boolean
 }
@@ -91,10 +93,10 @@ export class Transactions {
     throw brokerError('BROKER_BUSY', 'the transaction is being ended or checked; retry later')
   }
 
-  async #validate({ group, queueOffset, offset, isFromCheck }: TransactionEnd): Promise<StoredMessage> {
+  async #validate({ group, queueOffset, offset, messageId, isFromCheck }: TransactionEnd): Promise<StoredMessage> {
     const record = await this.#deps.store.recordAt(offset)
     const half = record === undefined ? undefined : decodeRecord(record, 0)
-    if (half?.topic !== SystemTopic.transactionHalf) {
+    if (half?.topic !== SystemTopic.transactionHalf || !isNamedBy(half, messageId)) {
       throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
     }
     const { clock, options } = this.#deps

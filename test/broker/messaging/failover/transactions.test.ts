@@ -63,7 +63,7 @@ class TransactionScenario implements Scenario<number> {
         tranStateTableOffset: Number(fields['queueOffset']),
         commitLogOffset: Number.parseInt(String(fields['msgId']).slice(-16), 16),
       }
-      if (first !== undefined) await this.#end(group, position, first)
+      if (first !== undefined) await this.#end(group, text, position, first)
     }
     group.leader.checks.rewriteBefore(Infinity).catch(() => undefined)
     let unanswered = 0
@@ -73,9 +73,10 @@ class TransactionScenario implements Scenario<number> {
       for (; answered < this.#producer.received.length; answered++) {
         const request = this.#producer.received[answered]
         if (request?.code !== RequestCode.CHECK_TRANSACTION_STATE) continue
-        const onCheck = decisions.get(String(request.header?.['msgId']))?.onCheck
+        const msgId = String(request.header?.['msgId'])
+        const onCheck = decisions.get(msgId)?.onCheck
         if (onCheck === undefined) unanswered++
-        else await this.#end(group, positionOf(request), onCheck, true)
+        else await this.#end(group, msgId, positionOf(request), onCheck, true)
       }
     }
     return unanswered
@@ -98,11 +99,12 @@ class TransactionScenario implements Scenario<number> {
 
   async #end(
     group: Group,
+    msgId: string,
     position: HalfPosition,
     commitOrRollback: number,
     fromTransactionCheck = false,
   ): Promise<void> {
-    const header = { producerGroup: 'PG', msgId: 'U', ...position, commitOrRollback, fromTransactionCheck }
+    const header = { producerGroup: 'PG', msgId, ...position, commitOrRollback, fromTransactionCheck }
     expect((await group.request(RequestCode.END_TRANSACTION, header)).code).toBe(0)
   }
 }

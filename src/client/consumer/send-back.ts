@@ -1,0 +1,91 @@
+/** Returns a failed message to its broker, for a retry or as a dead letter. */
+import { errorCode } from '../../lib/errors.ts'
+import { FIRST_RETRY_LEVEL } from '../../lib/rocketmq-constants.ts'
+import { PropertyName, propertyText, setPropertyIfFits } from '../../message/properties.ts'
+import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
+import { setRequiredProperty } from '../../message/retry-properties.ts'
+import { COMPRESSION_MASK, SysFlag } from '../../message/sys-flag.ts'
+import { retryTopic, SystemTopic } from '../../message/topic-name.ts'
+import { propertiesFrom } from '../../message/trust.ts'
+import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
+import { sendBack, succeeded, type Request } from '../core/broker-client.ts'
+import type { BrokerCall, ClientCore } from '../core/client-core.ts'
+import { responseCodeOf } from '../core/errors.ts'
+import type { SendBack } from '../core/feed.ts'
+import type { ReceivedMessage } from '../core/received-message.ts'
+
+interface SendBackOptions {
+  readonly group: string
+  readonly model: 'cluster' | 'broadcast'
+  readonly maxReconsumeTimes: number
+}
+
+/** What the broker wrote, and what would make it delay the copy again or take it for a half message. */
+const NOT_COPIED: ReadonlySet<string> = new Set([
+  ...propertiesFrom('broker'),
+  PropertyName.DELAY,
+  PropertyName.TIMER_DELAY_SEC,
+  PropertyName.TIMER_DELAY_MS,
+  PropertyName.TIMER_DELIVER_MS,
+  PropertyName.TRAN_MSG,
+  PropertyName.WAIT,
+])
+
+export function sendBackVia(core: ClientCore, options: SendBackOptions): SendBack {
+  const { model, group, maxReconsumeTimes } = options
+  const { requestTimeoutMs, log } = core.options
+  return async (message, delayLevel) => {
+    const { brokerName, offset, queueOffset, messageId, storedTopic } = message
+    if (model === 'broadcast') {
+      // A broadcast group has no dead-letter topic.
+      log.warn({ topic: message.topic, queueOffset }, 'handler failed in broadcast mode; skipping the message')
+      return
+    }
+    const atLeader = (call: BrokerCall<unknown>): Promise<unknown> =>
+      core.callLeader({ topic: storedTopic, brokerName, queueId: message.queueId }, call, {
+        timeoutMs: requestTimeoutMs,
+        signal: core.closing,
+      })
+    const origin = { originMessageId: messageId, originTopic: storedTopic }
+    const request = { group, brokerName, offset, ...origin, delayLevel, maxReconsumeTimes }
+    try {
+      await atLeader((address, limits) => sendBack(core.invoke, address, request, limits))
+    } catch (error) {
+      // The log no longer has the message at that offset: it has expired or is damaged, or the log was truncated, restored or
+      // replaced by a mirror. Repeating the request could never succeed.
+      if (errorCode(error) !== 'CLIENT_REJECTED' || responseCodeOf(error) !== ResponseCode.SYSTEM_ERROR) throw error
+      const copy = copyRequest(message, delayLevel, options)
+      await atLeader(async (address, limits) => succeeded(await core.invoke(address, copy, limits)))
+    }
+  }
+}
+
+/**
+ * Sends a copy to the group's retry topic (RocketMQ DefaultMQPushConsumerImpl.sendMessageBackAsNormalMessage). The broker diverts it
+ * to the dead-letter topic if it has been retried more often than the request allows.
+ */
+function copyRequest(message: ReceivedMessage, delayLevel: number, options: SendBackOptions): Request {
+  const { reconsumeTimes } = message
+  const isDeadLetter = delayLevel < 0 || reconsumeTimes >= options.maxReconsumeTimes
+  const { RETRY_TOPIC, ORIGIN_MESSAGE_ID, DELAY } = PropertyName
+  const copied = Buffer.from(propertyText([...message.properties].filter(([name]) => !NOT_COPIED.has(name))))
+  let properties = setRequiredProperty(copied, RETRY_TOPIC, message.property(RETRY_TOPIC) ?? message.storedTopic)
+  const originId = message.property(ORIGIN_MESSAGE_ID) ?? message.offsetMessageId
+  properties = setPropertyIfFits(properties, ORIGIN_MESSAGE_ID, originId)
+  const level = delayLevel === 0 ? FIRST_RETRY_LEVEL + reconsumeTimes : delayLevel
+  if (!isDeadLetter) properties = setPropertyIfFits(properties, DELAY, String(level))
+  const header = {
+    producerGroup: 'CLIENT_INNER_PRODUCER',
+    topic: retryTopic(options.group),
+    defaultTopic: SystemTopic.autoCreate,
+    defaultTopicQueueNums: 1,
+    queueId: 0,
+    sysFlag: message.sysFlag & (SysFlag.compressed | COMPRESSION_MASK),
+    bornTimestamp: message.bornTimestampMs,
+    flag: message.flag,
+    properties: properties.toString(),
+    reconsumeTimes: incrementReconsumeTimes(reconsumeTimes),
+    maxReconsumeTimes: isDeadLetter ? 0 : options.maxReconsumeTimes,
+  }
+  return { code: RequestCode.SEND_MESSAGE, header, body: message.storedBody }
+}
