@@ -59,7 +59,7 @@ async function createTopic(topic: ClientName): Promise<void> {
     if (!isGrpc) return
     await runRaftmq(['group', 'set', '-n', NAMESRV, topic, 'consumeMessageOrderly=true'])
     // Otherwise the group would start at the end of the queue as of its first receive.
-    await runRaftmq(['group', 'reset', '-n', NAMESRV, topic, '-t', topic, '--to', 'first'])
+    await runRaftmq(['group', 'reset', '-n', NAMESRV, topic, '-t', topic, '--to-first', '--yes'])
   }
   await until(`the topic ${topic} exists`, () => succeeds(create()))
   admin.close()

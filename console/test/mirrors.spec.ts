@@ -17,6 +17,6 @@ test('a mirror shows its lag, a lost source and a forced promotion', async ({ pa
   await expect(row(page, 'ord*')).toContainText('Has problems')
   await expect(page.getByRole('main')).toContainText('the source is unreachable')
   await page.screenshot({ path: `${outputDir}/mirrors.png` })
-  await runRaftmq(['mirror', 'promote', 'dr', '--force', '-n', own.namesrv])
+  await runRaftmq(['mirror', 'promote', 'dr', '--force', '--yes', '-n', own.namesrv])
   await expect(page.getByRole('main')).toContainText('dr was promoted by force')
 })

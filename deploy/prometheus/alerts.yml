@@ -66,7 +66,7 @@ groups:
         for: 24h
         annotations:
           summary: "Broker group {{ $labels.node_id }} has been draining for a day"
-          description: Run "raftmq cluster drain GROUP --status" to see what remains, then remove or undrain the group.
+          description: Run "raftmq cluster drain GROUP --dry-run" to see what remains, then remove or undrain the group.
           runbook_url: docs/operations/runbook.md#raftmqbrokergroupdraining
       - alert: RaftmqStaticTopicStuck
         expr: max by (cluster, node_id) (raftmq_static_topic_problems) > 0

@@ -103,7 +103,7 @@ export class Operator {
     }
   }
 
-  /** Equivalent to `raftmq recover --unsafe --confirm`. */
+  /** Equivalent to `raftmq recover --unsafe --yes`. */
   recover(): void {
     this.#cluster.counts.add('recover')
     this.#cluster.log('operator starts an unsafe recovery')

@@ -124,6 +124,9 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       load: () => import('./commands/measure/verify.ts'),
     },
   },
+  Help: {
+    completion: { summary: 'print a shell completion script', load: () => import('./commands/completion.ts') },
+  },
 }
 
 /** Whether commander rejected the command line: an unknown command or option, or an invalid or missing value. */
@@ -158,11 +161,17 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
       optionDescription: (option) => `${new Help().optionDescription(option)}${option.mandatory ? ' (required)' : ''}`,
     })
   const requested = requestedCommand(argv)
+  // A completion script calls `complete -- WORDS`, which needs the command that is being typed.
+  const loaded =
+    requested === 'complete' ? ['completion', requestedCommand(argv.slice(argv.indexOf('--') + 1))] : [requested]
   for (const [task, entries] of Object.entries(tasks)) {
     for (const [name, { summary, load }] of Object.entries(entries)) {
-      if (name === requested) (await load()).register(program)
+      if (loaded.includes(name)) (await load()).register(program)
       else program.command(name).description(summary)
-      program.commands.at(-1)?.summary(summary).helpGroup(`${task}:`)
+      program.commands
+        .find((command) => command.name() === name)
+        ?.summary(summary)
+        .helpGroup(`${task}:`)
     }
   }
   const command = program.commands.find((candidate) => candidate.name() === requested)

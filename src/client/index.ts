@@ -59,12 +59,12 @@ export { groupModes, setGroupMode } from './admin/group-modes.ts'
 export type { GroupModeChange, GroupModeState } from './admin/group-modes.ts'
 export type {
   BrokerNode,
-  CreateTopicOptions,
   GroupConfig,
   GroupQueueStats,
   LeaderTransfer,
   QueueStats,
 } from './admin/admin.ts'
+export type { CreateTopicOptions } from './admin/topics/define-topic.ts'
 export type { AllocateQueues, AllocateStrategy, Allocation } from './consumer/allocate-queues.ts'
 export { machineRoom, machineRoomNearby, fixedQueues } from './consumer/allocate-by-location.ts'
 export type { MachineRoomResolver } from './consumer/allocate-by-location.ts'

@@ -15,9 +15,8 @@ const CONSEQUENCES = {
   'rocksdb-transactions': 'open transactions may be dropped. Let producers finish first',
   'rocksdb-users':
     'users and ACLs are dropped. To keep them, run raftmq metadata export --users while RocketMQ runs, and pass users.json with --users',
-  users:
-    'these users cannot connect, or have other permissions. To copy them, repeat raftmq mirror create with --copy-users',
-  'dead-letters': 'they stay in the source. To copy them, repeat raftmq mirror create with those topics in --topics',
+  users: 'these users cannot connect, or have other permissions. To copy them, run raftmq mirror set with --copy-users',
+  'dead-letters': 'they stay in the source. To copy them, run raftmq mirror set with those topics in --topics',
   'static-topics': 'they become ordinary topics with the physical queues and offsets of this broker',
   'lite-offsets': 'the groups start like new ones, and may receive retained messages again. Let them finish first',
   'tiered-store': 'messages that are only in the tiered store are dropped',

@@ -45,7 +45,7 @@ test('creates, updates, shows and deletes a user in every broker group', { timeo
   const shown = (broker: string): Promise<Outcome> => root('user', 'show', 'app', '--json', '--broker', broker)
   const app = { password: 'p', userStatus: 'disable', userType: 'Normal', username: 'app' }
   for (const broker of ['broker-a', 'broker-b']) expect(JSON.parse((await shown(broker)).out)).toEqual(app)
-  expect((await root('user', 'delete', 'app')).notes).toBe('deleted user app\n')
+  expect((await root('user', 'delete', 'app', '--yes')).notes).toBe('deleted user app\n')
   expect((await root('user', 'show', 'app')).error).toBe('user app does not exist')
 })
 

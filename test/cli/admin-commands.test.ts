@@ -68,8 +68,8 @@ describe('message', () => {
     expect((await run('message', 'print', '-t', 'P', '--count', '2')).notes).toBe(
       'output limited to 2 messages; use --count to see more\n',
     )
-    expect((await run('message', 'print', '-t', 'P', '--to', '2001-01-01')).notes).toBe('0 messages\n')
-    expect((await run('message', 'print', '-t', 'P', '--from', '2001-01-01')).notes).toBe('3 messages\n')
+    expect((await run('message', 'print', '-t', 'P', '--to-time', '2001-01-01')).notes).toBe('0 messages\n')
+    expect((await run('message', 'print', '-t', 'P', '--from-time', '2001-01-01')).notes).toBe('3 messages\n')
   })
 
   test('reports missing messages, missing topics and invalid times', async () => {
@@ -78,7 +78,9 @@ describe('message', () => {
     )
     expect((await run('message', 'show', 'nonsense', '-t', 'M')).error).toBe('message nonsense not found in topic M')
     expect((await run('message', 'print', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
-    expect((await run('message', 'print', '-t', 'M', '--from', 'soon')).error).toContain('It must be an ISO 8601 time')
+    expect((await run('message', 'print', '-t', 'M', '--from-time', 'soon')).error).toContain(
+      'It must be an ISO 8601 time',
+    )
     const position = ['--broker', 'broker-a', '--queue', '0', '--offset', '4711']
     expect((await run('message', 'get', '-t', 'M', ...position)).error).toBe(
       'no message at offset 4711 of queue M/0 on broker-a',
@@ -91,20 +93,26 @@ describe('group', () => {
     await run('topic', 'create', 'G', '--queues', '1')
     for (let n = 0; n < 5; n++) await producer.send({ topic: 'G', body: `${n}` })
     expect((await run('group', 'create', 'mover')).notes).toBe('mover: created\n')
-    expect(await json('group', 'reset', 'mover', '-t', 'G', '--to', 'last')).toEqual([
+    expect(await json('group', 'reset', 'mover', '-t', 'G', '--to-last', '--yes')).toEqual([
       { topic: 'G', brokerName: 'broker-a', queueId: 0, queueOffset: 5 },
     ])
-    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'first')).out).toContain('broker-a      0       0')
+    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to-first', '--yes')).out).toContain(
+      'broker-a      0       0',
+    )
     const queue = ['--broker', 'broker-a', '--queue', '0']
-    expect(await json('group', 'reset', 'mover', '-t', 'G', '--to', '3', ...queue)).toMatchObject([{ queueOffset: 3 }])
-    expect(await json('group', 'reset', 'mover', '-t', 'G', '--to', '2001-01-01')).toMatchObject([{ queueOffset: 0 }])
-    await run('group', 'reset', 'mover', '-t', 'G', '--to', '2', ...queue)
+    expect(await json('group', 'reset', 'mover', '-t', 'G', '--to-offset', '3', ...queue, '--yes')).toMatchObject([
+      { queueOffset: 3 },
+    ])
+    expect(await json('group', 'reset', 'mover', '-t', 'G', '--to-time', '2001-01-01', '--yes')).toMatchObject([
+      { queueOffset: 0 },
+    ])
+    await run('group', 'reset', 'mover', '-t', 'G', '--to-offset', '2', ...queue, '--yes')
     await run('group', 'create', 'follower')
-    expect((await run('group', 'clone', 'mover', 'follower', '-t', 'G')).notes).toBe(
+    expect((await run('group', 'clone', 'mover', 'follower', '-t', 'G', '--yes')).notes).toBe(
       'copied the offsets of group mover to follower for topic G\n',
     )
     expect(await json('group', 'show', 'follower')).toMatchObject({ queues: [{ topic: 'G', consumerOffset: 2 }] })
-    expect((await run('group', 'delete', 'follower')).notes).toBe('follower: deleted\n')
+    expect((await run('group', 'delete', 'follower', '--yes')).notes).toBe('follower: deleted\n')
     expect((await run('group', 'show', 'follower')).error).toBe('consumer group follower does not exist')
   })
 
@@ -117,17 +125,21 @@ describe('group', () => {
 
   test('rejects invalid requests with a one-line error', async () => {
     expect((await run('group', 'create', 'a b')).error).toContain('illegal characters')
-    expect((await run('group', 'delete', 'unknown')).error).toBe('consumer group unknown does not exist')
-    expect((await run('group', 'clone', 'unknown', 'mover')).error).toBe('consumer group unknown does not exist')
-    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', '3')).error).toContain(
-      'resetting to a queue offset requires --broker and --queue',
+    expect((await run('group', 'delete', 'unknown', '--yes')).error).toBe('consumer group unknown does not exist')
+    expect((await run('group', 'clone', 'unknown', 'mover', '--yes')).error).toBe(
+      'consumer group unknown does not exist',
     )
-    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'soon')).error).toContain('It must be first, last')
-    expect((await run('group', 'reset', 'mover', '-t', 'Nowhere', '--to', 'last')).error).toBe(
+    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to-offset', '3', '--yes')).error).toContain(
+      '--to-offset requires --queue',
+    )
+    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to-time', 'soon', '--yes')).error).toContain(
+      'It must be an ISO 8601 time',
+    )
+    expect((await run('group', 'reset', 'mover', '-t', 'Nowhere', '--to-last', '--yes')).error).toBe(
       'topic Nowhere does not exist',
     )
     const queue = ['--broker', 'broker-a', '--queue', '0']
-    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', '99', ...queue)).error).toMatch(
+    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to-offset', '99', ...queue, '--yes')).error).toMatch(
       /^request rejected with SYSTEM_ERROR: .*99 not in consume queue range/,
     )
   })
@@ -322,14 +334,14 @@ describe('config', () => {
     const args = ['config', 'set', '--broker', 'broker-a', 'transactionCheckMax=7', 'storeReplyMessageEnable=true']
     expect((await run(...args)).notes).toBe('broker-a: transactionCheckMax=7, storeReplyMessageEnable=true\n')
     expect((await run('config', 'show', '--broker', 'broker-a')).out).toMatch(/^transactionCheckMax=7$/m)
-    expect((await run('config', 'show')).out).toMatch(/^listenPort=\d+$/m)
+    expect((await run('config', 'show', '--name-servers')).out).toMatch(/^listenPort=\d+$/m)
     expect((await run('config', 'set', '--broker', 'broker-a', 'brokerName=x')).error).toMatch(
       /^request rejected with INVALID_PARAMETER: brokerName /,
     )
     expect((await run('config', 'set', '--broker', 'broker-a', 'foo=1')).error).toBe(
       'request rejected with INVALID_PARAMETER: a broker has no foo',
     )
-    expect((await run('config', 'set', 'foo=1')).error).toBe(
+    expect((await run('config', 'set', '--name-servers', 'foo=1')).error).toBe(
       'request rejected with SYSTEM_ERROR: a name server has no foo',
     )
     expect((await run('config', 'set', 'what')).error).toContain('It must have the form key=value.')
@@ -344,7 +356,7 @@ describe('kv', () => {
     await run('config', 'kv', 'set', 'N', 'b', '2')
     expect((await run('config', 'kv', 'get', 'N', 'a')).out).toBe('1\n')
     expect(await json('config', 'kv', 'list', 'N')).toEqual({ a: '1', b: '2' })
-    expect((await run('config', 'kv', 'delete', 'N', 'a')).notes).toBe('deleted key a from namespace N\n')
+    expect((await run('config', 'kv', 'delete', 'N', 'a', '--yes')).notes).toBe('deleted key a from namespace N\n')
     expect((await run('config', 'kv', 'get', 'N', 'a')).error).toBe('key a does not exist in namespace N')
   })
 
@@ -371,10 +383,10 @@ describe('permission', () => {
   test('revokes and restores the write permission of a broker group', async () => {
     await run('topic', 'create', 'W', '--queues', '1')
     expect((await run('config', 'permission', 'wipe', '--broker', 'broker-a')).notes).toMatch(
-      /^broker-a: write permission revoked, \d+ topics\nwarning: /,
+      /^broker-a: write permission revoked, \d+ topics$/m,
     )
     expect((await run('config', 'permission', 'restore', '--broker', 'broker-a')).notes).toMatch(
-      /^broker-a: write permission restored, \d+ topics\n$/,
+      /^broker-a: write permission restored, \d+ topics$/m,
     )
     expect((await run('config', 'permission', 'wipe', '--broker', 'nope')).error).toBe(
       'no broker group nope is registered',

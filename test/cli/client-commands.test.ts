@@ -27,7 +27,7 @@ describe('produce', () => {
     const { out, notes, error } = await run(['produce', '-n', fake.namesrv, '-t', 'T', '--tag', 'A', '--key', 'k'], at)
     expect(error).toBeUndefined()
     expect(out).toBe('')
-    expect(notes).toMatch(/^3 messages acknowledged in \d+\.\d s, \d+\/s\n$/)
+    expect(notes).toBe('3 messages acknowledged\n')
     expect(fake.bodies('T').sort()).toEqual(['one', 'three', 'two'])
     expect(fake.drafts('T')[0]?.properties.toString()).toContain('KEYS\u0001k\u0002TAGS\u0001A\u0002')
   })
@@ -328,7 +328,9 @@ describe('topic', () => {
   test('creates, lists, shows and deletes a topic', async () => {
     const fake = await clusterWithTopic()
     const at = ['-n', fake.namesrv]
-    expect((await run(['topic', 'create', 'New', '--queues', '2', ...at])).notes).toBe('New: 2 queues on broker-a\n')
+    expect((await run(['topic', 'create', 'New', '--queues', '2', ...at])).notes).toBe(
+      'New: 2 queues on broker-a (created)\n',
+    )
     fake.put('New', 1, 'x')
     expect((await run(['topic', 'list', ...at])).out).toBe('New\nT\n')
     expect((await run(['topic', 'list', '--all', ...at])).out).toBe('New\nT\nTBW102\nbroker-a\n')
@@ -340,7 +342,7 @@ describe('topic', () => {
       topic: 'New',
       queues: [{ queueId: 0 }, { queueId: 1, maxOffset: 1 }],
     })
-    expect((await run(['topic', 'delete', 'New', ...at])).notes).toBe('New: deleted\n')
+    expect((await run(['topic', 'delete', 'New', '--yes', ...at])).notes).toBe('New: deleted\n')
     expect((await run(['topic', 'show', 'New', ...at])).error).toBe('topic New does not exist')
   })
 
@@ -376,7 +378,7 @@ describe('group', () => {
 describe('transfer-leader', () => {
   test('sends the request to the leader and reports a rejection', async () => {
     const fake = await clusterWithTopic()
-    const at = ['member', 'transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to']
+    const at = ['member', 'transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to-node']
     expect((await run([...at, 'n1'])).notes).toMatch(/^broker-a: leadership transferred to n1 in \d+ ms\n$/)
     expect((await run([...at, 'n9'])).error).toBe('request rejected with SYSTEM_ERROR: no node n9')
     expect(fake.transfers).toEqual(['n1', 'n9'])

@@ -127,7 +127,7 @@ describe('group lag', () => {
     await run('topic', 'create', 'L', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'L', body: `${n}` })
     await run('group', 'create', 'late')
-    await run('group', 'reset', 'late', '-t', 'L', '--to', '1', ...queueArgs)
+    await run('group', 'reset', 'late', '-t', 'L', '--to-offset', '1', ...queueArgs, '--yes')
     const row = { group: 'late', topic: 'L', queueId: 0, consumerOffset: 1, brokerOffset: 3, lag: 2 }
     const lags = ['group', 'lag', '--broker', 'broker-a']
     expect(await json(...lags)).toEqual(expect.arrayContaining([expect.objectContaining(row)]))
@@ -170,15 +170,15 @@ describe('topic', () => {
 
   test('order stores a queue layout on the name servers', async () => {
     expect((await run('topic', 'order', 'O')).notes).toBe('O has no fixed queue layout\n')
-    expect((await run('topic', 'order', 'O', '--set', 'broker-a:3;broker-b:3')).error).toBeUndefined()
+    expect((await run('topic', 'order', 'O', '--set', 'broker-a:3;broker-b:3', '--yes')).error).toBeUndefined()
     expect((await run('topic', 'order', 'O')).out).toBe('broker-a:3;broker-b:3\n')
     expect(await json('topic', 'order', 'O')).toEqual({ topic: 'O', queues: 'broker-a:3;broker-b:3' })
-    expect((await run('topic', 'order', 'O', '--delete')).notes).toBe('O has no fixed queue layout\n')
+    expect((await run('topic', 'order', 'O', '--delete', '--yes')).notes).toContain('O has no fixed queue layout\n')
     expect(await json('topic', 'order', 'O')).toEqual({ topic: 'O', queues: null })
-    expect((await run('topic', 'order', 'O', '--set', 'many')).error).toBe(
+    expect((await run('topic', 'order', 'O', '--set', 'many', '--yes')).error).toBe(
       'queues must have the form broker-a:4;broker-b:4, got many',
     )
-    expect((await run('topic', 'order', 'O', '--set', 'a:1', '--delete')).error).toContain(
+    expect((await run('topic', 'order', 'O', '--set', 'a:1', '--delete', '--yes')).error).toContain(
       '--set and --delete cannot be used together',
     )
   })
@@ -188,7 +188,7 @@ describe('topic create', () => {
   test('accepts a type, the ordered flag and separate read and write queue counts', async () => {
     const config = ['--type', 'FIFO', '--ordered', '--read-queues', '8', '--write-queues', '2']
     const { notes } = await run('topic', 'create', 'Shaped', ...config)
-    expect(notes).toBe('Shaped: 8 read queues, 2 write queues on broker-a\n')
+    expect(notes).toBe('Shaped: 8 read queues, 2 write queues on broker-a (created)\n')
     const dir = temporaryDirectory()
     await run('metadata', 'export', '--broker', 'broker-a', '--dir', dir)
     const { topicConfigTable } = JSON.parse(readFileSync(join(dir, 'topics.json'), 'utf8'))
@@ -202,12 +202,15 @@ describe('topic create', () => {
   })
 })
 
-describe('topic create for an existing topic', () => {
+describe('topic set', () => {
   test('changes only the specified settings', async () => {
     await run('topic', 'create', 'Changed', '--queues', '6')
     const config = { readQueues: 6, writeQueues: 6, permission: 'rw' }
-    expect(await json('topic', 'create', 'Changed', '--permission', 'r')).toMatchObject({ ...config, permission: 'r' })
-    expect(await json('topic', 'create', 'Changed', '--write-queues', '2')).toMatchObject({
+    expect(await json('topic', 'set', 'Changed', '--permission', 'r', '--yes')).toMatchObject({
+      ...config,
+      permission: 'r',
+    })
+    expect(await json('topic', 'set', 'Changed', '--write-queues', '2', '--yes')).toMatchObject({
       ...config,
       writeQueues: 2,
       permission: 'r',
@@ -217,10 +220,10 @@ describe('topic create for an existing topic', () => {
 
   test('warns about queues that are no longer consumed', async () => {
     await run('topic', 'create', 'Shrunk', '--queues', '6')
-    expect((await run('topic', 'create', 'Shrunk', '--queues', '2')).notes).toContain(
-      'queues 2 and above are no longer consumed',
+    expect((await run('topic', 'set', 'Shrunk', '--queues', '2', '--yes')).notes).toContain(
+      'queues 2 and above of broker-a will no longer be consumed',
     )
-    expect((await run('topic', 'create', 'Shrunk', '--read-queues', '6')).notes).not.toContain('warning')
+    expect((await run('topic', 'set', 'Shrunk', '--read-queues', '6', '--yes')).notes).not.toContain('warning')
   })
 })
 
@@ -228,12 +231,12 @@ describe('an ordered topic', () => {
   test('has a queue layout on the name servers from creation to deletion', async () => {
     await run('topic', 'create', 'Kept', '--ordered', '--read-queues', '8', '--write-queues', '2')
     expect((await run('topic', 'order', 'Kept')).out).toBe('broker-a:2\n')
-    await run('topic', 'order', 'Kept', '--set', 'broker-a:2;broker-b:3')
-    await run('topic', 'create', 'Kept', '--ordered', '--queues', '4', '--broker', 'broker-a')
+    await run('topic', 'order', 'Kept', '--set', 'broker-a:2;broker-b:3', '--yes')
+    await run('topic', 'set', 'Kept', '--ordered', '--queues', '4', '--broker', 'broker-a', '--yes')
     expect((await run('topic', 'order', 'Kept')).out).toBe('broker-a:4;broker-b:3\n')
-    await run('topic', 'create', 'Kept', '--ordered', '--queues', '5')
-    expect((await run('topic', 'order', 'Kept')).out).toBe('broker-a:5\n')
-    await run('topic', 'delete', 'Kept')
+    await run('topic', 'set', 'Kept', '--ordered', '--queues', '5', '--yes')
+    expect((await run('topic', 'order', 'Kept')).out).toBe('broker-a:5;broker-b:3\n')
+    await run('topic', 'delete', 'Kept', '--yes')
     expect((await run('topic', 'order', 'Kept')).notes).toBe('Kept has no fixed queue layout\n')
   })
 })
@@ -241,9 +244,15 @@ describe('an ordered topic', () => {
 describe('updating an ordered topic', () => {
   test('keeps it ordered and updates its layout until --no-ordered is given', async () => {
     await run('topic', 'create', 'Grown', '--ordered', '--queues', '2')
-    expect(await json('topic', 'create', 'Grown', '--queues', '3')).toMatchObject({ writeQueues: 3, ordered: true })
+    expect(await json('topic', 'set', 'Grown', '--queues', '3', '--yes')).toMatchObject({
+      writeQueues: 3,
+      ordered: true,
+    })
     expect((await run('topic', 'order', 'Grown')).out).toBe('broker-a:3\n')
-    expect(await json('topic', 'create', 'Grown', '--no-ordered')).toMatchObject({ writeQueues: 3, ordered: false })
+    expect(await json('topic', 'set', 'Grown', '--no-ordered', '--yes')).toMatchObject({
+      writeQueues: 3,
+      ordered: false,
+    })
     expect((await run('topic', 'order', 'Grown')).notes).toBe('Grown has no fixed queue layout\n')
   })
 })
@@ -317,11 +326,11 @@ describe('probe', () => {
 describe('clean', () => {
   test('runs each kind of cleanup and rejects invalid arguments', async () => {
     const trace = { command: 'clean', brokers: ['broker-a'] }
-    expect((await run('clean', 'log')).notes).toBe('broker-a: expired CommitLog segments deleted\n')
-    expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...trace, target: 'queues' })
-    expect(await json('clean', 'topics')).toEqual({ ...trace, target: 'topics' })
-    expect((await run('clean', 'all')).error).toContain("'all' is invalid")
-    expect((await run('clean', 'log', '--cluster', 'nope')).error).toBe('no cluster nope is registered')
+    expect((await run('clean', 'log', '--yes')).notes).toBe('broker-a: expired CommitLog segments deleted\n')
+    expect(await json('clean', 'queues', '--broker', 'broker-a', '--yes')).toEqual({ ...trace, target: 'queues' })
+    expect(await json('clean', 'topics', '--yes')).toEqual({ ...trace, target: 'topics' })
+    expect((await run('clean', 'all', '--yes')).error).toContain("'all' is invalid")
+    expect((await run('clean', 'log', '--cluster', 'nope', '--yes')).error).toBe('no cluster nope is registered')
   })
 })
 

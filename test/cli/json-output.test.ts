@@ -24,6 +24,10 @@ const writes: readonly (readonly [words: string, expected: object])[] = [
   ],
   ['topic order T --set broker-a:2', { topic: 'T', queues: 'broker-a:2' }],
   ['topic order T --delete', { topic: 'T', queues: null }],
+  [
+    'topic set T --type FIFO',
+    { topic: 'T', readQueues: 2, writeQueues: 2, permission: 'rw', ordered: false, type: 'FIFO', brokers },
+  ],
   ['group create G', { group: 'G' }],
   [
     'group set G retryMaxTimes=3 retryQueueNums=2',
@@ -31,22 +35,22 @@ const writes: readonly (readonly [words: string, expected: object])[] = [
   ],
   ['group mode G -t T --mode pop', { group: 'G', topic: 'T', mode: 'pop', popShareQueueNum: 0, brokers }],
   ['group create H', { group: 'H' }],
-  ['group clone G H', { from: 'G', to: 'H', topic: null }],
+  ['group clone G H --yes', { from: 'G', to: 'H', topic: null }],
   ['config kv set N a 1', { namespace: 'N', key: 'a', value: '1' }],
-  ['config kv delete N a', { namespace: 'N', key: 'a' }],
+  ['config kv delete N a --yes', { namespace: 'N', key: 'a' }],
   ['config set --broker broker-a transactionCheckMax=7', { broker, changes: { transactionCheckMax: '7' } }],
   ['mode set --broker broker-a --flush async', { broker, flush: 'async', replication: 'sync' }],
   ['config permission wipe --broker broker-a', { broker, topics: expect.any(Number) }],
   ['config permission restore --broker broker-a', { broker, topics: expect.any(Number) }],
-  ['group delete G', { group: 'G' }],
-  ['topic delete T', { topic: 'T' }],
+  ['group delete G --yes', { group: 'G' }],
+  ['topic delete T --yes', { topic: 'T' }],
 ]
 
 test('commands that change state print one JSON document with the command name', async () => {
   for (const [commandLine, expected] of writes) {
     const [name] = /^(?:config (?:kv|permission)|\w+) \w+/.exec(commandLine) ?? []
     const { out, notes, error } = await commands([...commandLine.split(' '), '-n', cluster.namesrv, '--json'])
-    const warning = name === 'config permission wipe' ? expect.stringContaining('raftmq cluster drain') : ''
+    const warning = commandLine.startsWith('config permission') ? expect.stringContaining('deprecated') : ''
     expect([error, notes], commandLine).toEqual([undefined, warning])
     expect(JSON.parse(out), commandLine).toEqual({ command: name, ...expected })
   }

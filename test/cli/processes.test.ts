@@ -325,11 +325,7 @@ test.each([
   [2, ['broker', '-c'], "error: option '-c, --configFile <file>' argument missing"],
   [2, ['broker', '-c'], '(run raftmq broker --help for usage)'],
   [2, ['mode', 'set', '--broker', 'a'], 'error: specify --flush, --replication or both'],
-  [
-    2,
-    ['group', 'reset', 'g', '-t', 't', '--to', '5'],
-    'error: resetting to a queue offset requires --broker and --queue',
-  ],
+  [2, ['group', 'reset', 'g', '-t', 't', '--to-offset', '5'], 'error: --to-offset requires --queue'],
   [2, ['message', 'find', '-t', 't'], 'error: specify exactly one of --key and --tag'],
   [2, ['recover', '--broker', 'a'], 'error: recovery may lose acknowledged messages; add --unsafe'],
   [2, ['topic', 'list', '--odd'], '(run raftmq topic list --help for usage)'],

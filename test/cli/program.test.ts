@@ -26,7 +26,7 @@ function leavesOf(command: Command | undefined, name: string): (readonly [string
 
 test('the top-level help lists every command without loading any', async () => {
   const program = await buildProgram(['--help'], '1.2.3')
-  expect(program.commands.map((command) => command.name())).toEqual(names)
+  expect(program.commands.map((command) => command.name())).toEqual([...names, 'completion'])
   expect(program.commands.every((command) => command.options.length === 0)).toBe(true)
   expect(program.version()).toBe('1.2.3')
 })
@@ -46,7 +46,7 @@ test.each(names)('%s is loaded on demand and has a help text', async (name) => {
     ['help', name],
   ]) {
     const program = await buildProgram(argv, '1.2.3')
-    expect(program.commands.map((command) => command.name()).sort()).toEqual(names.toSorted())
+    expect(program.commands.map((command) => command.name()).sort()).toEqual([...names, 'completion'].sort())
     const command = program.commands.find((candidate) => candidate.name() === name)
     expect((command?.options.length ?? 0) + (command?.commands.length ?? 0)).toBeGreaterThan(0)
     expect(command?.description()).not.toBe('')

@@ -41,7 +41,7 @@ const run = (...args: string[]): Promise<Outcome> =>
 
 test('continues with the other nodes if one request fails, and reports the failure', async () => {
   disconnecting = cluster.nodes.slice(0, 1)
-  const { notes, error } = await run('--confirm')
+  const { notes, error } = await run('--yes')
   expect(new Set(overridden.map((node) => cluster.nodes.indexOf(node)))).toEqual(new Set([1, 2]))
   expect(notes).toContain('recovery enabled on: n1, n2\n')
   expect(error).toMatch(
@@ -50,21 +50,27 @@ test('continues with the other nodes if one request fails, and reports the failu
 })
 
 test('sends the override to all available nodes', async () => {
-  const { notes, error } = await run('--confirm')
+  const { notes, error } = await run('--yes')
   expect([overridden.length, error]).toEqual([3, undefined])
   expect(notes).toContain('n0, n1, n2 will now elect the node with the most complete log\n')
 })
 
-test('changes nothing without --confirm', async () => {
-  const { notes } = await run()
-  expect(overridden).toEqual([])
-  expect(notes).toContain('Nothing was changed.')
+test.each([[['--dry-run']], [[]]])('changes nothing in a script with %j', async (flags) => {
+  const { notes, error } = await run(...flags)
+  expect([overridden, error]).toEqual([[], undefined])
+  expect(notes).toContain('dry run: nothing was changed')
+  expect(notes.includes('deprecated')).toBe(flags.length === 0)
+})
+
+test('accepts --confirm for --yes, with a warning', async () => {
+  expect((await run('--confirm')).notes).toContain('--confirm is deprecated')
+  expect(overridden).toHaveLength(3)
 })
 
 test('changes nothing if the available nodes are not a majority', async () => {
   const all = cluster.runtime
   cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.voters': 'n0,n1,n2,n3,n4,n5' })
-  const { error } = await run('--confirm')
+  const { error } = await run('--yes')
   expect(overridden).toEqual([])
   expect(error).toContain(
     'error: the available voters (n0, n1, n2) are not a majority of the voters (n0, n1, n2, n3, n4, n5)',
@@ -75,7 +81,7 @@ test('counts a node with an empty disk as missing', async () => {
   const all = cluster.runtime
   const isSynced = new Map(cluster.nodes.map((node, index) => [node, index !== 1]))
   cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.isSynced': String(isSynced.get(node)) })
-  const { notes } = await run('--confirm')
+  const { notes } = await run('--yes')
   expect(notes).toMatch(/n1 +empty/)
   expect(notes).toContain('Missing voters: n1 (of n0, n1, n2).')
   expect(notes).toContain('n0, n2 will now elect the node with the most complete log\n')
@@ -83,19 +89,17 @@ test('counts a node with an empty disk as missing', async () => {
   expect([...voterLists]).toEqual(['n0,n2'])
   overridden = []
   for (const node of cluster.nodes.slice(1)) isSynced.set(node, false)
-  const { error } = await run('--confirm')
+  const { error } = await run('--yes')
   expect(overridden).toEqual([])
   expect(error).toContain('the available voters (n0) are not a majority of the voters (n0, n1, n2)')
   expect(error).toContain('These nodes have empty disks and cannot vote: n1, n2')
 })
 
 test('requires exactly one recovery method, and -c with --force-single-node', async () => {
-  const neither = await command(['recover', '--unsafe', '--confirm', '-n', cluster.namesrv])
-  expect(neither.error).toBe('error: specify --broker, or --force-single-node if only one node survives\n')
   expect((await run('--force-single-node')).error).toContain(
     "option '--force-single-node' cannot be used with option '--broker <name>'",
   )
-  const withoutConfig = await command(['recover', '--force-single-node', '--confirm'])
+  const withoutConfig = await command(['recover', '--force-single-node', '--yes'])
   expect(withoutConfig.error).toBe('error: --force-single-node requires -c with the .properties file of the node\n')
   expect(overridden).toEqual([])
 })

@@ -87,7 +87,7 @@ const commands: Readonly<Record<string, (dir: string) => Promise<string>>> = {
     return failureOf(startLocalCluster(request, { clock: systemClock, print() {} }).then((cluster) => cluster.stop()))
   },
   startCluster: (dir) => failureOf(startCluster({ dir, nodes: 1 }).then(opened)),
-  recover: (dir) => cli('recover', '--force-single-node', '--confirm', '-c', configFile(`storePathRootDir=${dir}`)),
+  recover: (dir) => cli('recover', '--force-single-node', '--yes', '-c', configFile(`storePathRootDir=${dir}`)),
   restore: (dir) => cli('backup', 'restore', 'backup', '-c', configFile(`storePathRootDir=${dir}`)),
   'lost list': (dir) => cli('lost', 'list', '--dir', dir),
   'lost resend': (dir) => cli('lost', 'resend', '--dir', dir),

@@ -89,7 +89,7 @@ test('an upgrade is shown as pending until it is finalized, for each group', asy
   onTestFinished(() => rmSync(dir, { recursive: true }))
   const file = join(dir, 'backup')
   await inA('backup', 'create', file)
-  const check = (): Promise<Outcome> => commands(['backup', 'restore', file, '--check'])
+  const check = (): Promise<Outcome> => commands(['backup', 'restore', file, '--dry-run'])
   expect((await check()).notes).toContain(`feature level ${NEXT_LEVEL}`)
   Reflect.deleteProperty(globalThis, MORE_FEATURES)
   expect((await check()).error).toContain(`this build supports only level ${LEVEL}`)

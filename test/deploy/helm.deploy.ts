@@ -95,7 +95,7 @@ test('a leader that loses its volume copies the log, and can lead again', async 
     await shell(line.replaceAll(podOf('n1'), podOf(id)))
   await waitUntilReady(podOf(id))
   expect(await volume()).not.toBe(lost)
-  await eventually(() => raftmq(['member', 'transfer-leader', '--broker', 'broker-a', '--to', id], environment))
+  await eventually(() => raftmq(['member', 'transfer-leader', '--broker', 'broker-a', '--to-node', id], environment))
   await load.check('Helm, lost volume')
 })
 

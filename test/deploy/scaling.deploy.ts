@@ -190,7 +190,7 @@ describe('a secured cluster under load', () => {
   })
 
   test('the queues are rebalanced', async () => {
-    await command('cluster rebalance')
+    await command('cluster rebalance --dry-run')
     await killDuringMoves('cluster rebalance --yes', 'broker-a', 'broker-b')
     const even = { 'broker-a': QUEUES, 'broker-b': QUEUES, 'broker-c': QUEUES }
     await eventually(async () => expect(await placement()).toEqual(even))
@@ -222,17 +222,17 @@ describe('a secured cluster under load', () => {
   })
 
   test('the first group is drained', async () => {
-    await expect(attempt('cluster remove broker-a')).rejects.toThrow()
-    expect(await command('cluster drain broker-a --status')).toContain('static queues')
-    await killDuringMoves('cluster drain broker-a --create-topics', 'broker-a', 'broker-c')
-    await command('cluster drain broker-a --wait')
+    await expect(attempt('cluster remove broker-a --yes')).rejects.toThrow()
+    expect(await command('cluster drain broker-a --create-topics --dry-run')).toContain('static queues')
+    await killDuringMoves('cluster drain broker-a --create-topics --yes', 'broker-a', 'broker-c')
+    await command('cluster drain broker-a --wait --yes')
     const even = { 'broker-b': QUEUES * 1.5, 'broker-c': QUEUES * 1.5 }
     await eventually(async () => expect(await placement()).toEqual(even))
     await progress()
   })
 
   test('the first group is removed and stopped', async () => {
-    await Promise.all([command('cluster remove broker-a'), killLeaders('broker-b')])
+    await Promise.all([command('cluster remove broker-a --yes'), killLeaders('broker-b')])
     for (const host of groupOf('broker-a').hosts) await host.shell('systemctl disable --now raftmq-broker@broker-a')
     groups.delete('broker-a')
     await progress()

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { ScriptedGroup } from './scripted-group.ts'
 
-test('a trusted node that returns just after `recover --confirm` does not help a shorter log win', async () => {
+test('a trusted node that returns just after `recover --yes` does not help a shorter log win', async () => {
   const group = new ScriptedGroup()
   const run = async (...commands: readonly string[]): Promise<string> => {
     for (const command of commands) await group.run(command)

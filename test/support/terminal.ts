@@ -39,6 +39,13 @@ export function terminal(input: string | Buffer = ''): Terminal {
   return { io, interrupt, text: () => ({ out: out.join(''), notes: notes.join('') }) }
 }
 
+/** A terminal at which the operator types `answer`. */
+export function answering(answer: string): Terminal {
+  const at = terminal(`${answer}\n`)
+  Object.assign(at.io.input, { isTTY: true })
+  return at
+}
+
 /** Returns a function that runs the given commands. */
 export function runWith(commands: readonly ((program: Command, io: ClientIo) => void)[]) {
   return (args: string[], at: Terminal = terminal()): Promise<Outcome> => run(commands, args, at)

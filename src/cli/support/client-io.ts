@@ -186,10 +186,3 @@ export function formatBytes(bytes: number): string {
   }
   return `${unit === 0 ? value : value.toFixed(value < 10 ? 1 : 0)} ${units[unit] ?? ''}`
 }
-
-/** For what a RaftMQ cluster defines once. */
-export function withClusterFilter(command: Command): Command {
-  return command
-    .option('--broker <name>', 'ask this broker group; a change still applies to its whole cluster')
-    .option('--cluster <name>', 'limit to this cluster')
-}

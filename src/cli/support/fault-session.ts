@@ -8,7 +8,6 @@ import { once } from 'node:events'
 import { appendFileSync, createReadStream, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { Writable } from 'node:stream'
 import { type Command, Option } from 'commander'
 import { errorMessage } from '../../lib/errors.ts'
@@ -27,7 +26,7 @@ import type { ClusterAccess } from '../../tools/load/topic-follower.ts'
 import { escapeControls } from '../../lib/printable.ts'
 import { argument } from './arguments.ts'
 import { type ClientIo, print, printStatus, processIo } from './client-io.ts'
-import { isTerminal } from './secret-input.ts'
+import { ask, confirming } from './confirm.ts'
 
 export interface FaultSession {
   /** Replaces the command's own. Call `interrupted` only after `consent`, so that Ctrl-C still ends the prompt. */
@@ -64,10 +63,8 @@ const FILE_CHUNK_BYTES = 2 ** 19
 /** The command must also have the options `--namesrv` and `--out`. */
 export function addTargetOptions(command: Command): Command {
   const target = argument({ allowed: TARGETS, fromText: (text) => (TARGET.test(text) ? text : undefined) })
-  return command
-    .addOption(new Option('--target <target>', `where the nodes run: ${TARGETS}`).argParser(target).default('local'))
-    .option('--dry-run', 'show what would be done, and change nothing')
-    .option('--yes', 'do not ask for confirmation')
+  const option = new Option('--target <target>', `where the nodes run: ${TARGETS}`).argParser(target).default('local')
+  return confirming(command.addOption(option))
 }
 
 /** A fault must be healed even though npx repeats a Ctrl-C, or the terminal is closed. */
@@ -151,15 +148,6 @@ async function removeJunitReports(out: string, files: readonly string[]): Promis
   if (lock === undefined) return
   for (const path of paths) rmSync(path, { force: true })
   await lock.release()
-}
-
-async function ask(io: ClientIo): Promise<void> {
-  if (!isTerminal(io)) throw new Error('nothing was changed: pass --yes to go ahead without a terminal')
-  const lines = createInterface({ input: io.input, terminal: false })
-  io.stderr.write('Go ahead? [y/N] ')
-  const { value } = await lines[Symbol.asyncIterator]().next()
-  lines.close()
-  if (!/^\s*y(?:es)?\s*$/i.test(String(value))) throw new Error('nothing was changed')
 }
 
 interface Outside {

@@ -8,17 +8,7 @@ import { decodeResponse } from '../core/responses.ts'
 import { compactTopic } from './topics/compaction.ts'
 import { groupProgress, lagOf } from './consumer-groups/group-progress.ts'
 import { allGroupConfigs } from './base/config-tables.ts'
-import {
-  CLEANUP_POLICIES,
-  CLEANUP_POLICY,
-  DEDUPLICATION_WINDOW,
-  DEDUPLICATION_WINDOW_MAX_MS,
-  DELETE_RETENTION,
-  LiteAttribute,
-  MESSAGE_TYPE,
-  QUEUE_TYPE,
-  QUEUE_TYPES,
-} from '../../lib/topic-flags.ts'
+import { CLEANUP_POLICIES, DEDUPLICATION_WINDOW_MAX_MS, LiteAttribute, QUEUE_TYPES } from '../../lib/topic-flags.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
@@ -34,7 +24,6 @@ import {
   INT32_MAX,
   parseOptions,
   unchecked,
-  withDefault,
   type Fields,
 } from '../core/validation.ts'
 import { AdminConnection, type BrokerSelector, selectorFields } from './base/connection.ts'
@@ -56,30 +45,32 @@ import {
   type StaticTopic,
   updateStaticTopic,
 } from './topics/static-topics.ts'
-import { groupsThatDefine, topicSettings } from './topics/topic-configs.ts'
+import { groupsThatDefine } from './topics/topic-configs.ts'
 import { callOperation, type ClusterDescription, describeClusters } from './base/cluster.ts'
 import { define, readableGroups, withLeaders } from './base/change-clusters.ts'
 import { defaultGroupConfig, defineGroup } from './consumer-groups/group-settings.ts'
-import { leaderOf } from '../core/topic-route.ts'
 import { type DrainOptions, Drains, type DrainStatus, type Remainder, type RemoveOptions } from './brokers/drain.ts'
 import { type ClusterHealth, clusterHealth, leaderlessIn } from './cluster-health.ts'
 import { OrderedTopics } from './topics/ordered-topics.ts'
-import { Perm } from '../../lib/topic-flags.ts'
 import type { QuotaLimitChanges } from '../../lib/quota.ts'
 import { deleteQuota, listQuotas, type Quota, type QuotaTarget, setQuota } from './access/quotas.ts'
 import {
-  limitAttributes,
   type PurgeOptions,
   type PurgeResult,
   purgeTopic,
-  type TopicLimits,
   topicStorage,
   type TopicStorage,
 } from './topics/topic-limits.ts'
 import { limitsSchema } from './topics/limits-schema.ts'
-import { SystemTopic } from '../../message/topic-name.ts'
+import {
+  changedConfig,
+  type CreateTopicOptions,
+  defineTopic,
+  groupsToDefineOn,
+  NEW_TOPIC,
+  staticChanges,
+} from './topics/define-topic.ts'
 
-const permissions = { r: Perm.read, w: Perm.write, rw: Perm.read | Perm.write } as const
 const queueCount = integer(0, INT32_MAX)
 
 /**
@@ -226,59 +217,22 @@ export class Admin {
   /**
    * Creates or updates a topic and returns the names of the broker groups that have the change. A group that is down applies it
    * when it returns (`AdminConnection.onPending`). For an ordered topic, also stores its write queues on the name servers.
+   * Like `mqadmin updateTopic`, it adds an existing topic to the selected groups that lack it, which changes the queues of keys.
    */
   async createTopic(options: CreateTopicOptions): Promise<string[]> {
-    const { queues, permission, ordered, messageType, queueType, deduplicationWindowMs, limits } = parseOptions(
-      createTopicSchema,
-      options,
-      'createTopic',
-    )
-    const { topic } = options
+    parseOptions(createTopicSchema, options, 'createTopic')
+    const { topic, broker } = options
     checkTopicName(topic)
-    const changes = {
-      [MESSAGE_TYPE]: messageType,
-      [DEDUPLICATION_WINDOW]: deduplicationWindowMs,
-      [LiteAttribute.expirationMinutes]: options.liteExpirationMinutes,
-      [QUEUE_TYPE]: queueType,
-      ...compactionAttributes(options),
-      ...limitAttributes(limits),
-    }
-    const attributes = Object.entries(changes).flatMap(([name, value]) =>
-      value === undefined ? [] : [[`+${name}`, String(value)] as const],
-    )
-    const config = {
-      readQueueNums: options.readQueues ?? queues,
-      writeQueueNums: options.writeQueues ?? queues,
-      perm: permissions[permission],
-      topicFilterType: 'SINGLE_TAG',
-      topicSysFlag: 0,
-      order: ordered,
-    }
-    const { applied, pending } = await define(this.#connection, await this.#groupsToDefineOn(options), {
-      operation: 'defineTopic',
-      request: {
-        topic: { topicName: topic, ...config, attributes: Object.fromEntries(attributes) },
-        brokers: options.broker === undefined ? undefined : [options.broker],
-      },
-      inStockGroup: async (group) => {
-        // Brokers reject the queue type and cleanup policy of an existing topic even if they stay the same.
-        const [current] =
-          (queueType ?? options.cleanupPolicy) === undefined
-            ? []
-            : await topicSettings(this.#connection, topic, { broker: group.brokerName })
-        const fixed: Record<string, string | undefined> = {
-          [`+${QUEUE_TYPE}`]: current?.queueType,
-          [`+${CLEANUP_POLICY}`]: current?.cleanupPolicy,
-        }
-        const needed = attributes.filter(([key, value]) => fixed[key] !== value)
-        const text = needed.map((pair) => pair.join('=')).join(',') || undefined
-        const header = { topic, defaultTopic: SystemTopic.autoCreate, ...config, attributes: text }
-        return this.#connection.leader(group, { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header })
-      },
+    const config = changedConfig(NEW_TOPIC, options)
+    const { applied, pending } = await defineTopic(this.#connection, {
+      topic,
+      config,
+      groups: await groupsToDefineOn(this.#connection, options),
+      fields: { brokers: broker === undefined ? undefined : [broker] },
     })
     const brokers = [...applied, ...pending]
-    const created = { brokers, queues: config.writeQueueNums, isSingleBroker: options.broker !== undefined }
-    if (ordered) await new OrderedTopics(this.#connection).recordCreated(topic, created)
+    const created = { brokers, queues: config.writeQueueNums, isSingleBroker: broker !== undefined }
+    if (config.order) await new OrderedTopics(this.#connection).recordCreated(topic, created)
     return [...applied]
   }
 
@@ -309,19 +263,6 @@ export class Admin {
       const message = `${topic} was deleted from its brokers but not from every name server; retry the deletion: ${errorMessage(error)}`
       throw clientErrors.create('CLIENT_OUTCOME_UNKNOWN', message, error)
     }
-  }
-
-  /** A group that is down is reached through another group of its cluster. */
-  async #groupsToDefineOn(selector: BrokerSelector): Promise<readonly BrokerGroup[]> {
-    const { broker, cluster } = selector
-    const all = broker === undefined ? [] : await this.brokers()
-    const named = all.find(({ brokerName }) => brokerName === broker)
-    if (broker === undefined || leaderOf(named) !== undefined) return this.#connection.brokersOf(selector)
-    const home = (await describeClusters(this.#connection, cluster).catch(() => [])).find(({ groups }) =>
-      groups.some(({ name, state }) => name === broker && state !== 'removed'),
-    )
-    const others = all.filter(({ brokerName }) => home?.groups.some(({ name }) => name === brokerName))
-    return others.length > 0 ? others : this.#connection.brokersOf(selector)
   }
 
   async #deleteRoute(topic: string, clusters: ReadonlySet<string>): Promise<void> {
@@ -380,28 +321,8 @@ export class Admin {
    */
   createStaticTopic(topic: string, options: StaticTopicOptions = {}): Promise<StaticTopic> {
     checkTopicName(topic)
-    const {
-      queueCount,
-      brokerNames,
-      cluster,
-      permission,
-      ordered,
-      messageType,
-      queueType,
-      deduplicationWindowMs,
-      limits,
-    } = parseOptions(staticTopicSchema, options, 'createStaticTopic')
-    const attributes = Object.entries({
-      [MESSAGE_TYPE]: messageType,
-      [QUEUE_TYPE]: queueType,
-      [DEDUPLICATION_WINDOW]: deduplicationWindowMs,
-      ...compactionAttributes(options),
-      ...limitAttributes(limits),
-    })
-      .filter(([, value]) => value !== undefined)
-      .map(([name, value]) => [`+${name}`, String(value)] as const)
-    const perm = permission && permissions[permission]
-    const request = { topic, queueCount, brokerNames, perm, order: ordered, attributes: Object.fromEntries(attributes) }
+    const { queueCount, brokerNames, cluster } = parseOptions(staticTopicSchema, options, 'createStaticTopic')
+    const request = { topic, queueCount, brokerNames, ...staticChanges(options) }
     return updateStaticTopic(this.#connection, request, cluster)
   }
 
@@ -551,58 +472,6 @@ function offsetRows<Row extends readonly [MessageQueue, unknown]>(
   return bodies.flatMap((body) => decodeResponse(schema, body).offsetTable).sort(([a], [b]) => compareQueues(a, b))
 }
 
-/** Options of {@link Admin.createTopic}. */
-export interface CreateTopicOptions {
-  /** The topic name. */
-  readonly topic: string
-  /** Number of read and write queues per broker group. Default 4. */
-  readonly queues?: number | undefined
-  /**
-   * Number of readable queues. Default: `queues`. To shrink a topic, reduce `writeQueues` first, then `readQueues` once
-   * the remaining queues are drained.
-   */
-  readonly readQueues?: number | undefined
-  /** Number of writable queues. Default: `queues`. */
-  readonly writeQueues?: number | undefined
-  /** Restricts the operation to one broker group. Default: every group in `cluster`. */
-  readonly broker?: string | undefined
-  /** Restricts the operation to one cluster. Default: all clusters. */
-  readonly cluster?: string | undefined
-  /** Topic permission: read, write or both. Default `rw`. */
-  readonly permission?: 'r' | 'w' | 'rw' | undefined
-  /** Whether this is an ordered topic, whose write queues stay fixed while a broker group is down. Default false. */
-  readonly ordered?: boolean | undefined
-  /**
-   * The `message.type` attribute: NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY or LITE. Enforced by RocketMQ's proxy, and by brokers with
-   * `enableTopicMessageTypeCheck=true`. Default: unchanged.
-   */
-  readonly messageType?: string | undefined
-  /**
-   * The `queue.type` attribute. `BatchCQ` stores each batch as one record. It cannot be changed later. Default:
-   * unchanged, and `SimpleCQ` for a new topic.
-   */
-  readonly queueType?: 'SimpleCQ' | 'BatchCQ' | undefined
-  /**
-   * The `cleanup.policy` attribute. With `COMPACTION`, every message needs `keys`, and the latest one for each value of `keys` never
-   * expires. It cannot be changed later. Default: unchanged, and `DELETE` for a new topic.
-   */
-  readonly cleanupPolicy?: 'DELETE' | 'COMPACTION' | undefined
-  /**
-   * For how many milliseconds a compacted topic keeps a deletion marker after it has removed the key's earlier messages. RaftMQ brokers
-   * only. Default: unchanged, and one day for a new topic.
-   */
-  readonly deleteRetentionMs?: number | undefined
-  /**
-   * For this many milliseconds, up to 7 days, a message with the content and the message ID or idempotency key of an
-   * earlier one is not stored again. 0 turns this off. RaftMQ brokers only. Default: unchanged, and off for a new topic.
-   */
-  readonly deduplicationWindowMs?: number | undefined
-  /** For a `LITE` topic: removes a lite topic that has been idle for this long, up to 30 days. -1, the default for a new topic, never does. */
-  readonly liteExpirationMinutes?: number | undefined
-  /** Limits on age, size and backlog. One that rejects sends needs the `Update` permission on the cluster. RaftMQ brokers only. */
-  readonly limits?: TopicLimits | undefined
-}
-
 /** Options of {@link Admin.createStaticTopic}. Whatever is omitted stays as it is. */
 export interface StaticTopicOptions
   extends Pick<
@@ -639,12 +508,12 @@ const staticTopicSchema = z.strictObject({
 
 const createTopicSchema = z.strictObject({
   topic: unchecked,
-  queues: withDefault(queueCount, 4),
+  queues: z.optional(queueCount),
   readQueues: z.optional(queueCount),
   writeQueues: z.optional(queueCount),
   ...selectorFields,
-  permission: withDefault(oneOf(['r', 'w', 'rw']), 'rw'),
-  ordered: withDefault(boolean, false),
+  permission: z.optional(oneOf(['r', 'w', 'rw'])),
+  ordered: z.optional(boolean),
   messageType: z.optional(string),
   queueType: z.optional(oneOf(QUEUE_TYPES)),
   cleanupPolicy: z.optional(oneOf(CLEANUP_POLICIES)),
@@ -653,11 +522,6 @@ const createTopicSchema = z.strictObject({
   liteExpirationMinutes: z.optional(integer(-1, 43_200)),
   limits: z.optional(limitsSchema),
 } satisfies Fields<CreateTopicOptions>)
-
-const compactionAttributes = (options: Pick<CreateTopicOptions, 'cleanupPolicy' | 'deleteRetentionMs'>) => ({
-  [CLEANUP_POLICY]: options.cleanupPolicy,
-  [DELETE_RETENTION]: options.deleteRetentionMs,
-})
 
 /** Arguments of {@link Admin.transferLeader}. */
 export interface LeaderTransfer {

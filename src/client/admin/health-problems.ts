@@ -79,14 +79,14 @@ function* groupProblems(
     yield [
       'metadataUnavailable',
       `${name} is the metadata group, so users, ACLs, quotas and topics cannot be changed, and no group can join${because}`,
-      `Restore ${name}. If it is lost for good, run "raftmq cluster move-metadata --to GROUP --force" ${GUIDE}.`,
+      `Restore ${name}. If it is lost for good, run "raftmq cluster move-metadata --to-broker GROUP --force" ${GUIDE}.`,
     ]
   }
   if (separateFrom !== undefined) {
     yield [
       'groupSeparate',
       `${name} belongs to a cluster that was founded separately from that of ${separateFrom}, so their users, ACLs and quotas differ`,
-      `Run "raftmq cluster merge --broker ${name} --to ${separateFrom}", or give it another brokerClusterName ${GUIDE}.`,
+      `Run "raftmq cluster merge --broker ${name} --to-broker ${separateFrom}", or give it another brokerClusterName ${GUIDE}.`,
     ]
   }
   if (group.isStale && !isDown) {
@@ -100,7 +100,7 @@ function* groupProblems(
     yield [
       'groupDraining',
       `${name} is draining, and accepts no new messages`,
-      `Run "raftmq cluster drain ${name} --status" to see what remains, then "raftmq cluster remove ${name}".`,
+      `Run "raftmq cluster drain ${name} --dry-run" to see what remains, then "raftmq cluster remove ${name}".`,
     ]
   }
 }

@@ -39,6 +39,8 @@ export interface RestoreDeps {
   readonly membersFrom?: MemberSource | undefined
   /** Called before anything is written, and may reject. */
   readonly checkMembers?: (members: readonly Member[], source: MemberSource) => Promise<void>
+  /** Makes every check, and writes nothing. */
+  readonly isDryRun?: boolean | undefined
   readonly signal?: AbortSignal | undefined
   readonly progress?: ((phase: 'verifying' | 'restoring') => OnProgress) | undefined
 }
@@ -79,6 +81,7 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
   const { source, membership } = chooseMembers(logged, options, deps.membersFrom)
   const members = listMembers(membership)
   await deps.checkMembers?.(members, source)
+  if (deps.isDryRun === true) return { ...backup, members, membersFrom: source }
   // Check again: verification can take hours, and the directory may have been used in the meantime.
   checkEmpty(options)
   const directory = await openDataDirectory(options, parts)

@@ -29,15 +29,15 @@ test('a new group gets the consumer groups and their request modes, but no topic
   expect(await groups.call(B, 'listRequestModes', {})).toMatchObject([{ topic: 'orders', mode: 'POP' }])
   expect(await topicIn(groups, B, 'orders')).toBeUndefined()
 
-  const { notes } = await groups.run('topic create orders')
-  expect(notes).toContain('orders is now also on broker-b, so keys map to other queues')
+  const { notes } = await groups.run('topic spread orders --yes')
+  expect(notes).toContain('change from broker-a:2 to broker-a:2;broker-b:2, so keys will map to other queues')
   expect(await topicIn(groups, B, 'orders')).toMatchObject({
     writeQueueNums: 2,
     attributes: { 'message.type': 'FIFO' },
   })
   await until('the route', async () => (await groups.admin().route('orders'))?.brokers.size === 2)
-  await groups.run('topic delete orders')
-  await groups.run('group delete billing')
+  await groups.run('topic delete orders --yes')
+  await groups.run('group delete billing --yes')
   expect(await groupIn(groups, B, 'billing')).toBeUndefined()
   expect(await definedKeys(groups, A)).toEqual([])
 })
@@ -52,12 +52,12 @@ test('a group that was down applies what it has missed before it takes traffic, 
   await until('the routes', async () => (await groups.admin().route('per-broker'))?.brokers.size === 2)
   await groups.stop(B)
 
-  expect(await groups.run('topic create changed --type FIFO')).toMatchObject({
+  expect(await groups.run('topic set changed --type FIFO')).toMatchObject({
     error: undefined,
     notes: expect.stringContaining('the change was applied to broker-a, and takes effect on broker-b once reachable'),
   })
   const lines = [
-    'create changed --queues 8',
+    'set changed --queues 8 --yes',
     'delete recreated',
     'create recreated',
     'delete per-broker',
@@ -106,10 +106,10 @@ test('a refusal names the group, leaves no definition if nothing was applied, an
   expect((await groups.run('topic create TBW102')).error).toContain('conflict with system topic')
   expect(await definedKeys(groups, A)).toEqual([])
   await groups.call(B, 'updateTopics', { topics: [topicConfig('plain', { readQueueNums: 4, writeQueueNums: 4 })] })
-  expect((await groups.run('topic create plain --queue-type BatchCQ')).error).toMatch(
+  await expect(groups.admin().createTopic({ topic: 'plain', queueType: 'BatchCQ' })).rejects.toThrow(
     /applied to broker-a, but failed on broker-b \(attempt to update an unchangeable attribute/,
   )
-  expect((await groups.run('topic create plain --queues 5')).error).toBeUndefined()
+  expect((await groups.run('topic set plain --queues 5 --yes')).error).toBeUndefined()
 })
 
 test('a tenant changes only its own definitions, and is charged for them in every group', async () => {
@@ -146,7 +146,7 @@ test('a definition that a forced move has lost deletes nothing', async () => {
   await send(groups, C, 'kept')
   await Promise.all([groups.stop(A), groups.stop(C)])
   await groups.start(B)
-  expect((await groups.run('cluster move-metadata --to broker-b --force')).error).toBeUndefined()
+  expect((await groups.run('cluster move-metadata --to-broker broker-b --force')).error).toBeUndefined()
   await groups.start(C)
   expect(await definedKeys(groups, C)).toEqual([])
   expect(await send(groups, C, 'kept')).toMatchObject({ queueOffset: 1 })

@@ -183,7 +183,7 @@ test('groups that cannot serve the users of the cluster are reported', async () 
   await groups.call(C, 'createUser', { username: 'other', password: 'secret' })
   for (const name of [A, B]) await groups.start(name)
   await until('it is reported', async () => (await kindsOf(admin)) === `groupSeparate ${C}`)
-  expect((await groups.run('doctor')).out).toContain(`fix: Run "raftmq cluster merge --broker ${C} --to ${A}"`)
+  expect((await groups.run('doctor')).out).toContain(`fix: Run "raftmq cluster merge --broker ${C} --to-broker ${A}"`)
 }, 60_000)
 
 test('a draining group is a warning, and a removed one is no longer expected', async () => {
@@ -198,7 +198,7 @@ test('a draining group is a warning, and a removed one is no longer expected', a
 
   await groups.stop(B)
   expect((await groups.run('status')).error).toContain(`${B} is missing`)
-  expect((await groups.run(`cluster remove ${B} --force`)).error).toBeUndefined()
+  expect((await groups.run(`cluster remove ${B} --force --yes`)).error).toBeUndefined()
   expect((await groups.run('status')).error).toBeUndefined()
   expect((await groups.run('clean log')).error).toBeUndefined()
   await until('the console forgets it', async () => (await api.call('getCluster', {})).brokers.length === 1)

@@ -47,7 +47,7 @@ test('serves both protocols through a leader kill, a move of their state and the
   cluster.kill(present(cluster.leader('broker-a'), 'a leader'))
   await exchange('after the election')
   for (const name of ['mqtt', 'jms']) {
-    const args = ['cluster', 'place', name, '--to', 'broker-b', '-n', cluster.namesrv]
+    const args = ['cluster', 'place', name, '--to-broker', 'broker-b', '-n', cluster.namesrv]
     expect((await runWith([clusterCommand])(args, terminal())).error).toBeUndefined()
   }
   await exchange('after the move')
@@ -139,7 +139,7 @@ test('follows brokers that were restored to the time before a shard and a move',
   await whileStopped((dir, copy) => cpSync(dir, copy, { recursive: true }))
   await spread(old.mqtt)
   // The move ends the shard.
-  const args = ['cluster', 'place', 'mqtt', '--to', 'broker-b', '-n', cluster.namesrv]
+  const args = ['cluster', 'place', 'mqtt', '--to-broker', 'broker-b', '-n', cluster.namesrv]
   expect((await runWith([clusterCommand])(args, terminal())).error).toBeUndefined()
   const before = await old.mqtt.connect()
   await whileStopped((dir, copy) => {

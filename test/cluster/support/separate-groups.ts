@@ -181,8 +181,7 @@ export class SeparateGroups {
   }
 
   /** Runs a command line, without `raftmq`, as the super user. */
-  run(line: string): Promise<Outcome> {
-    const session = terminal()
+  run(line: string, session = terminal()): Promise<Outcome> {
     const connectionOptions = environmentCredentials({ RAFTMQ_ACCESS_KEY: 'root', RAFTMQ_SECRET_KEY: root.secretKey })
     return commands([...line.split(' '), '-n', this.namesrv], { ...session, io: { ...session.io, connectionOptions } })
   }

@@ -200,7 +200,7 @@ test('drains a shard once its messages are received, and then drains the holder 
   await admin.undrainBrokerGroup(B)
   await spread(B)
   await device.publish('t/1', 'spread again')
-  await cli('place', 'mqtt', '--to', B)
+  await cli('place', 'mqtt', '--to-broker', B)
   await expect.poll(() => spread(A).catch(String), eventually).toBeUndefined()
   const moved = await mqtt.connect({ clientId: idFor(1, 2, 'other') }, 5, address)
   await moved.publish('t/1', 'end')

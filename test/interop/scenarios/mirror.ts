@@ -133,7 +133,7 @@ async function moveApplication(context: Context, release: StockRelease, topology
         if (acknowledged.push(`tail${at}`) > TAIL_MESSAGES) await pause(5)
       }
     })()
-    const report = await mirror('promote', 'move')
+    const report = await mirror('promote', 'move', '--yes')
     await sending
     const promotedMs = (await new MirrorAdmin(connection).list()).mirrors[0]?.promotion?.atMs ?? 0
     context.note(`${report.split('\n')[1]?.trim()}; writes paused for ${promotedMs - lastMs} ms`)

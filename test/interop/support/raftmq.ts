@@ -69,7 +69,7 @@ function targetOf(cluster: UpCluster): Omit<Target, 'close' | 'clusterSecretFile
   const { namesrv, nodes } = cluster
   const transferTo = async (node: UpNode | undefined): Promise<void> => {
     if (node === undefined) throw new Error('the group has no follower')
-    await runRaftmq(['member', 'transfer-leader', '-n', namesrv, '--broker', node.broker, '--to', node.id])
+    await runRaftmq(['member', 'transfer-leader', '-n', namesrv, '--broker', node.broker, '--to-node', node.id])
   }
   let transfers = 0
   return {

@@ -97,7 +97,7 @@ export const compactionFeature = defineFeature({
       if (!deps.queueLocations.isStatic(queue.topic))
         counts.set(queue.topic, (counts.get(queue.topic) ?? 0) + messagesOf(deps, queue))
     const remedy =
-      'they never expire: make the topic static, so that its queues move (raftmq topic create --static), or delete it'
+      'they never expire: make the topic static, so that its queues move (raftmq topic set --static), or delete it'
     return Array.from(counts, ([name, count]) => ({ kind: 'compacted messages', name, count, remedy }))
   },
   metrics: [

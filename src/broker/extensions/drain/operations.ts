@@ -45,6 +45,14 @@ export const drainOperations = defineOperations({
     ...changing,
     audit: (request) => ['broker group removed', request],
   }),
+  /** Makes the checks of `drainBrokerGroup`, and changes nothing. `createsTopics`: the caller will create the sole topics elsewhere. */
+  checkDrain: operation({
+    request: shape({ ...forcible.fields, createsTopics: maybe(isBoolean) }),
+    result: shape({ warnings: arrayOf(isString) }),
+    ...changing,
+  }),
+  /** Makes the checks of `removeBrokerGroup`, and changes nothing. */
+  checkRemoval: operation({ request: forcible, result: shape({ lost: Remainders }), ...changing }),
   /** What the removal of this group would lose now. Long lists of one kind end with a total. */
   describeDrain: operation({
     request: noFields,

@@ -37,15 +37,23 @@ export function stateHandlers(deps: StateHandlersDeps) {
   // Changes run one at a time. Two concurrent drains would each rely on the other group remaining active.
   const turns = new Semaphore(1)
   return {
-    drainBrokerGroup: ({ brokerName, force = false }) => turns.run(() => drain(brokerName, force)),
+    drainBrokerGroup: ({ brokerName, force = false }) =>
+      turns.run(async () => {
+        const state = stateOf(brokerName)
+        const result = await checkDrain(brokerName, force, false)
+        if (state === 'active') await setState(brokerName, 'draining', ['active'])
+        return result
+      }),
+    checkDrain: ({ brokerName, force = false, createsTopics = false }) => checkDrain(brokerName, force, createsTopics),
     undrainBrokerGroup: ({ brokerName }) =>
       turns.run(async () => {
         if (stateOf(brokerName) !== 'active') await setState(brokerName, 'active', ['draining'])
         await reopen(brokerName)
       }),
     removeBrokerGroup: async ({ brokerName, force = false }) => ({
-      lost: await turns.run(() => remove(brokerName, force)),
+      lost: await turns.run(() => remove(brokerName, force, false)),
     }),
+    checkRemoval: async ({ brokerName, force = false }) => ({ lost: await remove(brokerName, force, true) }),
   } satisfies Partial<DrainHandlers>
 
   function stateOf(name: string): BrokerGroupState {
@@ -75,7 +83,7 @@ export function stateHandlers(deps: StateHandlersDeps) {
     await otherGroups.call(name, drainOperations.reopenGroup, {}).catch(() => undefined)
   }
 
-  async function drain(name: string, force: boolean) {
+  async function checkDrain(name: string, force: boolean, createsTopics: boolean) {
     const state = stateOf(name)
     if (state !== 'active' && state !== 'draining') throw refused(`${name} is ${state}, not active`)
     const active = brokerGroups.namesIn('active').filter((other) => other !== name)
@@ -85,7 +93,7 @@ export function stateHandlers(deps: StateHandlersDeps) {
     if (active.length === 0)
       obstacles.push([`${name} is the last active group, so sends will fail`, 'add a group first'])
     else if (typeof plan === 'string') obstacles.push([`${name} did not respond: ${plan}`, 'start it first'])
-    else if (soleTopics.length > 0) {
+    else if (soleTopics.length > 0 && !(createsTopics && unreachable.length < active.length)) {
       const down = unreachable.length === 0 ? '' : ` (${listed(unreachable)} did not respond)`
       const problem = `no other active group has these topics${down}, so sends to them will fail: ${listed(soleTopics)}`
       obstacles.push([problem, 'create them on another group, or use --create-topics'])
@@ -93,16 +101,15 @@ export function stateHandlers(deps: StateHandlersDeps) {
     const [obstacle] = obstacles
     if (obstacle !== undefined && state === 'active' && !force)
       throw refused(`cannot drain ${name}: ${obstacle[0]}; ${obstacle[1]}, or drain anyway with --force`)
-    if (state === 'active') await setState(name, 'draining', ['active'])
     const warnings = obstacles.map(([problem]) => problem)
     if (orderedTopics.length > 0)
       warnings.push(
-        `the keys of these ordered topics map to other queues now, so a new message can overtake an unread one: ${listed(orderedTopics)}; to prevent that, stop their producers until their consumers have caught up`,
+        `the keys of these ordered topics map to other queues during the drain, so a new message can overtake an unread one: ${listed(orderedTopics)}; to prevent that, stop their producers until their consumers have caught up`,
       )
     return { warnings }
   }
 
-  async function remove(name: string, force: boolean): Promise<readonly Remainder[]> {
+  async function remove(name: string, force: boolean, isDryRun: boolean): Promise<readonly Remainder[]> {
     const state = stateOf(name)
     if (state === 'removed') return []
     if (name === cluster.metadataGroup)
@@ -112,8 +119,8 @@ export function stateHandlers(deps: StateHandlersDeps) {
     if (state === 'active' && !force)
       throw refused(`cannot remove ${name}: it is active; run raftmq cluster drain ${name} first`)
     // A joining group has taken no traffic.
-    const lost = state === 'joining' ? [] : await (force ? contentsOf(name) : close(name))
-    await setState(name, 'removed', [state])
+    const lost = state === 'joining' ? [] : await (force ? contentsOf(name) : close(name, isDryRun))
+    if (!isDryRun) await setState(name, 'removed', [state])
     return lost
   }
 
@@ -134,21 +141,21 @@ export function stateHandlers(deps: StateHandlersDeps) {
     ].filter((one) => one.count > 0)
   }
 
-  /** Leaves the group empty and closed, or rejects. */
-  async function close(name: string): Promise<readonly Remainder[]> {
+  /** Leaves the group empty and closed, or rejects. A dry run neither closes nor reopens it. */
+  async function close(name: string, isDryRun: boolean): Promise<readonly Remainder[]> {
     let remains: readonly Remainder[]
     try {
-      remains = await inspect(name, drainOperations.checkRemains, { close: true })
+      remains = await inspect(name, drainOperations.checkRemains, { close: !isDryRun })
       if (remains.length === 0) remains = await handOversTo(name)
     } catch (error) {
-      await reopen(name)
+      if (!isDryRun) await reopen(name)
       throw refused(`cannot remove ${name}: ${errorMessage(error)}; if a group is lost, remove that group with --force`)
     }
     if (remains.length === 0) return []
-    await reopen(name)
+    if (!isDryRun) await reopen(name)
     const items = listed(remains.map(({ kind, name: which, count }) => `${kind}: ${which} (${count})`))
     throw refused(
-      `cannot remove ${name}, because it is not empty: ${items}; see raftmq cluster drain ${name} --status, or lose them with --force`,
+      `cannot remove ${name}, because it is not empty: ${items}; see raftmq cluster drain ${name} --dry-run, or lose them with --force`,
     )
   }
 

@@ -79,7 +79,7 @@ function countUnread({ store, progress }: UnreadDeps, topic: string, group = NO_
 }
 
 function unreadBy(deps: UnreadDeps, topic: string, group: string): Remainder {
-  const remedy = `start its consumers, or skip them: raftmq group reset ${group} -t ${topic} --to last`
+  const remedy = `start its consumers, or skip them: raftmq group reset ${group} -t ${topic} --to-last`
   return {
     kind: 'unread messages',
     name: `${topic} by ${group}`,

@@ -120,6 +120,6 @@ async function unreadMessages({ store, offsets, clock }: LogicalQueueDeps): Prom
     kind: 'unread messages',
     name: `light message queues of ${topic}`,
     count,
-    remedy: `consume them, wait until they expire, or give them up: raftmq topic purge ${topic} --to all`,
+    remedy: `consume them, wait until they expire, or give them up: raftmq topic purge ${topic} --all`,
   }))
 }

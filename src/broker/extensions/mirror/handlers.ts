@@ -60,12 +60,13 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       return inspections.run(() => inspect(request))
     },
 
-    async setMirror({ name, source, sourceBroker, otherBrokers, topics, adopts }) {
+    async setMirror({ name, source, sourceBroker, otherBrokers, topics, adopts, mustExist }) {
       if (topics.length === 0 || source.namesrvs.length === 0)
         throw brokerError('BROKER_INVALID_PARAMETER', 'a mirror needs a topic and a name server')
       await withSource(source, sourceBroker, checkIsOther)
       await leadership.readBarrier()
       const previous = mirrors.get(name)
+      if (previous === undefined && mustExist === true) throw refused(`there is no mirror ${name}`)
       if (previous !== undefined && previous.phase !== 'copying')
         throw refused(`mirror ${name} is ${previous.phase}, so it cannot be changed; delete it or use another name`)
       const id = previous?.id ?? [0, 1].map(() => random.integer(0, 2 ** 48).toString(36)).join('')

@@ -45,7 +45,7 @@ export const mirrorOperations = defineOperations({
   }),
   /** Creates a mirror in this group, or replaces the definition of one that is copying. */
   setMirror: operation({
-    request: shape({ ...named, ...MirrorDefinition.fields }),
+    request: shape({ ...named, ...MirrorDefinition.fields, mustExist: maybe(isBoolean) }),
     result: none,
     ...toChange,
     audit: ({ name, source, topics }) => ['mirror set', { mirror: name, source: source.namesrvs, topics }],

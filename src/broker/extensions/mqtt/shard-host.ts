@@ -84,7 +84,7 @@ export class ShardHost {
       this.#remedy =
         group === undefined
           ? closing.remedy
-          : `start the consumers of ${group}, or skip its messages: raftmq group reset ${group} -t ${MQTT_TOPIC} --to last`
+          : `start the consumers of ${group}, or skip its messages: raftmq group reset ${group} -t ${MQTT_TOPIC} --to-last`
       return { start, end, isSealed: true, isUnread: group !== undefined }
     },
   }

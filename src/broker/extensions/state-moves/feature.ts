@@ -66,7 +66,7 @@ export const stateMoveFeature = defineFeature({
         requireActive(brokerGroups, name)
         if (name === listed.target) throw illegal(`the MQTT state is moving to ${name}; wait until it has arrived`)
         if (shards.some(({ brokerName }) => brokerName === name))
-          throw illegal(`the earlier shard in ${name} is still closing; see raftmq cluster drain ${name} --status`)
+          throw illegal(`the earlier shard in ${name} is still closing; see raftmq cluster drain ${name} --dry-run`)
         await otherGroups.call(name, stateMoveOperations.checkShardGroup, {})
       }
       const closed = shards.filter(({ brokerName }) => !brokerNames.includes(brokerName))

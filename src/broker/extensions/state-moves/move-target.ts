@@ -104,7 +104,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
     if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
     if (name === 'mqtt' && placements.ownShard !== undefined)
       throw busy(
-        `${brokerName} is an MQTT shard until its messages are received; see raftmq cluster drain ${brokerName} --status`,
+        `${brokerName} is an MQTT shard until its messages are received; see raftmq cluster drain ${brokerName} --dry-run`,
       )
     const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
     if (used !== undefined) throw inTheWay(used)

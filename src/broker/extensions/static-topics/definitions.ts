@@ -1,5 +1,6 @@
 /** What the metadata group does for static topics: it defines them, and decides where their queues belong. */
 
+import { isDeepStrictEqual } from 'node:util'
 import { Alarm } from '../../../lib/alarm.ts'
 import { type Clock, sleep } from '../../../lib/clock.ts'
 import { SetMap } from '../../../lib/set-map.ts'
@@ -56,6 +57,7 @@ export interface DefinitionsDeps {
 type Update = RequestOf<typeof operations.updateStaticTopic>
 type Handled =
   | 'updateStaticTopic'
+  | 'checkStaticTopic'
   | 'applyQueueMapping'
   | 'moveQueues'
   | 'changeStaticTopic'
@@ -108,6 +110,10 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
       return describe(staticTopics, request.topic)
     },
 
+    async checkStaticTopic(request) {
+      await definitionOf(request)
+    },
+
     async applyQueueMapping({ topic, queueCount, brokerName, homes }, context) {
       // mqadmin sends one request for each group, with only that group's queues. All new queues therefore start in the group of the first
       // request, and the following requests move them while they are still empty.
@@ -142,6 +148,15 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
   }
 
   async function define(request: Update, owner: string | undefined): Promise<void> {
+    const { topic } = request
+    const command = await definitionOf(request)
+    if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command))))
+      throw busy(`topic ${topic} was changed at the same time; retry`)
+    await syncGroups(topic)
+  }
+
+  /** The command fails if the topic changes before it is applied. */
+  async function definitionOf(request: Update) {
     const { topic, brokerNames, attributes = {} } = request
     const problem = topicNameError(topic) ?? reservedNameError(topic)
     if (problem !== undefined) throw invalid(problem)
@@ -172,6 +187,12 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
       order: request.order ?? base.order,
       attributes: alterAttributes(base.attributes, attributes),
     }
+    const { expectedQueueCount: expected } = request
+    const isRepeated = isDeepStrictEqual(live?.config, config)
+    if (expected !== undefined && expected !== (current?.readQueueNums ?? 0) && !isRepeated) {
+      const state = current === undefined ? 'does not exist' : `already exists, with ${current.readQueueNums} queues`
+      throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${state}`)
+    }
     deps.retentionPolicy.check(config, current)
     const type = config.attributes[MESSAGE_TYPE]
     if (type === 'PRIORITY') throw invalid('a PRIORITY topic cannot be static, because its queues are its priorities')
@@ -197,10 +218,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
             isDeleted: false,
           }
         : { ...live, version: live.version + 1, config }
-    const command = commands.define(row, previous, homes)
-    if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command))))
-      throw busy(`topic ${topic} was changed at the same time; retry`)
-    await syncGroups(topic)
+    return commands.define(row, previous, homes)
   }
 
   async function move(moves: RequestOf<typeof operations.moveQueues>['moves']): Promise<void> {
@@ -287,7 +305,7 @@ function checkedQueueCount({ topic, queueCount: requested }: Update, current: To
 const isPlaced = (topic: string): boolean => topic === MQTT_TOPIC || topic.startsWith('JMS_TEMP_')
 
 const notStatic = (topic: string): Error =>
-  brokerError('BROKER_TOPIC_NOT_EXIST', `${topic} is not a static topic; see raftmq topic create --static`)
+  brokerError('BROKER_TOPIC_NOT_EXIST', `${topic} is not a static topic; see raftmq topic set --static`)
 
 /** On the leader of the metadata group, finds new homes for the queues of groups that are draining or removed. */
 export class Evacuation implements Lifecycle {

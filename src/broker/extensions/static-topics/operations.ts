@@ -49,24 +49,36 @@ export const StaticTopicDescription = shape({
 })
 export type StaticTopicDescription = Guarded<typeof StaticTopicDescription>
 
+const Update = shape({
+  topic: field.name,
+  queueCount: maybe(isInteger),
+  brokerNames: maybe(arrayOf(field.name, BROKER_GROUPS_MAX)),
+  /** Refuses the request unless the topic has this many queues now. 0: unless it does not exist. */
+  expectedQueueCount: maybe(isCount),
+  ...settings,
+})
+const update = {
+  request: Update,
+  runsOn: 'cluster',
+  isPublic: true,
+  permissions: (request: Guarded<typeof Update>, cluster: string) => [
+    ...onNamed('Create')(request),
+    ...toSetLimits(request.attributes, cluster),
+  ],
+} as const
+
 export const staticTopicOperations = defineOperations({
   /**
    * Creates a static topic, converts an ordinary topic that one group has, or changes the settings of a static one. New queues are
    * spread over `brokerNames`, by default over all active groups.
    */
   updateStaticTopic: operation({
-    request: shape({
-      topic: field.name,
-      queueCount: maybe(isInteger),
-      brokerNames: maybe(arrayOf(field.name, BROKER_GROUPS_MAX)),
-      ...settings,
-    }),
+    ...update,
     result: StaticTopicDescription,
-    runsOn: 'cluster',
-    isPublic: true,
-    permissions: (request, cluster) => [...onNamed('Create')(request), ...toSetLimits(request.attributes, cluster)],
     audit: (request) => ['static topic created or updated', request],
   }),
+  /** Makes the checks of `updateStaticTopic`, and changes nothing. */
+  checkStaticTopic: operation({ ...update, result: none }),
   /** The request that mqadmin sends to each group: the topic has `queueCount` queues, and some of them belong in these groups. */
   applyQueueMapping: operation({
     request: shape({

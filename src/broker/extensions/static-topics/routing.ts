@@ -457,7 +457,7 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
         if (readQueueNums !== writeQueueNums || !(readQueueNums === queues || (readQueueNums === 0 && hostsNone)))
           throw brokerError(
             'BROKER_INVALID_PARAMETER',
-            `${topic} is a static topic with ${queues} queues; keep that number, or add queues with raftmq topic create --static`,
+            `${topic} is a static topic with ${queues} queues; keep that number, or add queues with raftmq topic set --static`,
           )
       }
       await promised((done) =>

@@ -121,7 +121,8 @@ export const tierFeature = defineFeature({
   services: (deps: TierDeps) => ({ tier: createTier(deps) }),
 
   handlers: ({ tier }) => ({
-    releaseTierWriter: ({ writer, force = false }) => tier.service.release(writer, force),
+    releaseTierWriter: ({ writer, force = false }) => tier.service.release(writer, force, false),
+    checkTierRelease: ({ writer, force = false }) => tier.service.release(writer, force, true),
   }),
 
   runtimeInfo: ({ tier }) => (tier.isUsed() ? { tier: JSON.stringify(tier.report()) } : {}),
@@ -136,7 +137,7 @@ export const tierFeature = defineFeature({
         kind: 'messages of tiered topics',
         name: topic,
         count: sum(counts),
-        remedy: `wait until they expire, or give them up: raftmq topic purge ${topic} --to all --broker ${identity.brokerName}`,
+        remedy: `wait until they expire, or give them up: raftmq topic purge ${topic} --all --broker ${identity.brokerName}`,
       }
     }
   },

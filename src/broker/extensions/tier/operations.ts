@@ -5,14 +5,20 @@ import { defineOperations, operation } from '../../foundation/api/operation.ts'
 import { onCluster } from '../../foundation/api/permissions.ts'
 import { none } from '../../foundation/api/shapes.ts'
 
+const release = {
+  request: shape({ writer: field.name, force: maybe(isBoolean) }),
+  result: none,
+  runsOn: 'leader',
+  isPublic: true,
+  permissions: onCluster('Update'),
+} as const
+
 export const tierOperations = defineOperations({
   /** Lets this group delete the objects that only another writer, which no longer exists, has claimed. */
   releaseTierWriter: operation({
-    request: shape({ writer: field.name, force: maybe(isBoolean) }),
-    result: none,
-    runsOn: 'leader',
-    isPublic: true,
-    permissions: onCluster('Update'),
+    ...release,
     audit: ({ writer }) => ['claim on tiered storage released', { writer }],
   }),
+  /** Makes the checks of `releaseTierWriter`, and changes nothing. */
+  checkTierRelease: operation(release),
 })

@@ -152,7 +152,7 @@ export class TierService implements Lifecycle {
     return Math.max(0, sealedOffset(this.#deps) - Math.max(tieredTopics.uploadedOffset, state.log.start.offset))
   }
 
-  async release(writer: string, force: boolean): Promise<void> {
+  async release(writer: string, force: boolean, isDryRun: boolean): Promise<void> {
     const { manifest, remote, clock } = this.#deps
     const { current } = manifest
     const claims = current === undefined ? [] : await otherClaims(remote, current.prefix, current.writer)
@@ -166,6 +166,7 @@ export class TierService implements Lifecycle {
           'if that group is gone for good, repeat with --force',
       )
     }
+    if (isDryRun) return
     await (await remote.store()).delete(claimsDirectory(current.prefix) + writer, { signal: remote.signal })
     this.otherWriters = claims.filter((other) => other !== claim)
     this.#collection.isNeeded = true

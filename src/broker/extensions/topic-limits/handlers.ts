@@ -168,7 +168,7 @@ export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Intercepto
       const others = broken.length > 1 ? `, and ${broken.length - 1} other topics need more than ${hours} too` : ''
       throw invalid(
         `fileReservedTime=${hours} is too short: topic ${longest.topic} keeps its messages for ${hoursOf(longest.maxAgeMs)} hours${others}; ` +
-          `shorten its retention first: raftmq topic create ${longest.topic} --max-age ${hours > 0 ? `${hours}h` : 'none'}`,
+          `shorten its retention first: raftmq topic set ${longest.topic} --max-age ${hours > 0 ? `${hours}h` : 'none'}`,
       )
     }),
   ]

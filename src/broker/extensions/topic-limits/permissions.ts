@@ -1,5 +1,6 @@
 /** A request names only the attributes that change, so whether it touches a limit that rejects sends depends on the topic. */
 import { adminOperations } from '../../management/admin/operations.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onCluster, type Permission } from '../../foundation/api/permissions.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { type Definitions, keyOf, mergeChanges } from '../../management/definitions/definitions-table.ts'
@@ -35,10 +36,12 @@ export function guardRejectingLimits({ authorizer, topics, staticTopics, definit
   authorizer.addRequirement(adminOperations.updateTopics, ({ topics: updates }, cluster) =>
     updates.flatMap(({ topicName, attributes }) => toChange(topicName, attributes, cluster)),
   )
-  authorizer.addRequirement(definitionOperations.defineTopic, ({ topic }, cluster) =>
-    toChange(topic.topicName, topic.attributes, cluster),
-  )
-  authorizer.addRequirement(staticTopicOperations.updateStaticTopic, ({ topic, attributes }, cluster) =>
-    toChange(topic, attributes, cluster),
-  )
+  const toDefine = ({ topic }: RequestOf<typeof adminOperations.checkTopicUpdate>, cluster: string) =>
+    toChange(topic.topicName, topic.attributes, cluster)
+  authorizer.addRequirement(definitionOperations.defineTopic, toDefine)
+  authorizer.addRequirement(adminOperations.checkTopicUpdate, toDefine)
+  const toUpdate = ({ topic, attributes }: RequestOf<typeof staticTopicOperations.checkStaticTopic>, cluster: string) =>
+    toChange(topic, attributes, cluster)
+  authorizer.addRequirement(staticTopicOperations.updateStaticTopic, toUpdate)
+  authorizer.addRequirement(staticTopicOperations.checkStaticTopic, toUpdate)
 }

@@ -237,7 +237,7 @@ export class ClusterMembership {
     if (silent.length > 0)
       throw unavailable(
         `the metadata group ${this.#name} was restored, and waits for ${silent.join(', ')}, which may have newer metadata; ` +
-          `if that is lost for good, run: raftmq cluster move-metadata --to ${this.#name} --force`,
+          `if that is lost for good, run: raftmq cluster move-metadata --to-broker ${this.#name} --force`,
       )
     if (this.#membersIn(statuses).some(({ status }) => status.hasSource))
       throw unavailable(`another group named ${this.#name} was the metadata group a moment ago`)

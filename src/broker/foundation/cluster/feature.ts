@@ -114,7 +114,8 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
       return { version: clusterState.position?.version ?? 0, unreachable }
     },
 
-    mergeCluster: (request) => mergeInto(deps, membership, request),
+    mergeCluster: (request) => mergeInto(deps, membership, request, false),
+    checkMerge: (request) => mergeInto(deps, membership, request, true),
 
     async exchangeMetadataStatus({ from, status, waits }) {
       if (brokerGroups.get(from) !== undefined) contacts.received(from, status)

@@ -19,6 +19,7 @@ export async function mergeInto(
   { clusterState, brokerGroups, otherGroups, identity }: ClusterMembershipDeps,
   membership: ClusterMembership,
   { to, force }: RequestOf<Merge>,
+  isOnlyCheck: boolean,
 ): Promise<ResultOf<Merge>> {
   const [holder] = holdersIn(await membership.contacts.survey([to]))
   if (holder === undefined) throw unavailable(`${to} is not another reachable group with cluster-wide metadata`)
@@ -46,6 +47,7 @@ export async function mergeInto(
   const differing = await send(true, new Set())
   const result = { differing: differing.slice(0, REPORTED_MAX), differingCount: differing.length }
   if (differing.length > 0 && force !== true) return { isMerged: false, ...result }
+  if (isOnlyCheck) return { isMerged: true, ...result }
   // If both clusters have a user of the same name, the other cluster's user is kept, and must not inherit the ACL of this cluster's.
   await send(false, new Set(differing.map((id) => id.replace(/^users\//, 'acls/'))))
   await membership.join(holder, position.stamp)

@@ -10,6 +10,12 @@ import { BrokerGroupState, GroupAddresses, GroupStatus, Position, SharedRow } fr
 const betweenGroups = { runsOn: 'leader', isInternal: true, permissions: noPermissions } as const
 const byAdministrator = { isPublic: true, permissions: onCluster('Update') } as const
 const target = shape({ to: field.name })
+const merge = {
+  request: shape({ to: field.name, force: maybe(isBoolean) }),
+  result: shape({ isMerged: isBoolean, differing: strings, differingCount: isCount }),
+  runsOn: 'leader',
+  ...byAdministrator,
+} as const
 
 export const clusterOperations = defineOperations({
   /** The cluster as this node knows it. `clusterId` and `metadataGroup` are empty until it knows one. */
@@ -65,13 +71,10 @@ export const clusterOperations = defineOperations({
    * Makes this group a member of the cluster of `to`, and adds its rows to that cluster. Nothing changes if some rows differ between
    * the two, unless `force` is set: those of `to` then prevail. `differing` has the first ids of those rows.
    */
-  mergeCluster: operation({
-    request: shape({ to: field.name, force: maybe(isBoolean) }),
-    result: shape({ isMerged: isBoolean, differing: strings, differingCount: isCount }),
-    runsOn: 'leader',
-    ...byAdministrator,
-    audit: (request) => ['cluster merge requested', request],
-  }),
+  mergeCluster: operation({ ...merge, audit: (request) => ['cluster merge requested', request] }),
+
+  /** Returns what `mergeCluster` would, and changes nothing. */
+  checkMerge: operation(merge),
 
   /** `moveMetadata` for other features. */
   handOverMetadata: operation({ request: target, result: none, ...betweenGroups, runsOn: 'cluster' }),

@@ -145,6 +145,25 @@ export const adminOperations = defineOperations({
     permissions: onNamed('Delete'),
     audit: ({ topic }) => ['topic deleted', { topic }],
   }),
+  /** Makes the checks of `updateTopics`, and changes nothing. */
+  checkTopicUpdate: operation({
+    request: shape({ topic: isTopicConfig }),
+    result: none,
+    runsOn: 'leader',
+    isPublic: true,
+    permissions: ({ topic }, cluster) => [
+      ...onTopic(topic.topicName, 'Create'),
+      ...toSetLimits(topic.attributes, cluster),
+    ],
+  }),
+  /** Makes the checks of `deleteTopic`, and changes nothing. */
+  checkTopicDeletion: operation({
+    request: ofTopic,
+    result: none,
+    runsOn: 'leader',
+    isPublic: true,
+    permissions: onNamed('Delete'),
+  }),
   /** The topic in this group, and the queues that it holds if it is static. */
   getTopic: operation({
     request: ofTopic,

@@ -82,8 +82,6 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       // Only groups that already have offsets start at the beginning of added queues, so pending commits must be applied first.
       if (updates.some(addsQueues)) await deps.commits.flushed()
       for (const update of updates) validate(update)
-      for (const { topicName, readQueueNums, writeQueueNums } of updates)
-        if (readQueueNums !== 1 || writeQueueNums !== 1) requireUnneeded(topicName, 'must keep its single queue')
       if (updates.length === 0) return
       const rows = updates.map((update) => ({ ...update, attributes: {} }))
       await proposals.command(
@@ -101,6 +99,13 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       if (topic.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
       rejectSystemTopic(topic)
       await deleteLocalTopic(deps, topic, ownerOf(context), () => requireUnneeded(topic, 'cannot be deleted'))
+    },
+
+    checkTopicUpdate: ({ topic }) => validate(topic),
+
+    checkTopicDeletion({ topic }) {
+      rejectSystemTopic(topic)
+      requireUnneeded(topic, 'cannot be deleted')
     },
 
     async getTopic({ topic }) {
@@ -177,6 +182,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       { topicName, attributes: alterAttributes(previous?.attributes ?? {}, changes) },
       previous,
     )
+    if (readQueueNums !== 1 || writeQueueNums !== 1) requireUnneeded(topicName, 'must keep its single queue')
   }
 
   function rejectSystemTopic(topic: string): void {

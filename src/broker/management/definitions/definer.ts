@@ -3,6 +3,7 @@ import { errorCode, toError } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/prng.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { ResultOf } from '../../foundation/api/operation.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -11,7 +12,7 @@ import { errorOf } from '../../foundation/forwarding/call-codec.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
 import type { ApplierDeps, DefinitionApplier } from './applier.ts'
-import { type Definition, definitionCommands, memberOf } from './definitions-table.ts'
+import { type Definition, definitionCommands, latestOf, memberOf } from './definitions-table.ts'
 import { definitionOperations, type DefinitionResult, type Outcome } from './operations.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
@@ -28,9 +29,15 @@ export interface Defined {
   readonly groups?: readonly BrokerGroupRow[]
 }
 
+/** By the name of each member. A group that did not respond, or that lacks the latest definition, is left out. */
+export type Holdings = ReadonlyMap<string, ResultOf<typeof definitionOperations.getHolding>>
+
 const PENDING: Outcome = { state: 'pending' }
 /** How long other groups may take to apply a change before it is reported as pending. */
 const OUTCOME_TIMEOUT_MS = 1_500
+/** Leaves time for the change itself within the timeout of a forwarded request. */
+const SURVEY_TIMEOUT_MS = 800
+const SURVEYS_MAX = 3
 const SWEEP_MS = 5_000
 const KEYS_MAX = 1_000
 
@@ -38,6 +45,8 @@ export class Definer implements Lifecycle {
   readonly #deps: DefinerDeps
   readonly #applier: DefinitionApplier
   readonly #task: PeriodicTask
+  /** By key, resolves when the changes that are underway have ended. */
+  readonly #underway = new Map<string, Promise<unknown>>()
 
   constructor(deps: DefinerDeps, applier: DefinitionApplier) {
     this.#deps = deps
@@ -59,13 +68,35 @@ export class Definer implements Lifecycle {
       ...(groups && { members: groups.map(memberOf) }),
       ...(Object.keys(changes).length > 0 && { changes }),
     }
-    return this.#change(key, revision, definitionCommands.define(key, variant), groups ?? this.members, context)
+    const command = definitionCommands.define(key, variant)
+    return this.#track(key, this.#change(key, revision, command, groups ?? this.members, context))
+  }
+
+  /**
+   * Asks every group what it has under `key`, because topics and consumer groups are also created without a definition. Then calls
+   * `change`, which must check the answers and define without waiting. No other change to the definition comes in between.
+   */
+  async afterSurvey(key: string, change: (holdings: Holdings) => Promise<DefinitionResult>): Promise<DefinitionResult> {
+    const { definitions, otherGroups } = this.#deps
+    for (let surveys = 0; surveys < SURVEYS_MAX; surveys++) {
+      await this.#underway.get(key)
+      const row = definitions.get(key)
+      const ask = async ({ name }: BrokerGroupRow) => {
+        const holding = await otherGroups.call(name, definitionOperations.getHolding, { key }, SURVEY_TIMEOUT_MS)
+        return row === undefined || holding.revision === latestOf(row)?.revision ? [[name, holding] as const] : []
+      }
+      const answers = await Promise.allSettled(this.members.filter(({ state }) => state !== 'joining').map(ask))
+      if (definitions.get(key) === row && !this.#underway.has(key))
+        return change(new Map(answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))))
+    }
+    throw brokerError('BROKER_BUSY', `${key} is being changed by others; retry`)
   }
 
   async delete(key: string, context: RequestContext): Promise<DefinitionResult> {
     const [revision, { members }] = [this.#newRevision(), this]
     const command = definitionCommands.delete(key, { revision, members: members.map(memberOf) })
-    const result = await this.withDependents(key, () => this.#change(key, revision, command, members, context))
+    const change = () => this.#track(key, this.#change(key, revision, command, members, context))
+    const result = await this.withDependents(key, change)
     // Otherwise, or if this fails, the sweep removes it.
     if (result.pending.length === 0)
       await this.#deps.proposals.command(definitionCommands.revert(key, revision, undefined)).catch(() => undefined)
@@ -93,6 +124,14 @@ export class Definer implements Lifecycle {
   /** Random, because a counter would be reused after a lost history. */
   #newRevision(): number {
     return this.#deps.random.integer(1, 2 ** 48)
+  }
+
+  #track(key: string, change: Promise<DefinitionResult>): Promise<DefinitionResult> {
+    const ended: Promise<unknown> = Promise.allSettled([this.#underway.get(key), change]).then(
+      () => this.#underway.get(key) === ended && this.#underway.delete(key),
+    )
+    this.#underway.set(key, ended)
+    return change
   }
 
   async #change(

@@ -152,7 +152,8 @@ export class Definitions extends RowTable<Definition> implements ReplicatedTable
   }
 }
 
-const latestOf = (row: Definition | undefined): Variant | Deletion | undefined => row?.variants.at(-1) ?? row?.deletion
+export const latestOf = (row: Definition | undefined): Variant | Deletion | undefined =>
+  row?.variants.at(-1) ?? row?.deletion
 
 function parentsOf(key: string): { readonly topic?: string | undefined; readonly group?: string | undefined } {
   if (kindOf(key) === 'scriptFilter') return { group: nameOf(key) }

@@ -7,13 +7,24 @@ import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
 import type { Handlers } from '../../foundation/api/operation.ts'
 import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { isTopicConfig } from '../../foundation/metadata/topics.ts'
+import { alterAttributes } from '../../foundation/metadata/attributes.ts'
+import { isTopicConfig, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { AppliedDefinitions } from './applied-table.ts'
 import { DefinitionApplier } from './applier.ts'
-import { Definer, type DefinerDeps } from './definer.ts'
-import { definitionCommands, Definitions, keyOf, memberOf, mergeChanges, variantOf } from './definitions-table.ts'
+import { Definer, type DefinerDeps, type Holdings } from './definer.ts'
+import {
+  definitionCommands,
+  Definitions,
+  keyOf,
+  kindOf,
+  latestOf,
+  memberOf,
+  mergeChanges,
+  nameOf,
+  variantOf,
+} from './definitions-table.ts'
 import { configOf, unaudited } from './local-changes.ts'
-import { definitionOperations } from './operations.ts'
+import { definitionOperations, type ExistingTopic } from './operations.ts'
 
 export interface DefinitionDeps extends DefinerDeps, Pick<BasicDeps, 'listen'> {}
 
@@ -42,6 +53,19 @@ function checked(name: string, errorOf: (name: string) => string | undefined): s
   return name
 }
 
+const refused = (message: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', message)
+
+const hasLayout = (config: TopicConfig, layout: Omit<ExistingTopic, 'brokers'>): boolean =>
+  (['readQueueNums', 'writeQueueNums', 'perm', 'order'] as const).every((name) => config[name] === layout[name])
+
+/** Whether `update`, whose attributes are changes, would leave `config` as it is. */
+const isInEffect = (config: TopicConfig | undefined, update: TopicConfig): boolean =>
+  config !== undefined &&
+  hasLayout(config, update) &&
+  Object.entries(update.attributes).every(
+    ([key, value]) => config.attributes[key.slice(1)] === (key.startsWith('+') ? value : undefined),
+  )
+
 function definitionHandlers(
   deps: DefinerDeps & { readonly definer: Definer; readonly definitionApplier: DefinitionApplier },
 ): Handlers<typeof definitionOperations> {
@@ -61,15 +85,60 @@ function definitionHandlers(
     return groups
   }
 
+  /** Its `attributes` are changes. */
+  function definedIn(group: BrokerGroupRow, topicName: string): TopicConfig | undefined {
+    const variant = variantOf(definitions.get(keyOf('topic', topicName)), memberOf(group))
+    const config = variant && {
+      ...configOf(variant),
+      topicName,
+      attributes: mergeChanges(variant.earlier, variant.changes),
+    }
+    return isTopicConfig(config) ? config : undefined
+  }
+
+  /** A group that has not answered has, or will have, what is defined for it. */
+  function topicIn(group: BrokerGroupRow, topicName: string, holdings: Holdings): TopicConfig | undefined {
+    if (holdings.has(group.name)) return holdings.get(group.name)?.topic
+    const defined = definedIn(group, topicName)
+    return defined && { ...defined, attributes: alterAttributes({}, defined.attributes) }
+  }
+
+  function checkIsNew(topic: TopicConfig, groups: readonly BrokerGroupRow[], holdings: Holdings): void {
+    const configIn = (group: BrokerGroupRow) => topicIn(group, topic.topicName, holdings)
+    const holder = definer.members.find((group) => configIn(group) !== undefined)
+    if (holder !== undefined && !groups.every((group) => isInEffect(configIn(group), topic)))
+      throw refused(`topic ${topic.topicName} already exists in ${holder.name}`)
+  }
+
+  function groupsWith(topic: TopicConfig, existing: ExistingTopic, holdings: Holdings): BrokerGroupRow[] {
+    const groups = definer.members.filter(({ name }) => existing.brokers.includes(name))
+    for (const group of groups) {
+      const config = topicIn(group, topic.topicName, holdings)
+      if (config === undefined)
+        throw refused(`${group.name} does not have topic ${topic.topicName}, or did not respond`)
+      if (!hasLayout(config, existing) && !isInEffect(config, topic))
+        throw refused(`topic ${topic.topicName} has been changed in ${group.name} meanwhile; try again`)
+    }
+    if (groups.length === 0) throw refused(`no group of this cluster has topic ${topic.topicName}`)
+    return groups
+  }
+
   return {
-    async defineTopic({ topic, brokers }, context) {
+    async defineTopic({ topic, brokers, isNew = false, existing }, context) {
       const { topicName, attributes: changes, ...config } = topic
       const key = keyOf(
         'topic',
         checked(topicName, (name) => topicNameError(name) ?? reservedNameError(name)),
       )
-      if (queueLocations.staticConfigOf(topicName) === undefined)
-        return definer.define(key, { config, changes, groups: groupsOf(key, brokers) }, context)
+      const isStatic = (): boolean => queueLocations.staticConfigOf(topicName) !== undefined
+      if (isNew || existing !== undefined)
+        return definer.afterSurvey(key, (holdings) => {
+          if (isStatic()) throw refused(`${topicName} is a static topic`)
+          const groups = existing === undefined ? groupsOf(key, brokers) : groupsWith(topic, existing, holdings)
+          if (isNew) checkIsNew(topic, groups, holdings)
+          return definer.define(key, { config, changes, groups }, context)
+        })
+      if (!isStatic()) return definer.define(key, { config, changes, groups: groupsOf(key, brokers) }, context)
       await callAsync(broker, unaudited(adminOperations.updateTopics), context, { topics: [topic] })
       return { refused: [], ...(await cluster.propagation(context)) }
     },
@@ -84,8 +153,17 @@ function definitionHandlers(
       return { refused: [], ...(await cluster.propagation(context)) }
     },
 
-    defineGroup: ({ group: { groupName, attributes: changes, ...config } }, context) =>
-      definer.define(keyOf('group', checked(groupName, groupNameError)), { config, changes }, context),
+    defineGroup({ group: { groupName, attributes: changes, ...config }, mustExist = false }, context) {
+      const key = keyOf('group', checked(groupName, groupNameError))
+      if (!mustExist) return definer.define(key, { config, changes }, context)
+      return definer.afterSurvey(key, (holdings) => {
+        const has = (group: BrokerGroupRow): boolean =>
+          holdings.get(group.name)?.exists ?? variantOf(definitions.get(key), memberOf(group)) !== undefined
+        if (!definer.members.some(has))
+          throw brokerError('BROKER_GROUP_NOT_EXIST', `consumer group ${groupName} does not exist`)
+        return definer.define(key, { config, changes }, context)
+      })
+    },
 
     deleteGroupEverywhere: ({ group }, context) => definer.delete(keyOf('group', group), context),
 
@@ -104,16 +182,18 @@ function definitionHandlers(
       return source === undefined ? definer.delete(key, context) : definer.define(key, { config: { source } }, context)
     },
 
-    getTopicDefinition: ({ topic: topicName }) =>
+    getTopicDefinition: ({ topic }) =>
       definer.members.flatMap((group) => {
-        const variant = variantOf(definitions.get(keyOf('topic', topicName)), memberOf(group))
-        const config = variant && {
-          ...configOf(variant),
-          topicName,
-          attributes: mergeChanges(variant.earlier, variant.changes),
-        }
-        return isTopicConfig(config) ? [[group.name, config] as const] : []
+        const config = definedIn(group, topic)
+        return config === undefined ? [] : [[group.name, config] as const]
       }),
+
+    async getHolding({ key }) {
+      const revision = latestOf(definitions.get(key))?.revision
+      await applier.settle()
+      const topic = kindOf(key) === 'topic' ? topics.get(nameOf(key)) : undefined
+      return { revision, topic, exists: kindOf(key) === 'group' ? deps.groups.has(nameOf(key)) : topic !== undefined }
+    },
 
     async getDefinitionOutcomes({ keys }) {
       await applier.settle()

@@ -1,5 +1,15 @@
 /** The operations of cluster-wide definitions. Each needs the permissions of the per-broker operation that applies it. */
-import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import {
+  arrayOf,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isInteger,
+  isString,
+  literal,
+  maybe,
+  shape,
+} from '../../../lib/guards.ts'
 import { adminOperations } from '../admin/operations.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, operation } from '../../foundation/api/operation.ts'
@@ -22,6 +32,19 @@ export type Outcome = Guarded<typeof Outcome>
 export const DefinitionResult = shape({ ...Propagation.fields, refused: pairs(isString, isString) })
 export type DefinitionResult = Guarded<typeof DefinitionResult>
 
+/** What one broker group has under a key. `revision` is that of the latest definition that it knows. */
+const Holding = shape({ revision: maybe(isCount), exists: isBoolean, topic: maybe(isTopicConfig) })
+
+/** The groups that have a topic, and the settings there that decide the queue of a key. */
+const ExistingTopic = shape({
+  brokers: arrayOf(field.name, 1_024),
+  readQueueNums: isInteger,
+  writeQueueNums: isInteger,
+  perm: isInteger,
+  order: isBoolean,
+})
+export type ExistingTopic = Guarded<typeof ExistingTopic>
+
 const change = { result: DefinitionResult, runsOn: 'cluster', isPublic: true } as const
 const internal = { isInternal: true, permissions: noPermissions } as const
 const { updateTopics, deleteTopic, updateGroups, deleteGroup } = adminOperations
@@ -30,9 +53,18 @@ const { setScriptFilter, deleteScriptFilter } = scriptFilterOperations
 const definitionKey = field.shortText
 
 export const definitionOperations = defineOperations({
-  /** Creates or updates a topic in `brokers`: by default the active groups, and the draining ones that are in its definition. */
+  /**
+   * Creates or updates a topic in `brokers`: by default the active groups, and the draining ones that are in its definition. With
+   * `isNew`, it is refused if a group has the topic. With `existing`, it changes only the members among those groups, and is refused
+   * unless they have the topic as described. Repeating a request that has taken effect succeeds.
+   */
   defineTopic: operation({
-    request: shape({ topic: isTopicConfig, brokers: maybe(arrayOf(field.name, 1_024)) }),
+    request: shape({
+      topic: isTopicConfig,
+      brokers: maybe(arrayOf(field.name, 1_024)),
+      isNew: maybe(isBoolean),
+      existing: maybe(ExistingTopic),
+    }),
     ...change,
     permissions: ({ topic }, cluster) => updateTopics.permissions({ topics: [topic] }, cluster),
     audit: ({ topic }) => updateTopics.audit?.({ topics: [topic] }),
@@ -46,9 +78,9 @@ export const definitionOperations = defineOperations({
     audit: (request) => deleteTopic.audit?.(request),
   }),
 
-  /** Creates or updates a consumer group in every broker group, including those that join later. */
+  /** Creates or updates a consumer group in every broker group, including those that join later. `mustExist` only updates. */
   defineGroup: operation({
-    request: shape({ group: isSubscriptionGroup }),
+    request: shape({ group: isSubscriptionGroup, mustExist: maybe(isBoolean) }),
     ...change,
     permissions: ({ group }) => onGroup(group.groupName, 'Create'),
     audit: ({ group }) => updateGroups.audit?.({ groups: [group] }),
@@ -95,6 +127,9 @@ export const definitionOperations = defineOperations({
     runsOn: 'leader',
     ...internal,
   }),
+
+  /** Responds once this group has dealt with the definitions that it has. */
+  getHolding: operation({ request: shape({ key: definitionKey }), result: Holding, runsOn: 'leader', ...internal }),
 
   withdrawFromDefinition: operation({
     request: shape({ key: definitionKey, revision: isCount, member: field.shortText }),

@@ -6,14 +6,16 @@ import {
   clientCommand,
   type ClientIo,
   formatTable,
+  pluralize,
   print,
   printJson,
   printStatus,
   processIo,
   reportChange,
-  withClusterFilter,
   withConnection,
 } from '../../support/client-io.ts'
+import { withClusterFilter } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
 
 interface AclFlags extends BrokerSelector {
   readonly namesrv: string
@@ -70,9 +72,24 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       }),
     )
   withClusterFilter(
-    clientCommand(acl, 'delete <user> [resource]', 'delete the rules of a user for one resource, or for all resources'),
+    confirming(
+      clientCommand(
+        acl,
+        'delete <user> [resource]',
+        'delete the rules of a user for one resource, or for all resources',
+      ),
+    ),
   ).action((user: string, resource: string | undefined, flags: AclFlags) =>
     withConnection(flags, io, async (connection) => {
+      const preview = async () => {
+        const { policies } = await new Access(connection).acl(user, flags)
+        const rules = policies
+          .flatMap(({ entries }) => entries)
+          .filter((rule) => rule.resource === (resource ?? rule.resource))
+        const lines = rules.map((rule) => `  ${rule.decision} ${rule.actions.join(',')}: ${rule.resource}`)
+        return { plan: [`would delete ${pluralize(rules.length, 'ACL rule')} of ${user}`, ...lines], user, resource }
+      }
+      if (!(await confirm(io, flags, { command: 'acl delete', preview }))) return
       await new Access(connection).deleteAcl(user, resource, flags)
       const line = `deleted the ACL rules of ${user}${resource === undefined ? '' : ` for ${resource}`}`
       await reportChange(io, flags, line, { command: 'acl delete', user, resource })

@@ -13,6 +13,7 @@ import {
   processIo,
   withConnection,
 } from '../../support/client-io.ts'
+import { brokerOption } from '../../support/broker-option.ts'
 
 interface AuditFlags extends ClientFlags, Omit<AuditQuery, 'sinceMs'> {
   readonly broker?: string
@@ -26,7 +27,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     'List the administrative changes that any tool has made, newest first; with --json, one object per line. ' +
       'Exits with code 1 if a broker group did not respond.',
   )
-    .option('--broker <name>', 'only this broker group (default: all)')
+    .addOption(brokerOption())
     .option('--user <name>', 'only the requests of this user')
     .addOption(new Option('--outcome <outcome>', 'only requests with this outcome').choices(AUDIT_OUTCOMES))
     .option('--search <text>', 'only entries whose action, input or address contains the text')

@@ -19,7 +19,12 @@ import {
   processIo,
   reportChange,
   withAdmin,
+  withConnection,
 } from '../../support/client-io.ts'
+import { Admin } from '../../../client/admin/admin.ts'
+import { clusterWideBrokerOption } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
+import { warnIfUnknown } from '../../support/unknown-names.ts'
 
 type Limit = QuotaLimitChanges['connections']
 
@@ -45,10 +50,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         'They are defined once per cluster, and each broker group enforces them separately.',
     )
   const command = (name: string, description: string): Command =>
-    clientCommand(quota, name, description).option(
-      '--broker <name>',
-      'ask this broker group; a change still applies to its whole cluster',
-    )
+    clientCommand(quota, name, description).addOption(clusterWideBrokerOption())
   const change = (name: string, description: string): Command =>
     command(name, description)
       .addArgument(new Argument('<type>', 'what the quota applies to').choices(QUOTA_TYPES))
@@ -69,8 +71,16 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       const { broker, messagesPerSecond, bytesPerSecond, connections } = flags
       if ((messagesPerSecond ?? bytesPerSecond ?? connections) === undefined)
         usageError(self, 'give at least one of --messages-per-second, --bytes-per-second and --connections')
-      return withAdmin(flags, io, async (admin) => {
-        const brokers = await admin.setQuota({ type, name, broker, messagesPerSecond, bytesPerSecond, connections })
+      return withConnection(flags, io, async (connection) => {
+        const brokers = await new Admin(connection).setQuota({
+          type,
+          name,
+          broker,
+          messagesPerSecond,
+          bytesPerSecond,
+          connections,
+        })
+        if (type !== 'user' && given !== undefined) await warnIfUnknown(connection, io, type, given)
         const line = `set ${titleOf(type, name)} on ${brokers.join(', ')}`
         await reportChange(io, flags, line, { command: 'quota set', type, name, brokers })
       })
@@ -82,10 +92,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       return quotas.length === 0 ? printStatus(io, 'no quota is set') : print(io, describe(quotas))
     }),
   )
-  change('delete', 'remove a quota').action(
+  confirming(change('delete', 'remove a quota')).action(
     (type: QuotaType, given: string | undefined, flags: QuotaFlags, self: Command) => {
       const name = nameOf(given, flags, self)
       return withAdmin(flags, io, async (admin) => {
+        const preview = async () => {
+          const quotas = (await admin.quotas({ broker: flags.broker })).filter(
+            (one) => one.type === type && one.name === name,
+          )
+          if (quotas.length === 0) throw new Error(`${titleOf(type, name)} is not set`)
+          return { plan: [`would delete ${titleOf(type, name)}:`, describe(quotas).trimEnd()], type, name }
+        }
+        if (!(await confirm(io, flags, { command: 'quota delete', preview }))) return
         const brokers = await admin.deleteQuota({ type, name, broker: flags.broker })
         if (brokers.length === 0) throw new Error(`${titleOf(type, name)} is not set`)
         const line = `deleted ${titleOf(type, name)} on ${brokers.join(', ')}`

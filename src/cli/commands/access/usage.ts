@@ -16,6 +16,8 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { escapeControls } from '../../../lib/printable.ts'
+import { brokerOption } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
 
 interface UsageFlags extends ClientFlags {
   readonly broker?: string
@@ -39,7 +41,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .command(name, { isDefault })
       .description(description)
       .addOption(namesrvOption())
-      .option('--broker <name>', 'only this broker group (default: all)')
+      .addOption(brokerOption())
       .addOption(jsonOption())
   const withUsage = (flags: UsageFlags, use: (usage: Usage) => Promise<void>): Promise<void> =>
     withConnection(flags, io, (connection) => use(new Usage(connection)))
@@ -73,7 +75,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       }),
     )
 
-  command('delete', 'delete rows of a table by key, or all rows of an owner')
+  confirming(command('delete', 'delete rows of a table by key, or all rows of an owner'))
     .addArgument(table())
     .argument('[keys...]', 'keys as "usage list" prints them')
     .option('--owner <owner>', 'delete all rows of this owner')
@@ -86,6 +88,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       const { owner, broker } = flags
       if ((keys.length === 0) === (owner === undefined)) usageError(self, 'give either keys or --owner')
       return withUsage(flags, async (client) => {
+        const preview = async () => {
+          const wanted = new Set(keys)
+          let count = 0
+          for await (const { rows } of client.rows({ budget, owner }, { broker }))
+            count += rows.filter(({ key }) => owner !== undefined || wanted.has(key)).length
+          if (count === 0 && owner === undefined) throw new Error(`${budget} has no such rows`)
+          return { plan: [`would delete ${pluralize(count, 'row')} of ${budget}`], table: budget, rows: count }
+        }
+        if (!(await confirm(io, flags, { command: 'usage delete', preview }))) return
         const { deleted, failures } = await (owner === undefined
           ? client.delete(budget, keys, { broker })
           : client.deleteOwned(budget, owner, { broker }))

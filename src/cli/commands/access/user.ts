@@ -13,9 +13,10 @@ import {
   printStatus,
   processIo,
   reportChange,
-  withClusterFilter,
   withConnection,
 } from '../../support/client-io.ts'
+import { withClusterFilter } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
 
 interface UserFlags extends BrokerSelector {
   readonly namesrv: string
@@ -93,9 +94,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         await reportChange(io, flags, `updated user ${name}`, { command: 'user set', user: name })
       }),
     )
-  withClusterFilter(clientCommand(user, 'delete <name>', 'delete a user and its ACL rules')).action(
+  withClusterFilter(confirming(clientCommand(user, 'delete <name>', 'delete a user and its ACL rules'))).action(
     (name: string, flags: UserFlags) =>
       withConnection(flags, io, async (connection) => {
+        const preview = async () => {
+          if ((await new Access(connection).user(name, flags)) === undefined)
+            throw new Error(`user ${name} does not exist`)
+          return { plan: [`would delete user ${name} and its ACL rules`], user: name }
+        }
+        if (!(await confirm(io, flags, { command: 'user delete', preview }))) return
         await new Access(connection).deleteUser(name, flags)
         await reportChange(io, flags, `deleted user ${name}`, { command: 'user delete', user: name })
       }),

@@ -2,6 +2,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { errorMessage } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/guards.ts'
 import { type ClientIo, namesrvOption, printJson, processIo, withAdmin } from '../../support/client-io.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
 
 interface CallFlags {
   readonly namesrv: string
@@ -9,7 +10,7 @@ interface CallFlags {
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  program
+  const command = program
     .command('call')
     .description(
       'Call a public operation of a broker group by name, and print its result as JSON. An unknown name lists the operations.',
@@ -17,10 +18,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .argument('<operation>', 'for example describeUpgrade')
     .argument('[request]', 'a JSON object', parseRequest, {})
     .addOption(namesrvOption())
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .action((operation: string, request: object, flags: CallFlags) =>
-      withAdmin(flags, io, async (admin) => printJson(io, await admin.call(flags.broker, operation, request))),
-    )
+  withOneBroker(command, io).action((operation: string, request: object, flags: CallFlags) =>
+    withAdmin(flags, io, async (admin) => printJson(io, await admin.call(flags.broker, operation, request))),
+  )
 }
 
 function parseRequest(text: string): object {

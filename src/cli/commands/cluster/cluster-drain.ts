@@ -1,11 +1,10 @@
-import type { Command } from 'commander'
-import type { Admin } from '../../../client/admin/admin.ts'
-import type { DrainStatus, Remainder } from '../../../client/admin/brokers/drain.ts'
+import { type Command, Option } from 'commander'
+import { Admin } from '../../../client/admin/admin.ts'
+import { Drains, type DrainStatus, type Remainder } from '../../../client/admin/brokers/drain.ts'
 import { clientErrors, responseCodeOf } from '../../../client/core/errors.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
-import { usageError } from '../../support/arguments.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -15,13 +14,21 @@ import {
   printJson,
   printStatus,
   reportChange,
-  withAdmin,
+  withConnection,
   printReport,
 } from '../../support/client-io.ts'
+import type { AdminConnection } from '../../../client/admin/base/connection.ts'
+import { BrokerStats } from '../../../client/admin/brokers/broker-stats.ts'
+import { keyMappingWarning } from '../../../client/admin/topics/key-mapping.ts'
+import { Perm } from '../../../lib/topic-flags.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { warnDeprecated } from '../../support/deprecations.ts'
 
-interface DrainFlags extends ClientFlags {
+interface DrainFlags extends ClientFlags, ConfirmFlags {
   readonly createTopics?: boolean
   readonly force?: boolean
+  readonly routesOnly?: boolean
+  /** Deprecated. Unlike a dry run, it also works for a group that cannot be drained. */
   readonly status?: boolean
   readonly wait?: boolean
 }
@@ -30,43 +37,129 @@ const ELECTION_MS = 10_000
 const POLL_MS = 1_000
 
 export function addDrainCommands(cluster: Command, io: ClientIo): void {
-  clientCommand(cluster, 'drain <group>', 'stop writes to a broker group, move what can move, and show what remains')
+  const add = (usage: string, description: string, action: Action): Command =>
+    confirming(clientCommand(cluster, usage, description)).action((group: string, flags: DrainFlags) =>
+      withConnection(flags, io, (connection) => action(connection, group, flags, io)),
+    )
+  const drainOptions = ['createTopics', 'force']
+  add('drain <group>', 'stop writes to a broker group, move what can move, and show what remains', drain)
     .option('--create-topics', 'first create the topics that only this group has in another group')
     .option('--force', 'drain even if sends will fail')
-    .option('--status', 'only show what the group holds')
     .option('--wait', 'show the progress until nothing remains; the drain continues if this is interrupted')
-    .action((group: string, flags: DrainFlags, command: Command) => {
-      if (flags.status === true && (flags.force ?? flags.createTopics) === true)
-        usageError(command, '--status changes nothing, so it cannot be used with --force or --create-topics')
-      return withAdmin(flags, io, (admin) => drain(admin, group, flags, io))
-    })
-  clientCommand(cluster, 'undrain <group>', 'let a draining broker group accept writes again').action(
-    (group: string, flags: ClientFlags) =>
-      withAdmin(flags, io, async (admin) => {
-        await admin.undrainBrokerGroup(group)
-        await reportChange(io, flags, `${group} is active; what has moved away stays there`, {
-          command: 'cluster undrain',
-          group,
-        })
-      }),
-  )
-  clientCommand(cluster, 'remove <group>', 'remove a drained broker group from the cluster')
-    .option('--force', 'remove it even if it is down or not empty, and lose what it holds')
-    .action((group: string, flags: DrainFlags) =>
-      withAdmin(flags, io, async (admin) => {
-        const { lost } = await admin.removeBrokerGroup(group, { force: flags.force })
-        const line = `${group} is removed; stop its nodes${lost.length === 0 ? '' : '. The cluster has lost:'}`
-        await reportChange(io, flags, line, { command: 'cluster remove', group, lost })
-        if (flags.json !== true && lost.length > 0) await print(io, lossTable(lost))
-      }),
+    .addOption(
+      new Option(
+        '--routes-only',
+        'only make its routes read-only, so that producers move away; moves nothing, and also works for a RocketMQ broker',
+      ).conflicts([...drainOptions, 'wait', 'status']),
     )
+    .addOption(new Option('--status').hideHelp().conflicts(drainOptions))
+  add('undrain <group>', 'let a draining broker group accept writes again', undrain)
+  add('remove <group>', 'remove a drained broker group from the cluster', remove).option(
+    '--force',
+    'remove it even if it is down or not empty, and lose what it holds',
+  )
 }
 
-async function drain(admin: Admin, group: string, flags: DrainFlags, io: ClientIo): Promise<void> {
-  const { force, createTopics } = flags
-  const { warnings } = flags.status === true ? { warnings: [] } : await start(admin, group, { force, createTopics }, io)
-  for (const warning of warnings) printStatus(io, `warning: ${warning}`)
-  if (flags.status !== true) printStatus(io, `${group} is draining`)
+type Action = (connection: AdminConnection, group: string, flags: DrainFlags, io: ClientIo) => Promise<void>
+
+const remapping = (group: string, change: string): string =>
+  keyMappingWarning(`the topics that are not static ${change} their write queues on ${group}`)
+
+/** Undefined unless it is a RaftMQ group whose cluster responds. */
+const stateOf = async (admin: Admin, group: string): Promise<string | undefined> =>
+  (await admin.describeClusters()).flatMap(({ groups }) => groups).find(({ name }) => name === group)?.state
+
+/** `brokerPermission`, which RocketMQ brokers have too, decides whether the routes to a group are writable. */
+async function permissionOf(connection: AdminConnection, group: string): Promise<number> {
+  return Number((await new BrokerStats(connection).config(group)).get('brokerPermission') ?? Perm.read | Perm.write)
+}
+
+const setPermission = (connection: AdminConnection, group: string, permission: number): Promise<void> =>
+  new Admin(connection).updateConfig(group, { brokerPermission: String(permission) })
+
+const closeRoutes: Action = async (connection, group, flags, io) => {
+  const permission = await permissionOf(connection, group)
+  const asks = (permission & Perm.write) !== 0
+  const warnings = asks ? [remapping(group, 'lose'), `sends to the topics that only ${group} has will fail`] : []
+  const preview = async () => ({ plan: [`would make the routes to ${group} read-only`], group })
+  if (!(await confirm(io, flags, { command: 'cluster drain', warnings, asks, preview }))) return
+  await setPermission(connection, group, permission & ~Perm.write)
+  const line = `the routes to ${group} are read-only; producers notice that within 30 s`
+  await reportChange(io, flags, line, { command: 'cluster drain', group, isRoutesOnly: true })
+}
+
+const undrain: Action = async (connection, group, flags, io) => {
+  const admin = new Admin(connection)
+  const state = await stateOf(admin, group)
+  // A member can be undrained while it is down.
+  const permission = await permissionOf(connection, group).catch((error: unknown) => {
+    if (state === undefined) throw error
+    return Perm.write
+  })
+  const hasClosedRoutes = (permission & Perm.write) === 0
+  const asks = state === 'draining' || hasClosedRoutes
+  const preview = async () => {
+    if (state === 'removed' || state === 'joining') throw new Error(`${group} is ${state}, not draining`)
+    return { plan: [asks ? `would let ${group} accept writes again` : `${group} already accepts writes`], group }
+  }
+  const warnings = asks ? [remapping(group, 'regain')] : []
+  if (!(await confirm(io, flags, { command: 'cluster undrain', warnings, asks, preview }))) return
+  if (state !== undefined || !hasClosedRoutes) await admin.undrainBrokerGroup(group)
+  if (hasClosedRoutes) await setPermission(connection, group, permission | Perm.write)
+  await reportChange(io, flags, `${group} is active; what has moved away stays there`, {
+    command: 'cluster undrain',
+    group,
+  })
+}
+
+const remove: Action = async (connection, group, flags, io) => {
+  const { force } = flags
+  const preview = async () => {
+    const { lost } = await new Drains(connection).checkRemoval(group, { force })
+    const losses = lost.length === 0 ? [] : ['The cluster would lose:', lossTable(lost).trimEnd()]
+    return { plan: [`would remove ${group} from the cluster`, ...losses], group, lost }
+  }
+  if (!(await confirm(io, flags, { command: 'cluster remove', preview }))) return
+  const { lost } = await new Admin(connection).removeBrokerGroup(group, { force })
+  const line = `${group} is removed; stop its nodes${lost.length === 0 ? '' : '. The cluster has lost:'}`
+  await reportChange(io, flags, line, { command: 'cluster remove', group, lost })
+  if (flags.json !== true && lost.length > 0) await print(io, lossTable(lost))
+}
+
+const drain: Action = async (connection, group, flags, io) => {
+  if (flags.routesOnly === true) return closeRoutes(connection, group, flags, io)
+  const admin = new Admin(connection)
+  if (flags.status === true) {
+    warnDeprecated(io, '--status', '--dry-run')
+    return report(admin, group, [], flags, io)
+  }
+  const options = { force: flags.force, createTopics: flags.createTopics }
+  const state = await stateOf(admin, group)
+  const preview = async () => {
+    // A forced drain does not need the group to respond.
+    const status = await admin.drainStatus(group).catch(() => undefined)
+    const holdings = status === undefined || status.remains.length === 0 ? [] : [remainsTable(status.remains).trimEnd()]
+    const lines = [...holdings, ...(status?.notes ?? []).map((note) => `note: ${note}`)]
+    const { warnings } = await new Drains(connection).checkDrain(group, options).catch((error: unknown) => {
+      // What the group holds is of interest even if it cannot be drained.
+      for (const line of lines) printStatus(io, line)
+      throw error
+    })
+    const outcome = state === 'draining' ? `${group} is draining` : `would stop writes to ${group}`
+    return { plan: [...lines, ...warnings.map((warning) => `warning: ${warning}`), outcome], group, ...status }
+  }
+  const warnings = state === 'active' ? [remapping(group, 'lose')] : []
+  if (!(await confirm(io, flags, { command: 'cluster drain', warnings, asks: state !== 'draining', preview }))) return
+  const started = await start(admin, group, options, io)
+  for (const warning of started.warnings) printStatus(io, `warning: ${warning}`)
+  printStatus(io, `${group} is draining`)
+  // The drain now keeps the routes read-only. Unlike the setting of --routes-only, it lets consumers return messages.
+  const permission = await permissionOf(connection, group).catch(() => Perm.write)
+  if ((permission & Perm.write) === 0) await setPermission(connection, group, permission | Perm.write)
+  return report(admin, group, started.warnings, flags, io)
+}
+
+async function report(admin: Admin, group: string, warnings: readonly string[], flags: DrainFlags, io: ClientIo) {
   const status = await (flags.wait === true ? waitUntilEmpty(admin, group, io) : admin.drainStatus(group))
   if (flags.json === true) return printJson(io, { command: 'cluster drain', group, ...status, warnings })
   if (status.remains.length > 0) await printReport(io, remainsTable(status.remains))

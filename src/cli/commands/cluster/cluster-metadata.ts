@@ -21,9 +21,12 @@ import {
   withConnection,
   printReport,
 } from '../../support/client-io.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
+import { confirm, confirming, type Preview } from '../../support/confirm.ts'
+import { renamedOption } from '../../support/deprecations.ts'
 
 interface MoveFlags extends ClientFlags {
-  readonly to: string
+  readonly toBroker: string
   readonly force?: boolean
 }
 
@@ -40,14 +43,18 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
       }),
   )
 
-  clientCommand(cluster, 'move-metadata', 'change the broker group that defines the cluster-wide metadata')
-    .requiredOption('--to <broker>', 'the new metadata group')
+  const add = (name: string, description: string): Command =>
+    renamedOption(confirming(clientCommand(cluster, name, description)), io, '--to', '--to-broker')
+
+  add('move-metadata', 'change the broker group that defines the cluster-wide metadata')
+    .requiredOption('--to-broker <name>', 'the new metadata group')
     .option('--force', 'the current one is lost for good; changes that only it had are discarded')
     .action((flags: MoveFlags) =>
       withConnection(flags, io, async (connection) => {
-        const { to } = flags
-        const forced =
-          flags.force === true ? await call(connection, to, clusterOperations.takeOverMetadata, {}) : undefined
+        const { toBroker: to, force = false } = flags
+        const preview = () => previewMove(connection, to, force)
+        if (!(await confirm(io, flags, { command: 'cluster move-metadata', asks: force, preview }))) return
+        const forced = force ? await call(connection, to, clusterOperations.takeOverMetadata, {}) : undefined
         if (forced === undefined) await call(connection, to, clusterOperations.moveMetadata, { to })
         else if (forced.unreachable.length > 0)
           printStatus(io, `warning: changes that only ${forced.unreachable.join(', ')} had are discarded`)
@@ -59,27 +66,48 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
       }),
     )
 
-  clientCommand(
-    cluster,
-    'merge',
-    'make a broker group that has founded its own cluster join another, with its metadata',
-  )
-    .requiredOption('--broker <name>', 'the broker group that joins')
-    .requiredOption('--to <broker>', 'a broker group of the cluster to join')
-    .option('--force', 'where both have a user, ACL, quota or definition of the same name, keep that of --to')
-    .action(({ broker, to, force, ...flags }: MoveFlags & { readonly broker: string }) =>
+  const merge = add('merge', 'make a broker group that has founded its own cluster join another, with its metadata')
+  withOneBroker(merge, io, 'the broker group that joins')
+    .requiredOption('--to-broker <name>', 'a broker group of the cluster to join')
+    .option('--force', 'where both have a user, ACL, quota or definition of the same name, keep that of --to-broker')
+    .action(({ broker, toBroker: to, force, ...flags }: MoveFlags & { readonly broker: string }) =>
       withConnection(flags, io, async (connection) => {
-        const { isMerged, ...result } = await call(connection, broker, clusterOperations.mergeCluster, { to, force })
-        const { differing, differingCount } = result
-        const rows = `${pluralize(differingCount, 'row')} (${differing.join(', ')}${differingCount > differing.length ? ', …' : ''})`
-        if (!isMerged)
-          throw new Error(
-            `nothing was changed, because the clusters differ in ${rows}; with --force, those of ${to} are kept`,
-          )
-        const line = `${broker} has joined the cluster of ${to}${differingCount > 0 ? `, whose values were kept for ${rows}` : ''}`
-        await reportChange(io, flags, line, { command: 'cluster merge', broker, to, ...result })
+        const run = async (operation: typeof clusterOperations.mergeCluster) => {
+          const { isMerged, ...result } = await call(connection, broker, operation, { to, force })
+          const { differing, differingCount } = result
+          const rows = `${pluralize(differingCount, 'row')} (${differing.join(', ')}${differingCount > differing.length ? ', …' : ''})`
+          if (!isMerged)
+            throw new Error(
+              `nothing was changed, because the clusters differ in ${rows}; with --force, those of ${to} are kept`,
+            )
+          return { result: { broker, to, ...result }, kept: differingCount > 0 ? rows : undefined }
+        }
+        const preview = async () => {
+          const { result, kept } = await run(clusterOperations.checkMerge)
+          const loss = kept === undefined ? '' : `, and lose its own values of ${kept}`
+          return { plan: [`${broker} would join the cluster of ${to}${loss}`], ...result }
+        }
+        if (!(await confirm(io, flags, { command: 'cluster merge', preview }))) return
+        const { result, kept } = await run(clusterOperations.mergeCluster)
+        const line = `${broker} has joined the cluster of ${to}${kept === undefined ? '' : `, whose values were kept for ${kept}`}`
+        await reportChange(io, flags, line, { command: 'cluster merge', ...result })
       }),
     )
+}
+
+async function previewMove(connection: AdminConnection, to: string, force: boolean): Promise<Preview> {
+  await connection.brokerOf(to)
+  const isMember = ({ name, state }: ClusterDescription['groups'][number]): boolean =>
+    name === to && state !== 'removed'
+  const cluster = (await describeClusters(connection)).find(({ groups }) => groups.some(isMember))
+  if (cluster === undefined) throw new Error(`${to} is not a member of a cluster`)
+  const { metadataGroup, groups } = cluster
+  const silent = groups.filter(({ state, metadataVersion }) => state !== 'removed' && metadataVersion === undefined)
+  const names = silent.map(({ name }) => name)
+  if (!force && names.includes(metadataGroup))
+    throw new Error(`the metadata group ${metadataGroup} does not respond; if it is lost for good, use --force`)
+  const loss = force && names.length > 0 ? `, and discard the changes that only ${names.join(', ')} had` : ''
+  return { plan: [`would make ${to} the metadata group in place of ${metadataGroup}${loss}`], to }
 }
 
 async function call<Request extends object, Result>(

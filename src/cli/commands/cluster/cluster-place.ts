@@ -23,9 +23,10 @@ import {
   withConnection,
   printReport,
 } from '../../support/client-io.ts'
+import { renamedOption } from '../../support/deprecations.ts'
 
 interface PlaceFlags extends ClientFlags {
-  readonly to?: string
+  readonly toBroker?: string
   readonly spread?: readonly string[] | false
   readonly wait: boolean
 }
@@ -35,9 +36,10 @@ const POLL_MS = 200
 const PROBLEM_MS = 30_000
 
 export function addPlaceCommand(cluster: Command, io: ClientIo): void {
-  clientCommand(cluster, 'place', 'show or change the broker group that holds the MQTT or JMS state')
+  const place = clientCommand(cluster, 'place', 'show or change the broker group that holds the MQTT or JMS state')
+  renamedOption(place, io, '--to', '--to-broker')
     .addArgument(new Argument('[state]', 'the state to show or move').choices(PLACEMENT_NAMES))
-    .option('--to <broker>', 'move it to this broker group')
+    .option('--to-broker <name>', 'move it to this broker group')
     .option(
       '--spread <brokers>',
       'store MQTT messages in these groups too, separated by commas, and in no others',
@@ -47,11 +49,11 @@ export function addPlaceCommand(cluster: Command, io: ClientIo): void {
     .option('--no-wait', 'return once the move is recorded; it continues without this command either way')
     .action((name: PlacementName | undefined, flags: PlaceFlags) =>
       withConnection(flags, io, async (connection) => {
-        const { to, spread } = flags
+        const { toBroker: to, spread } = flags
         if (spread !== undefined) {
           if (name !== 'mqtt' || to !== undefined)
             throw new Error(
-              'only mqtt can be spread, and not together with --to: raftmq cluster place mqtt --spread <brokers>',
+              'only mqtt can be spread, and not together with --to-broker: raftmq cluster place mqtt --spread <brokers>',
             )
           return spreadMqtt(connection, io, flags, spread || [])
         }

@@ -12,6 +12,11 @@ import {
   reportChange,
   withConnection,
 } from '../../support/client-io.ts'
+import { keyMappingWarning } from '../../../client/admin/topics/key-mapping.ts'
+import { ORDER_TOPIC_CONFIG } from '../../../lib/rocketmq-constants.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
+
+const remapping = (topic: string): string => keyMappingWarning(`this changes the queue layout of topic ${topic}`)
 
 export function addKvCommands(parent: Command, io: ClientIo): void {
   const kv = parent
@@ -40,10 +45,20 @@ export function addKvCommands(parent: Command, io: ClientIo): void {
         await print(io, `${value}\n`)
       }),
   )
-  command('set <namespace> <key> <value>', 'set a key on all name servers')
+  confirming(command('set <namespace> <key> <value>', 'set a key on all name servers'))
     .addOption(jsonOption())
     .action((namespace: string, key: string, value: string, flags: ClientFlags) =>
       withConnection(flags, io, async (connection) => {
+        const isRemapped =
+          namespace === ORDER_TOPIC_CONFIG && (await new NameServers(connection).get(namespace, key)) !== value
+        const warnings = isRemapped ? [remapping(key)] : []
+        const preview = async () => ({
+          plan: [`would set key ${key} in namespace ${namespace}`],
+          namespace,
+          key,
+          value,
+        })
+        if (!(await confirm(io, flags, { command: 'config kv set', warnings, asks: isRemapped, preview }))) return
         await new NameServers(connection).put(namespace, key, value)
         await reportChange(io, flags, `set key ${key} in namespace ${namespace}`, {
           command: 'config kv set',
@@ -53,10 +68,17 @@ export function addKvCommands(parent: Command, io: ClientIo): void {
         })
       }),
     )
-  command('delete <namespace> <key>', 'delete a key on all name servers')
+  confirming(command('delete <namespace> <key>', 'delete a key on all name servers'))
     .addOption(jsonOption())
     .action((namespace: string, key: string, flags: ClientFlags) =>
       withConnection(flags, io, async (connection) => {
+        const preview = async () => {
+          const value = await new NameServers(connection).get(namespace, key)
+          const state = value === undefined ? 'which does not exist' : `whose value is ${value}`
+          return { plan: [`would delete key ${key} from namespace ${namespace}, ${state}`], namespace, key, value }
+        }
+        const warnings = namespace === ORDER_TOPIC_CONFIG ? [remapping(key)] : []
+        if (!(await confirm(io, flags, { command: 'config kv delete', warnings, preview }))) return
         await new NameServers(connection).delete(namespace, key)
         await reportChange(io, flags, `deleted key ${key} from namespace ${namespace}`, {
           command: 'config kv delete',

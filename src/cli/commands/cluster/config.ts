@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
 import { BrokerStats } from '../../../client/admin/brokers/broker-stats.ts'
 import { NameServers } from '../../../client/admin/base/name-servers.ts'
@@ -14,25 +14,34 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { addKvCommands } from './config-kv.ts'
-import { addPermissionCommands } from './config-permission.ts'
+import { addPermissionCommands, warnOfOtherWriteSwitch } from './config-permission.ts'
+import { Perm } from '../../../lib/topic-flags.ts'
+import { warnDeprecated } from '../../support/deprecations.ts'
 
 interface ConfigFlags extends ClientFlags {
   /** Undefined selects the name servers. */
   readonly broker?: string
+  readonly nameServers?: boolean
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const config = program
     .command('config')
     .description(
-      'Show or change the configuration of a broker group or, without --broker, of the name servers (docs/reference/options.md).',
+      'Show or change the configuration of a broker group or of the name servers (docs/reference/options.md).',
     )
-  clientCommand(config, 'show', 'show all settings')
-    .option('--broker <name>', 'broker group (default: the name servers)')
-    .action((flags: ConfigFlags) => show(flags, io))
-  clientCommand(config, 'set', 'change settings at runtime on every node')
+  const command = (name: string, description: string): Command =>
+    clientCommand(config, name, description)
+      .option('--broker <name>', 'broker group')
+      .addOption(new Option('--name-servers', 'the name servers, instead of a broker group').conflicts('broker'))
+      .hook('preAction', (self) => {
+        const { broker, nameServers } = self.opts<ConfigFlags>()
+        if (broker === undefined && nameServers !== true)
+          warnDeprecated(io, 'omitting --broker to select the name servers', '--name-servers')
+      })
+  command('show', 'show all settings').action((flags: ConfigFlags) => show(flags, io))
+  command('set', 'change settings at runtime on every node')
     .argument('<key=value...>', 'settings to change', settingsArgument)
-    .option('--broker <name>', 'broker group (default: the name servers)')
     .action((changes: readonly Setting[], flags: ConfigFlags) => set(changes, flags, io))
   addKvCommands(config, io)
   addPermissionCommands(config, io)
@@ -52,6 +61,9 @@ function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Pr
 
 function set(pairs: readonly Setting[], { broker, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
   const changes = Object.fromEntries(pairs)
+  const { brokerPermission } = changes
+  if (broker !== undefined && brokerPermission === String(Perm.read))
+    warnOfOtherWriteSwitch(io, 'stopping writes with "config set"', broker, false)
   return withConnection(flags, io, async (connection) => {
     if (broker !== undefined) await new Admin(connection).updateConfig(broker, changes)
     else await new NameServers(connection).updateConfig(pairs.map(([key, value]) => `${key}=${value}\n`).join(''))

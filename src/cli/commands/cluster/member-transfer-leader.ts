@@ -1,24 +1,25 @@
 import type { Command } from 'commander'
 import { clientCommand, type ClientFlags, type ClientIo, reportChange, withAdmin } from '../../support/client-io.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
+import { renamedOption } from '../../support/deprecations.ts'
 
 interface TransferFlags extends ClientFlags {
   readonly broker: string
-  readonly to: string
+  readonly toNode: string
 }
 
 export function addTransferLeaderCommand(parent: Command, io: ClientIo): void {
-  clientCommand(
+  const command = clientCommand(
     parent,
     'transfer-leader',
     'Transfer the leadership of a broker group to another node without failing client requests.',
-  )
-    .summary('transfer leadership to another node')
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--to <node>', 'ID of the new leader, for example n1')
+  ).summary('transfer leadership to another node')
+  renamedOption(withOneBroker(command, io), io, '--to', '--to-node')
+    .requiredOption('--to-node <id>', 'ID of the new leader, for example n1')
     .action((flags: TransferFlags) => transfer(flags, io))
 }
 
-function transfer({ broker, to, ...flags }: TransferFlags, io: ClientIo): Promise<void> {
+function transfer({ broker, toNode: to, ...flags }: TransferFlags, io: ClientIo): Promise<void> {
   return withAdmin(flags, io, async (admin) => {
     const startMs = io.clock.monotonicMs()
     await admin.transferLeader({ broker, to })

@@ -11,11 +11,20 @@ import {
   printStatus,
   processIo,
   withAdmin,
+  withConnection,
 } from '../../support/client-io.ts'
 import { addTransferLeaderCommand } from './member-transfer-leader.ts'
+import { Admin } from '../../../client/admin/admin.ts'
+import { warnOfMissingGroups } from '../../support/missing-groups.ts'
+import { brokerOption, withOneBroker } from '../../support/broker-option.ts'
+import { confirm, confirming, type Preview } from '../../support/confirm.ts'
 
 interface MemberFlags extends ClientFlags {
   readonly broker: string
+}
+
+interface ListFlags extends ClientFlags {
+  readonly broker?: string
 }
 
 interface ChangeFlags extends MemberFlags {
@@ -37,12 +46,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .command(name)
       .description(description)
       .addOption(namesrvOption())
-      .requiredOption('--broker <name>', 'broker group, for example broker-a')
       .option('--json', 'print the resulting membership as JSON')
   const change = (name: string, description: string): Command =>
-    command(name, description).requiredOption('--id <node>', 'node ID, for example n3')
+    withOneBroker(command(name, description), io).requiredOption('--id <node>', 'node ID, for example n3')
 
-  command('list', 'list the members and their replication progress').action((flags: MemberFlags) => list(flags, io))
+  command('list', 'list the members and their replication progress; with --json, one object per broker group')
+    .addOption(brokerOption())
+    .action((flags: ListFlags) => list(flags, io))
   change('add', 'add a node as a learner (non-voting member)')
     .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
@@ -56,10 +66,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   withTimeout(change('promote', 'promote a learner to a voter after it has caught up')).action((flags: ChangeFlags) =>
     applyChange(flags, { change: 'promote', id: flags.id }, io),
   )
-  change('remove', 'remove a node permanently; a leader transfers leadership first').action((flags: ChangeFlags) =>
-    applyChange({ ...flags, timeout: 0 }, { change: 'remove', id: flags.id }, io),
+  confirming(change('remove', 'remove a node permanently; a leader transfers leadership first')).action(
+    (flags: ChangeFlags) => applyChange({ ...flags, timeout: 0 }, { change: 'remove', id: flags.id }, io),
   )
-  withTimeout(change('replace', 'atomically replace a voter, running or not, with a learner'))
+  confirming(withTimeout(change('replace', 'atomically replace a voter, running or not, with a learner')))
     .requiredOption('--with <node>', 'ID of the learner to promote')
     .action((flags: ChangeFlags & { readonly with: string }) =>
       applyChange(flags, { change: 'replace', id: flags.id, by: flags.with }, io),
@@ -76,12 +86,42 @@ function withTimeout(command: Command): Command {
   )
 }
 
-async function list(flags: MemberFlags, io: ClientIo): Promise<void> {
-  await withAdmin(flags, io, async (admin) => show(await admin.members(flags.broker), flags, io))
+function list({ broker, ...flags }: ListFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const names = broker === undefined ? (await connection.brokersOf({})).map(({ brokerName }) => brokerName) : [broker]
+    if (broker === undefined) await warnOfMissingGroups(connection, io)
+    const failures: unknown[] = []
+    for (const name of names) {
+      const members = await new Admin(connection).members(name).catch((error: unknown) => void failures.push(error))
+      if (members === undefined) continue
+      if (names.length > 1 && flags.json !== true) await print(io, `${name}\n`)
+      await show(members, flags, io)
+    }
+    if (failures.length > 0) throw failures[0]
+  })
+}
+
+async function previewRemoval(admin: Admin, broker: string, id: string, by: string | undefined): Promise<Preview> {
+  const { members, removed } = await admin.members(broker)
+  if (removed.includes(id)) return { plan: [`${id} has already been removed from ${broker}`], asks: false }
+  for (const name of by === undefined ? [id] : [id, by])
+    if (!members.some((member) => member.id === name)) throw new Error(`${name} is not a member of ${broker}`)
+  const voters = members.filter((one) => one.id !== id && (one.role === 'voter' || one.id === by)).map((one) => one.id)
+  if (voters.length === 0) throw new Error(`${id} is the only voter of ${broker}`)
+  const change = by === undefined ? `remove ${id} from ${broker}` : `replace ${id} with ${by} in ${broker}`
+  return {
+    plan: [`would ${change}, which leaves the voters ${voters.join(', ')}; ${id} can never rejoin`],
+    broker,
+    voters,
+  }
 }
 
 async function applyChange({ timeout, ...flags }: ChangeFlags, change: GroupChange, io: ClientIo): Promise<void> {
   await withAdmin(flags, io, async (admin) => {
+    if (change.change === 'remove' || change.change === 'replace') {
+      const preview = () => previewRemoval(admin, flags.broker, change.id, 'by' in change ? change.by : undefined)
+      if (!(await confirm(io, flags, { command: `member ${change.change}`, preview }))) return
+    }
     await admin.changeMembers(flags.broker, change, timeout * 1000)
     const members = await admin.members(flags.broker)
     if (flags.json !== true) printStatus(io, describeChange(change, members))
@@ -102,7 +142,7 @@ function describeChange(change: GroupChange, { broker, members }: GroupMembers):
   return `replaced ${id} with ${change.by} in ${broker}`
 }
 
-async function show(members: GroupMembers, { json = false }: MemberFlags, io: ClientIo): Promise<void> {
+async function show(members: GroupMembers, { json = false }: ClientFlags, io: ClientIo): Promise<void> {
   if (json) return printJson(io, members)
   const rows = members.members.map((row) => [
     row.id,

@@ -14,6 +14,7 @@ import {
   reportChange,
   withAdmin,
 } from '../../support/client-io.ts'
+import { brokerOption, withOneBroker } from '../../support/broker-option.ts'
 
 interface ShowFlags extends ClientFlags {
   readonly broker?: string
@@ -32,10 +33,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'The flush and replication modes of a broker group determine when a send is acknowledged (docs/concepts/durability.md).',
     )
   clientCommand(mode, 'show', 'show the modes of each broker group')
-    .option('--broker <name>', 'limit to this broker group')
+    .addOption(brokerOption())
     .action((flags: ShowFlags) => withAdmin(flags, io, (admin) => show(admin, flags, io)))
-  clientCommand(mode, 'set', 'change the modes on all nodes of a broker group')
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+  withOneBroker(clientCommand(mode, 'set', 'change the modes on all nodes of a broker group'), io)
     .addOption(
       new Option(
         '--flush <mode>',

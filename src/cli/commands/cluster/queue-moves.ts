@@ -17,6 +17,8 @@ import {
   reportChange,
   withAdmin,
 } from '../../support/client-io.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { renamedOption } from '../../support/deprecations.ts'
 
 interface WaitFlags extends ClientFlags {
   readonly wait: boolean
@@ -34,12 +36,13 @@ const withWaitOptions = (command: Command): Command =>
     .option('--cluster <name>', 'the cluster, if the name servers know several')
 
 export function addMoveCommand(parent: Command, io: ClientIo): void {
-  withWaitOptions(clientCommand(parent, 'move <topic>', 'move a queue of a static topic to another broker group'))
+  const command = clientCommand(parent, 'move <topic>', 'move a queue of a static topic to another broker group')
+  renamedOption(withWaitOptions(command), io, '--to', '--to-broker')
     .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
-    .requiredOption('--to <group>', 'the new home; the present one cancels a move')
-    .action((topic: string, flags: WaitFlags & { readonly queue: number; readonly to: string }) =>
+    .requiredOption('--to-broker <name>', 'the new home; the present one cancels a move')
+    .action((topic: string, flags: WaitFlags & { readonly queue: number; readonly toBroker: string }) =>
       withAdmin(flags, io, async (admin) => {
-        const move = { topic, queueId: flags.queue, brokerName: flags.to }
+        const move = { topic, queueId: flags.queue, brokerName: flags.toBroker }
         await admin.moveQueues([move], { cluster: flags.cluster })
         if (flags.wait) await follow(admin, [move], flags, io)
         const line = `queue ${move.queueId} of ${topic} is ${flags.wait ? 'in' : 'moving to'} ${move.brokerName}`
@@ -50,16 +53,14 @@ export function addMoveCommand(parent: Command, io: ClientIo): void {
 
 export function addRebalanceCommand(parent: Command, io: ClientIo): void {
   withWaitOptions(
-    clientCommand(parent, 'rebalance', 'show a plan that spreads the static queues evenly over the active groups'),
+    confirming(clientCommand(parent, 'rebalance', 'spread the static queues evenly over the active groups')),
   )
     .option('-t, --topic <topic>', 'limit to this topic')
-    .option('--yes', 'carry out the plan')
     .action((flags: RebalanceFlags) => withAdmin(flags, io, (admin) => rebalance(admin, flags, io)))
 }
 
-interface RebalanceFlags extends WaitFlags {
+interface RebalanceFlags extends WaitFlags, ConfirmFlags {
   readonly topic?: string
-  readonly yes?: boolean
 }
 
 const movesOf = (topics: readonly StaticTopic[]): QueueMove[] =>
@@ -68,10 +69,10 @@ const movesOf = (topics: readonly StaticTopic[]): QueueMove[] =>
   )
 
 async function rebalance(admin: Admin, flags: RebalanceFlags, io: ClientIo): Promise<void> {
-  const { topic, cluster, yes = false, json = false } = flags
+  const { topic, cluster, json = false } = flags
   const topics = await admin.staticTopics({ topic, cluster })
   if (topic !== undefined && topics.length === 0)
-    throw new Error(`${topic} is not a static topic; see raftmq topic create --static`)
+    throw new Error(`${topic} is not a static topic; see raftmq topic set --static`)
   const active = (await admin.describeCluster({ cluster }))?.groups.filter(({ state }) => state === 'active') ?? []
   const down = active.filter(({ metadataVersion }) => metadataVersion === undefined).map(({ name }) => name)
   if (down.length > 0)
@@ -95,22 +96,23 @@ async function rebalance(admin: Admin, flags: RebalanceFlags, io: ClientIo): Pro
   })
   if (!json && moves.length > 0)
     await print(io, formatTable(['topic', 'queue', 'from', 'to', 'messages'], moves.map(Object.values)))
-  if (yes) await admin.moveQueues(planned, { cluster })
-  if (yes && flags.wait) await follow(admin, [...underway, ...planned], flags, io)
-
   const what = pluralize(planned.length, 'queue')
-  const still =
-    underway.length > 0 && !(yes && flags.wait) ? `; ${pluralize(underway.length, 'queue')} already moving` : ''
+  const still = underway.length > 0 ? `; ${pluralize(underway.length, 'queue')} already moving` : ''
   const balanced =
     topics.length === 0
       ? 'there are no static topics, and only their queues can move'
       : 'the static queues are balanced'
-  const outcome = yes ? `${flags.wait ? 'moved' : 'moving'} ${what}` : `${what} would move; repeat with --yes to start`
-  await reportChange(io, flags, (planned.length === 0 ? balanced : outcome) + still, {
+  const plan = [(planned.length === 0 ? balanced : `${what} would move`) + still]
+  const preview = async () => ({ plan, moves, isStarted: false, isFinished: false })
+  if (!(await confirm(io, flags, { command: 'cluster rebalance', asks: planned.length > 0, preview }))) return
+  await admin.moveQueues(planned, { cluster })
+  if (flags.wait) await follow(admin, [...underway, ...planned], flags, io)
+  const outcome = planned.length === 0 ? balanced : `${flags.wait ? 'moved' : 'moving'} ${what}`
+  await reportChange(io, flags, outcome + (flags.wait ? '' : still), {
     command: 'cluster rebalance',
     moves,
-    isStarted: yes,
-    isFinished: yes && flags.wait,
+    isStarted: true,
+    isFinished: flags.wait,
   })
 }
 

@@ -15,6 +15,8 @@ import {
   withAdmin,
   printReport,
 } from '../../support/client-io.ts'
+import { brokerOption, withOneBroker } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const tier = program
@@ -25,7 +27,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
 
   clientCommand(tier, 'status', 'show what each broker group has uploaded, and whether its nodes reach the store')
-    .option('--broker <name>', 'limit to this broker group')
+    .addOption(brokerOption())
     .action((flags: ClientFlags & { readonly broker?: string }) =>
       withAdmin(flags, io, async (admin) => {
         const nodes = (await admin.nodes()).filter(({ brokerName }) => (flags.broker ?? brokerName) === brokerName)
@@ -42,12 +44,21 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       }),
     )
 
-  clientCommand(tier, 'release <writer>', 'stop keeping objects for a copy of a broker group that no longer exists')
-    .requiredOption('--broker <name>', 'the broker group that remains')
+  const release = clientCommand(
+    tier,
+    'release <writer>',
+    'stop keeping objects for a copy of a broker group that no longer exists',
+  )
+  withOneBroker(confirming(release), io, 'the broker group that remains')
     .option('--force', 'even if the copy was running within the last three hours')
     .action((writer: string, flags: ClientFlags & { readonly broker: string; readonly force?: boolean }) =>
       withAdmin(flags, io, async (admin) => {
         const { broker, force } = flags
+        const preview = async () => {
+          await admin.call(broker, tierOperations.checkTierRelease.name, { writer, force })
+          return { plan: [`${broker} would delete the objects that only writer ${writer} needs`], broker, writer }
+        }
+        if (!(await confirm(io, flags, { command: 'tier release', preview }))) return
         await admin.call(broker, tierOperations.releaseTierWriter.name, { writer, force })
         const line = `${broker} will delete the objects that only writer ${writer} needed`
         await reportChange(io, flags, line, { command: 'tier release', broker, writer })

@@ -20,6 +20,8 @@ import {
 } from '../../support/client-io.ts'
 import { missingGroups } from '../../../client/admin/base/change-groups.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
+import { brokerOption, withOneBroker } from '../../support/broker-option.ts'
+import { confirm, confirming, type Preview } from '../../support/confirm.ts'
 
 interface UpgradeFlags extends ClientFlags {
   readonly broker?: string
@@ -35,10 +37,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         '(docs/operations/upgrades.md).',
     )
   clientCommand(upgrade, 'status', 'show the feature level of each broker group, and what its members support')
-    .option('--broker <name>', 'limit to this broker group')
+    .addOption(brokerOption())
     .action((flags: UpgradeFlags) => withConnection(flags, io, (connection) => status(connection, flags, io)))
-  clientCommand(upgrade, 'finalize', 'raise the feature level of a broker group; this cannot be undone')
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+  const finalize = clientCommand(
+    upgrade,
+    'finalize',
+    'raise the feature level of a broker group; this cannot be undone',
+  )
+  withOneBroker(confirming(finalize), io)
     .option(
       '--level <level>',
       'the new level (default: the highest that a member supports)',
@@ -47,6 +53,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((flags: ClientFlags & { readonly broker: string; readonly level?: number }) =>
       withAdmin(flags, io, async (admin) => {
         const { broker } = flags
+        const preview = () => previewFinalization(admin, broker, flags.level)
+        if (!(await confirm(io, flags, { command: 'upgrade finalize', preview }))) return
         const result = await call(admin, broker, upgradeOperations.finalizeUpgrade, { level: flags.level }).catch(
           (error: unknown) => {
             if (
@@ -66,6 +74,21 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         await reportChange(io, flags, line, { command: 'upgrade finalize', broker, ...result })
       }),
     )
+}
+
+async function previewFinalization(admin: Admin, broker: string, requested: number | undefined): Promise<Preview> {
+  const { level: previousLevel, members } = await call(admin, broker, upgradeOperations.describeUpgrade, {})
+  const level = requested ?? Math.max(...members.map(({ supportedLevel }) => supportedLevel ?? 1))
+  if (level < previousLevel) throw new Error(`the feature level is ${previousLevel} and cannot be lowered to ${level}`)
+  const result = { broker, previousLevel, level }
+  if (level === previousLevel)
+    return { plan: [`${broker} is already at feature level ${level}`], asks: false, ...result }
+  const behind = members.filter(({ supportedLevel }) => (supportedLevel ?? 0) < level).map(({ id }) => id)
+  if (behind.length > 0) throw new Error(`${behind.join(', ')} did not respond, or cannot run feature level ${level}`)
+  return {
+    plan: [`would raise ${broker} to feature level ${level}; its nodes could then no longer be rolled back`],
+    ...result,
+  }
 }
 
 async function call<Request extends object, Result>(

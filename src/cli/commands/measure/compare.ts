@@ -26,6 +26,7 @@ import { printStatus, print, formatTable, namesrvOption } from '../../support/cl
 import type { ClientIo } from '../../support/client-io.ts'
 import { addTargetOptions, faultIo, type FaultSession, withFaultSession } from '../../support/fault-session.ts'
 import { inspectGroup, RunningGroups } from '../../../tools/compare/running-group.ts'
+import { oneBrokerOption } from '../../support/broker-option.ts'
 
 interface CompareFlags {
   readonly broker?: string
@@ -88,7 +89,7 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
     .option('--fresh', 'discard previous results in the output directory')
     .option('--json', 'print the results as JSON')
     .addOption(namesrvOption())
-    .option('--broker <name>', 'running broker group to measure (default: the only one)')
+    .addOption(oneBrokerOption('running broker group to measure'))
     .option('--force', 'measure a running group although it has other producers, whose messages can then be lost')
   addTargetOptions(command)
     .addHelpText(

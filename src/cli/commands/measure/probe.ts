@@ -17,6 +17,7 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { missingGroups } from '../../../client/admin/base/change-groups.ts'
+import { brokerOption } from '../../support/broker-option.ts'
 
 interface ProbeFlags extends ClientFlags {
   readonly topic?: string
@@ -44,7 +45,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'fails, so --count 1 can serve as a health check.',
   )
     .option('-t, --topic <topic>', 'topic to send to; the test messages remain in it')
-    .option('--broker <name>', 'limit to this broker group')
+    .addOption(brokerOption())
     .option('--cluster <name>', 'limit to this cluster')
     .option('--count <n>', 'messages per broker group', integerArgument(1, 100_000), 10)
     .option('--size <bytes>', 'message body size', integerArgument(1, 4_194_304), 128)

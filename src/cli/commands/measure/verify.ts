@@ -17,6 +17,7 @@ import { argument, directoryArgument, integerArgument, usageError } from '../../
 import { formatTable, jsonOption, namesrvOption, pluralize, print, printStatus } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 import { addTargetOptions, faultIo, type FaultSession, withFaultSession } from '../../support/fault-session.ts'
+import { oneBrokerOption } from '../../support/broker-option.ts'
 
 interface VerifyFlags {
   readonly topic?: string
@@ -57,7 +58,7 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
     .addOption(namesrvOption())
     .option('--fault <faults>', `faults to inject in turn, separated by commas: ${FAULTS.join(', ')}`, faultsArgument)
     .option('--rounds <n>', `number of faults to inject (default: ${DEFAULT_ROUNDS})`, integerArgument(1, 1_000))
-    .option('--broker <name>', 'broker group to inject them into, if there are several')
+    .addOption(oneBrokerOption('broker group to inject them into'))
   addTargetOptions(command)
     .option('-t, --topic <topic>', 'existing topic to use (default: a new topic, which is deleted if the run passes)')
     .option(

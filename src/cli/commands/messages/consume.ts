@@ -19,6 +19,7 @@ import {
   stderrLog,
 } from '../../support/client-io.ts'
 import { escapeControls, escapeLines } from '../../../lib/printable.ts'
+import { errorCode } from '../../../lib/errors.ts'
 
 interface ConsumeFlags extends ClientFlags {
   readonly topic: string
@@ -84,15 +85,20 @@ async function printMessages(
 ): Promise<number> {
   const { namesrv, topic, from, count = Number.POSITIVE_INFINITY, json = false } = flags
   const topicExists = (await findTopic(flags, io)) !== undefined
-  if (!topicExists) printStatus(io, `topic ${topic} does not exist yet; waiting for it to be created`)
   const log = topicExists ? stderrLog(io) : silentLog
   const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connectionOptions })
   consumer.subscribe(topic, flags.filter)
   const interrupted = io.interrupted()
   interrupted.addEventListener('abort', () => void consumer.close(), { once: true })
-  const messages = consumer[Symbol.asyncIterator]()
   let printed = 0
   try {
+    await consumer.start()
+    // Waiting can end an outage or bring a missing topic, but it never corrects credentials or permissions.
+    await consumer.checkHealth().catch((error: unknown) => {
+      if (errorCode(error) === 'CLIENT_REJECTED') throw error
+    })
+    if (!topicExists) printStatus(io, `topic ${topic} does not exist yet; waiting for it to be created`)
+    const messages = consumer[Symbol.asyncIterator]()
     while (printed < count) {
       const { done, value } = await messages.next()
       if (done === true) break
@@ -101,6 +107,9 @@ async function printMessages(
     }
     // Requesting the next message acknowledges the last printed one. Any message it yields remains unacknowledged.
     if (!interrupted.aborted) void messages.next()
+  } catch (error) {
+    // An interruption closes the consumer, which may still be starting.
+    if (!interrupted.aborted || errorCode(error) !== 'CLIENT_CLOSED') throw error
   } finally {
     await consumer.close()
   }

@@ -13,6 +13,10 @@ import {
   reportChange,
   withConnection,
 } from '../../support/client-io.ts'
+import type { AdminConnection } from '../../../client/admin/base/connection.ts'
+import { brokerOption } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
+import { warnIfUnknown } from '../../support/unknown-names.ts'
 
 interface FilterFlags extends ClientFlags {
   readonly broker?: string
@@ -28,9 +32,11 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
         'Brokers need enableScriptFilter=true (raftmq up --script-filters).',
     )
   const command = (usage: string, description: string): Command =>
-    clientCommand(filter, usage, description).option('--broker <name>', 'only this broker group (default: all)')
-  const withFilters = (flags: FilterFlags, use: (filters: ScriptFilters) => Promise<void>): Promise<void> =>
-    withConnection(flags, io, (connection) => use(new ScriptFilters(connection)))
+    clientCommand(filter, usage, description).addOption(brokerOption())
+  const withFilters = (
+    flags: FilterFlags,
+    use: (filters: ScriptFilters, connection: AdminConnection) => Promise<void>,
+  ): Promise<void> => withConnection(flags, io, (connection) => use(new ScriptFilters(connection), connection))
 
   command('set <group> [source]', 'set or replace the filter of a group')
     .option('-f, --file <path>', 'read the source from a file')
@@ -42,8 +48,9 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
     .action((group: string, text: string | undefined, flags: FilterFlags, self: Command) => {
       if ((text === undefined) === (flags.file === undefined)) usageError(self, 'give either the source or --file')
       const source = text ?? readFileSync(flags.file ?? '', 'utf8')
-      return withFilters(flags, async (filters) => {
+      return withFilters(flags, async (filters, connection) => {
         const brokers = await filters.set(group, source, { broker: flags.broker })
+        await warnIfUnknown(connection, io, 'group', group)
         const line = `set the filter of group ${group} on ${brokers.join(', ')}`
         await reportChange(io, flags, line, { command: 'group filter set', group, brokers })
       })
@@ -65,8 +72,17 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
       return listing.filters.length === 0 ? printStatus(io, 'no group has a filter') : print(io, describe(listing))
     }),
   )
-  command('delete <group>', 'remove the filter of a group').action((group: string, flags: FilterFlags) =>
+  confirming(command('delete <group>', 'remove the filter of a group')).action((group: string, flags: FilterFlags) =>
     withFilters(flags, async (filters) => {
+      const preview = async () => {
+        if ((await filters.list(group, { broker: flags.broker })).filters.length === 0)
+          throw new Error(`group ${group} has no filter`)
+        return {
+          plan: [`would delete the filter of group ${group}, which then receives what the filter rejects`],
+          group,
+        }
+      }
+      if (!(await confirm(io, flags, { command: 'group filter delete', preview }))) return
       const brokers = await filters.delete(group, { broker: flags.broker })
       if (brokers.length === 0) throw new Error(`group ${group} has no filter`)
       const line = `deleted the filter of group ${group} on ${brokers.join(', ')}`

@@ -1,10 +1,11 @@
-import { InvalidArgumentError, Option, type Command } from 'commander'
+import { isDeepStrictEqual } from 'node:util'
+import { Option, type Command } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
 import { groupMembers } from '../../../client/admin/consumer-groups/group-members.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
-import { GroupOffsets, type ResetTo } from '../../../client/admin/consumer-groups/group-offsets.ts'
+import { GroupOffsets, type GroupReset, type ResetTo } from '../../../client/admin/consumer-groups/group-offsets.ts'
 import { GroupSettings } from '../../../client/admin/consumer-groups/group-settings.ts'
-import { integerArgument, parseTime, type Setting, settingsArgument, usageError } from '../../support/arguments.ts'
+import { integerArgument, type Setting, settingsArgument, timeArgument, usageError } from '../../support/arguments.ts'
 import { brokerLags, type QueueLag } from '../../../client/admin/consumer-groups/broker-lags.ts'
 import {
   groupClients,
@@ -23,7 +24,6 @@ import {
   printStatus,
   processIo,
   reportChange,
-  withAdmin,
   withConnection,
 } from '../../support/client-io.ts'
 import {
@@ -41,19 +41,26 @@ import { RESEND_GROUP } from '../../../client/admin/dead-letters.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
 import { DEFAULT_GROUP } from './consume.ts'
 import { allowStaleReads } from '../../support/stale-reads.ts'
+import { brokerOption, oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { deprecatedOption, warnDeprecated } from '../../support/deprecations.ts'
+import { warnIfUnknown } from '../../support/unknown-names.ts'
 
 interface GroupFlags extends ClientFlags {
   readonly all?: boolean
 }
 
-interface CreateFlags extends ClientFlags {
+interface LiteFlags extends ClientFlags {
   readonly lite?: string
   readonly liteMode?: LiteBinding['mode']
 }
 
-interface ResetFlags extends ClientFlags {
+interface ResetFlags extends ClientFlags, ConfirmFlags {
   readonly topic: string
-  readonly to: ResetTo
+  readonly toFirst?: boolean
+  readonly toLast?: boolean
+  readonly toTime?: Date
+  readonly toOffset?: number
   readonly broker?: string
   readonly queue?: number
 }
@@ -71,49 +78,34 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   clientCommand(group, 'show <group>', 'show the members of a group and its lag per queue').action(
     (name: string, flags: GroupFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
   )
-  clientCommand(group, 'create <group>', 'create a consumer group')
-    .option(
-      '--lite <topic>',
-      'bind the group, new or existing, to this LITE topic, so that it consumes its lite topics',
-    )
-    .addOption(
-      new Option(
-        '--lite-mode <mode>',
-        'whether members receive all lite topics, or subscribe to some that they share or take over (default: wildcard)',
-      ).choices(LITE_MODES),
-    )
-    .action((name: string, flags: CreateFlags, command: Command) => {
-      if (flags.liteMode !== undefined && flags.lite === undefined) usageError(command, '--lite-mode requires --lite')
-      return withConnection(flags, io, (connection) => create(connection, name, flags, io))
-    })
-  clientCommand(group, 'delete <group>', 'delete a consumer group and its offsets').action(
-    (name: string, flags: GroupFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)),
+  withLiteOptions(clientCommand(group, 'create <group>', 'create a consumer group')).action(
+    (name: string, flags: LiteFlags, command: Command) => {
+      const lite = bindingOf(flags, command)
+      return withConnection(flags, io, (connection) => create(connection, name, lite, flags, io))
+    },
   )
-  clientCommand(group, 'reset <group>', 'reset the offsets of a group for a topic; applies to running consumers too')
-    .requiredOption('-t, --topic <topic>', 'topic name')
-    .requiredOption(
-      '--to <position>',
-      'first, last (skips the backlog), an ISO 8601 time, or a queue offset (requires --broker and --queue)',
-      resetTargetArgument,
-    )
-    .option('--broker <name>', 'broker group of the queue to reset')
-    .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
-    .action((name: string, flags: ResetFlags, command: Command) => {
-      if ((flags.broker === undefined) !== (flags.queue === undefined)) {
-        usageError(command, '--broker and --queue must be used together')
-      }
-      if (typeof flags.to === 'number' && flags.queue === undefined) {
-        usageError(command, 'resetting to a queue offset requires --broker and --queue')
-      }
-      return withConnection(flags, io, (connection) => reset(new GroupOffsets(connection), name, flags, io))
-    })
-  clientCommand(group, 'clone <from> <to>', 'copy the offsets of one group to another')
+  confirming(clientCommand(group, 'delete <group>', 'delete a consumer group and its offsets')).action(
+    (name: string, flags: GroupFlags) => withConnection(flags, io, (connection) => remove(connection, name, flags, io)),
+  )
+  addResetCommand(group, io)
+  confirming(
+    clientCommand(
+      group,
+      'clone <from> <to>',
+      'copy the offsets of one group to another, which is created if necessary',
+    ),
+  )
     .option('-t, --topic <topic>', 'limit to this topic')
     .action((from: string, to: string, flags: GroupFlags & { readonly topic?: string }) =>
       withConnection(flags, io, async (connection) => {
         await requireGroup(new Admin(connection), from)
+        const offsets = `the offsets of group ${from} to ${to}${flags.topic === undefined ? '' : ` for topic ${flags.topic}`}`
+        const exists = await new GroupSettings(connection).exists(to).catch(() => true)
+        const plan = [`would copy ${offsets}, ${exists ? 'replacing its own' : 'and create that group'}`]
+        if (!(await confirm(io, flags, { command: 'group clone', asks: exists, preview: async () => ({ plan }) })))
+          return
         await new GroupOffsets(connection).clone(from, to, flags.topic)
-        const line = `copied the offsets of group ${from} to ${to}${flags.topic === undefined ? '' : ` for topic ${flags.topic}`}`
+        const line = `copied ${offsets}${exists ? '' : ', a new group'}`
         await reportChange(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
       }),
     )
@@ -124,42 +116,111 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   addProducersCommand(group, io)
 }
 
-function resetTargetArgument(text: string): ResetTo {
-  if (text === 'first' || text === 'last') return text
-  const time = parseTime(text)
-  if (time !== undefined) return time
-  if (/^\d{1,15}$/.test(text)) return Number(text)
-  throw new InvalidArgumentError(
-    'It must be first, last, a queue offset, or an ISO 8601 time such as 2026-01-31T12:00:00Z.',
-  )
+const withLiteOptions = (command: Command): Command =>
+  command
+    .option('--lite <topic>', 'bind the group to this LITE topic, so that it consumes its lite topics')
+    .addOption(
+      new Option(
+        '--lite-mode <mode>',
+        'whether members receive all lite topics, or subscribe to some that they share or take over (default: wildcard)',
+      ).choices(LITE_MODES),
+    )
+
+function bindingOf({ lite, liteMode }: LiteFlags, command: Command): LiteBinding | undefined {
+  if (liteMode !== undefined && lite === undefined) usageError(command, '--lite-mode requires --lite')
+  return lite === undefined ? undefined : { topic: lite, mode: liteMode ?? 'wildcard' }
 }
 
-async function create(connection: AdminConnection, group: string, flags: CreateFlags, io: ClientIo): Promise<void> {
-  if (flags.lite !== undefined) {
-    const lite = { topic: flags.lite, mode: flags.liteMode ?? 'wildcard' }
-    await new GroupSettings(connection).bind(group, lite)
-    return reportChange(io, flags, `${group}: ${lite.mode} group of ${lite.topic}`, {
-      command: 'group create',
-      group,
-      lite,
-    })
+async function create(
+  connection: AdminConnection,
+  group: string,
+  lite: LiteBinding | undefined,
+  flags: ClientFlags,
+  io: ClientIo,
+): Promise<void> {
+  const settings = new GroupSettings(connection)
+  const exists = await settings.exists(group)
+  if (lite === undefined) {
+    await settings.create(group)
+    const line = `${group}: ${exists ? 'already exists; settings unchanged' : 'created'}`
+    return reportChange(io, flags, line, { command: 'group create', group })
   }
-  const isCreated = await new GroupSettings(connection).create(group)
-  const line = `${group}: ${isCreated ? 'created' : 'already exists; settings unchanged'}`
-  await reportChange(io, flags, line, { command: 'group create', group })
+  if (exists && !isDeepStrictEqual(liteBindingOf(await settings.get(group)), lite))
+    warnDeprecated(io, 'changing a group with "group create"', `raftmq group set ${group} --lite ${lite.topic}`)
+  await settings.bind(group, lite)
+  await reportChange(io, flags, `${group}: ${lite.mode} group of ${lite.topic}`, {
+    command: 'group create',
+    group,
+    lite,
+  })
 }
 
-async function remove(admin: Admin, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
+async function remove(connection: AdminConnection, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
+  const admin = new Admin(connection)
   await requireGroup(admin, group)
+  const preview = async () => {
+    // A group can be deleted while a broker group is down.
+    const members = await groupMembers(connection, group).catch(() => [])
+    const connected = members.length === 0 ? '' : `; it has ${pluralize(members.length, 'connected member')}`
+    return { plan: [`would delete consumer group ${group} and its offsets${connected}`], group }
+  }
+  if (!(await confirm(io, flags, { command: 'group delete', preview }))) return
   await admin.deleteGroup(group)
   await reportChange(io, flags, `${group}: deleted`, { command: 'group delete', group })
 }
 
-async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io: ClientIo): Promise<void> {
-  const { topic, to, broker, queue, json = false } = flags
-  const queueFilter =
-    broker === undefined || queue === undefined ? {} : { queue: { brokerName: broker, queueId: queue } }
-  const positions = await offsets.reset({ group, topic, to, ...queueFilter })
+function addResetCommand(parent: Command, io: ClientIo): void {
+  const command = clientCommand(
+    parent,
+    'reset <group>',
+    'reset the offsets of a group for a topic; applies to running consumers too',
+  )
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .option('--to-first', 'consume all stored messages again')
+    .option('--to-last', 'skip the backlog')
+    .option('--to-time <time>', 'continue with the first message from this ISO 8601 time on', timeArgument)
+    .option('--to-offset <n>', 'continue at this queue offset; requires --queue', integerArgument(0))
+    .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
+    .addOption(oneBrokerOption('with --queue, its broker group'))
+  deprecatedOption(confirming(command), io, '--to <position>', (to) =>
+    to === 'first' || to === 'last' ? [`--to-${to}`] : [/^\d+$/.test(to) ? '--to-offset' : '--to-time', to],
+  ).action((group: string, flags: ResetFlags) => {
+    const { topic, broker, queue: queueId } = flags
+    const targets: (ResetTo | undefined)[] = [flags.toTime, flags.toOffset]
+    if (flags.toFirst === true) targets.push('first')
+    if (flags.toLast === true) targets.push('last')
+    const [to, ...others] = targets.filter((target) => target !== undefined)
+    if (to === undefined || others.length > 0)
+      return usageError(command, 'specify exactly one of --to-first, --to-last, --to-time and --to-offset')
+    if (queueId === undefined && (broker ?? flags.toOffset) !== undefined)
+      usageError(command, `${broker === undefined ? '--to-offset' : '--broker'} requires --queue`)
+    return withConnection(flags, io, async (connection) => {
+      const queue =
+        queueId === undefined
+          ? undefined
+          : { brokerName: broker ?? (await onlyBroker(command, connection, topic)), queueId }
+      await reset(connection, { group, topic, to, queue }, flags, io)
+    })
+  })
+}
+
+async function reset(connection: AdminConnection, request: GroupReset, flags: ResetFlags, io: ClientIo): Promise<void> {
+  const { json = false } = flags
+  const offsets = new GroupOffsets(connection)
+  const preview = async () => {
+    await new GroupSettings(connection).get(request.group)
+    const queues = (await offsets.preview(request)).map(({ queue, ...position }) => ({ ...queue, ...position }))
+    const rows = queues.map(({ brokerName, queueId, committed = '–', queueOffset }) => [
+      brokerName,
+      queueId,
+      committed,
+      queueOffset,
+    ])
+    const table = formatTable(['broker', 'queue', 'offset', 'new offset'], rows).trimEnd()
+    return { plan: [`would reset the offsets of group ${request.group} in ${request.topic}:`, table], queues }
+  }
+  if (!(await confirm(io, flags, { command: 'group reset', preview }))) return
+  const positions = await offsets.reset(request)
   if (json) {
     const rows = positions.map(({ queue: messageQueue, queueOffset }) => ({ ...messageQueue, queueOffset }))
     return printJson(io, rows)
@@ -228,7 +289,7 @@ interface ClientsFlags extends ClientFlags {
 }
 
 interface LagFlags extends ClientFlags {
-  readonly broker: string
+  readonly broker?: string
   readonly minLag: number
   readonly ordered?: boolean
 }
@@ -242,8 +303,8 @@ function addGroupInspection(group: Command, io: ClientIo): void {
     .option('--client <id>', 'limit to this client')
     .option('--stacks', 'include thread stack traces if the client provides them')
     .action((name: string, flags: ClientsFlags) => showClients(name, flags, io))
-  clientCommand(group, 'lag', 'show the per-queue lag of all consumer groups on a broker group')
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+  clientCommand(group, 'lag', 'show the per-queue lag of all consumer groups')
+    .addOption(brokerOption())
     .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0), 0)
     .option('--ordered', 'show only ordered topics')
     .action((flags: LagFlags) => showLag(flags, io))
@@ -327,9 +388,17 @@ function rateTable({ rates }: ClientState): string {
 function showLag({ broker, minLag, ordered = false, json = false, ...flags }: LagFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     allowStaleReads(connection, io)
-    const all = await brokerLags(connection, broker, ordered, (other, error) =>
-      printStatus(io, `warning: consumer groups with offsets only on ${other} are not listed: ${errorMessage(error)}`),
-    )
+    const names = broker === undefined ? (await connection.brokersOf({})).map(({ brokerName }) => brokerName) : [broker]
+    const all: (QueueLag & { readonly broker: string })[] = []
+    for (const name of names) {
+      const lags = await brokerLags(connection, name, ordered, (other, error) =>
+        printStatus(
+          io,
+          `warning: consumer groups with offsets only on ${other} are not listed: ${errorMessage(error)}`,
+        ),
+      )
+      for (const lag of lags) all.push({ broker: name, ...lag })
+    }
     await warnOfMissingGroups(connection, io)
     const results = all.filter(({ lag }) => lag >= minLag)
     if (json)
@@ -340,13 +409,22 @@ function showLag({ broker, minLag, ordered = false, json = false, ...flags }: La
     if (results.length === 0)
       return printStatus(
         io,
-        `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`,
+        `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${names.join(', ')}`,
       )
     await print(
       io,
       formatTable(
-        ['group', 'topic', 'queue', 'consumer offset', 'broker offset', 'lag', 'last consumed'],
-        results.map(lagRow),
+        [
+          ...(names.length > 1 ? ['broker'] : []),
+          'group',
+          'topic',
+          'queue',
+          'consumer offset',
+          'broker offset',
+          'lag',
+          'last consumed',
+        ],
+        results.map((row) => [...(names.length > 1 ? [row.broker] : []), ...lagRow(row)]),
       ),
     )
     const totalLag = results.reduce((sum, { lag }) => sum + lag, 0)
@@ -378,15 +456,22 @@ interface ModeFlags extends SettingsFlags {
 
 function addGroupSettings(group: Command, io: ClientIo): void {
   clientCommand(group, 'config <group>', 'show the settings of a group')
-    .option('--broker <name>', 'read from this broker group')
+    .addOption(brokerOption('look in this broker group'))
     .action((name: string, flags: SettingsFlags) => showSettings(name, flags, io))
-  clientCommand(group, 'set', 'change the settings of a group, e.g. retryMaxTimes=3')
+  withLiteOptions(clientCommand(group, 'set', 'change the settings of an existing group, e.g. retryMaxTimes=3'))
     .argument('<group>', 'consumer group')
-    .argument('<key=value...>', 'settings to change', settingsArgument)
-    .option('--broker <name>', 'limit to this broker group')
-    .action((name: string, changes: readonly Setting[], flags: SettingsFlags) =>
-      set(name, Object.fromEntries(changes), flags, io),
-    )
+    .argument('[key=value...]', 'settings to change', settingsArgument)
+    .addOption(brokerOption().conflicts('lite'))
+    .action((name: string, changes: readonly Setting[], flags: SettingsFlags & LiteFlags, command: Command) => {
+      const lite = bindingOf(flags, command)
+      if ((lite === undefined) === (changes.length === 0)) usageError(command, 'give either key=value or --lite')
+      if (lite === undefined) return set(name, Object.fromEntries(changes), flags, io)
+      return withConnection(flags, io, async (connection) => {
+        await new GroupSettings(connection).bind(name, lite, true)
+        const line = `${name}: ${lite.mode} group of ${lite.topic}`
+        await reportChange(io, flags, line, { command: 'group set', group: name, lite })
+      })
+    })
   clientCommand(group, 'mode <group>', 'switch a group between POP and PULL consumption for a topic')
     .requiredOption('-t, --topic <topic>', 'topic name')
     .addOption(new Option('--mode <mode>', 'consumption mode').choices(['pop', 'pull']).makeOptionMandatory())
@@ -396,7 +481,7 @@ function addGroupSettings(group: Command, io: ClientIo): void {
       integerArgument(0, 1_024),
       0,
     )
-    .option('--broker <name>', 'limit to this broker group')
+    .addOption(brokerOption())
     .action((name: string, flags: ModeFlags) => mode(name, flags, io))
 }
 
@@ -435,6 +520,7 @@ function mode(
   return withConnection(flags, io, async (connection) => {
     const requestMode = modeName === 'pop' ? 'POP' : 'PULL'
     const brokers = await setRequestMode(connection, { group, topic, mode: requestMode, popShareQueueNum, broker })
+    await warnIfUnknown(connection, io, 'group', group)
     const line = `group ${group} now consumes ${topic} in ${requestMode} mode on ${brokers.join(', ')}`
     await reportChange(io, flags, line, {
       command: 'group mode',

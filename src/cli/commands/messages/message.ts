@@ -17,11 +17,13 @@ import {
   processIo,
   withConnection,
 } from '../../support/client-io.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
+import { renamedOption } from '../../support/deprecations.ts'
 
 interface TimeRangeFlags extends ClientFlags {
   readonly topic: string
-  readonly from?: Date
-  readonly to?: Date
+  readonly fromTime?: Date
+  readonly toTime?: Date
   readonly count: number
 }
 
@@ -47,9 +49,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('-t, --topic <topic>', 'topic of the message; required for a producer-generated message ID')
     .addOption(jsonOption())
     .action((id: string, flags: ClientFlags & { readonly topic?: string }) => showById(id, flags, io))
-  command('get', 'show the message at a queue offset')
+  withOneBroker(command('get', 'show the message at a queue offset'), io)
     .requiredOption('-t, --topic <topic>', 'topic name')
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--queue <n>', 'queue ID', offsetArgument)
     .requiredOption('--offset <n>', 'queue offset', offsetArgument)
     .addOption(jsonOption())
@@ -57,20 +58,22 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   command('trace <id>', 'show the trace of a message; requires clients with trace: true')
     .addOption(jsonOption())
     .action((id: string, flags: ClientFlags) => trace(id, flags, io))
-  withTimeRange(command('find', 'find messages by key or tag'), 64)
+  withTimeRange(command('find', 'find messages by key or tag'), io, 64)
     .option('-k, --key <key>', 'message key')
     .option('--tag <tag>', 'message tag')
     .action((flags: FindFlags, self: Command) => find(flags, self, io))
-  withTimeRange(command('print', 'print the messages of a topic, one queue at a time'), 1_000).action(
+  withTimeRange(command('print', 'print the messages of a topic, one queue at a time'), io, 1_000).action(
     (flags: TimeRangeFlags) => printAll(flags, io),
   )
 }
 
-function withTimeRange(command: Command, count: number): Command {
+function withTimeRange(command: Command, io: ClientIo, count: number): Command {
+  renamedOption(command, io, '--from', '--from-time')
+  renamedOption(command, io, '--to', '--to-time')
   return command
     .requiredOption('-t, --topic <topic>', 'topic name')
-    .option('--from <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)
-    .option('--to <time>', 'latest store time, exclusive (ISO 8601)', timeArgument)
+    .option('--from-time <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)
+    .option('--to-time <time>', 'latest store time, exclusive (ISO 8601)', timeArgument)
     .option('--count <n>', 'maximum number of messages', integerArgument(1, 1_000_000), count)
     .option('--json', 'print one JSON object per message')
 }
@@ -99,7 +102,7 @@ function showByOffset({ topic, broker, queue, offset, ...flags }: PositionFlags,
 }
 
 async function find(findFlags: FindFlags, command: Command, io: ClientIo): Promise<void> {
-  const { topic, key, tag, from, to, count, ...flags } = findFlags
+  const { topic, key, tag, fromTime: from, toTime: to, count, ...flags } = findFlags
   if ((key === undefined) === (tag === undefined)) usageError(command, 'specify exactly one of --key and --tag')
   return withConnection(flags, io, async (connection) => {
     const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime(), max: count }
@@ -110,11 +113,11 @@ async function find(findFlags: FindFlags, command: Command, io: ClientIo): Promi
     }
     await list(await found, flags, io)
     if ((await found).length >= MATCHES_MAX)
-      printStatus(io, `a broker group returns only its newest ${MATCHES_MAX} matches; use --to to see older ones`)
+      printStatus(io, `a broker group returns only its newest ${MATCHES_MAX} matches; use --to-time to see older ones`)
   })
 }
 
-function printAll({ topic, from, to, count, ...flags }: TimeRangeFlags, io: ClientIo): Promise<void> {
+function printAll({ topic, fromTime: from, toTime: to, count, ...flags }: TimeRangeFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     let printed = 0
     const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime() }

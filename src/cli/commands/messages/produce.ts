@@ -19,6 +19,8 @@ interface ProduceFlags {
 
 /** Limits unacknowledged sends to what a slow disk can store within the send timeout. */
 const WINDOW = { maxInFlight: 1_000, maxInFlightBytes: 16 * 1024 * 1024 } as const
+/** With fewer messages, a rate would measure the connection setup or the typing. */
+const RATE_MESSAGES_MIN = 1_000
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
@@ -74,8 +76,10 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   }
   await producer.close()
   const seconds = (io.clock.monotonicMs() - startMs) / 1_000
-  const rate = seconds > 0 ? `, ${Math.round(acknowledged / seconds)}/s` : ''
-  printStatus(io, `${pluralize(acknowledged, 'message')} acknowledged in ${seconds.toFixed(1)} s${rate}`)
+  const rate = Math.round(acknowledged / seconds)
+  const speed =
+    acknowledged >= RATE_MESSAGES_MIN && rate >= 1 && rate < Infinity ? ` in ${seconds.toFixed(1)} s, ${rate}/s` : ''
+  printStatus(io, `${pluralize(acknowledged, 'message')} acknowledged${speed}`)
   if (failed > 0)
     throw new Error(
       `failed to send ${pluralize(failed, 'message')}${possiblyStored > 0 ? `, of which ${possiblyStored} may be stored` : ''}; first error: ${errorMessage(firstFailure)}`,

@@ -4,7 +4,7 @@ import type { Admin } from '../../../client/admin/admin.ts'
 import type { TopicLimits, TopicStorage, UnconsumedMessages } from '../../../client/admin/topics/topic-limits.ts'
 import { formatDuration, parseDurationMs } from '../../../lib/durations.ts'
 import { LIMIT_POLICIES, type LimitPolicy } from '../../../lib/topic-flags.ts'
-import { argument, integerArgument, parseBytes, parseTime, usageError } from '../../support/arguments.ts'
+import { argument, integerArgument, parseBytes, timeArgument, usageError } from '../../support/arguments.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -16,6 +16,9 @@ import {
   reportChange,
   withAdmin,
 } from '../../support/client-io.ts'
+import { brokerOption } from '../../support/broker-option.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { deprecatedOption } from '../../support/deprecations.ts'
 
 export interface LimitFlags {
   readonly maxAge?: number
@@ -26,11 +29,12 @@ export interface LimitFlags {
   readonly backlogGroups?: readonly string[]
 }
 
-interface PurgeFlags extends ClientFlags {
-  readonly to: 'all' | Date | number
+interface PurgeFlags extends ClientFlags, ConfirmFlags {
+  readonly all?: boolean
+  readonly toTime?: Date
+  readonly toOffset?: number
   readonly broker?: string
   readonly queue?: number
-  readonly dryRun?: boolean
 }
 
 const parseCount = (text: string): number | undefined => (/^\d{1,15}$/.test(text) ? Number(text) : undefined)
@@ -114,44 +118,49 @@ export function storageLines(row: TopicStorage): string {
 }
 
 export function addPurgeCommand(topic: Command, io: ClientIo): void {
-  clientCommand(
+  const command = clientCommand(
     topic,
     'purge <topic>',
     'remove messages up to a time or queue offset, whether or not they were consumed',
   )
-    .requiredOption(
-      '--to <position>',
-      'all, an ISO 8601 time, or a queue offset (requires --queue); the message at that position is kept',
-      argument({
-        allowed: 'all, an ISO 8601 time such as 2026-01-31T12:00:00Z, or a queue offset',
-        fromText: (text) => (text === 'all' ? text : (parseCount(text) ?? parseTime(text))),
-      }),
-    )
-    .option('--broker <name>', 'limit to this broker group')
+    .option('--all', 'remove all messages')
+    .option('--to-time <time>', 'remove those stored before this ISO 8601 time', timeArgument)
+    .option('--to-offset <n>', 'remove those before this queue offset; requires --queue', integerArgument(0))
+    .addOption(brokerOption())
     .option('--queue <n>', 'limit to this queue ID', integerArgument(0, 65_535))
-    .option('--dry-run', 'report what would be removed')
-    .action((name: string, flags: PurgeFlags, command: Command) => {
-      if (typeof flags.to === 'number' && flags.queue === undefined)
-        usageError(command, 'purging to a queue offset requires --queue')
-      return withAdmin(flags, io, (admin) => purge(admin, name, flags, io))
-    })
+  deprecatedOption(confirming(command), io, '--to <position>', (to) =>
+    to === 'all' ? ['--all'] : [parseCount(to) === undefined ? '--to-time' : '--to-offset', to],
+  ).action((name: string, flags: PurgeFlags) => {
+    if ([flags.all, flags.toTime, flags.toOffset].filter((given) => given !== undefined).length !== 1)
+      usageError(command, 'specify exactly one of --all, --to-time and --to-offset')
+    if (flags.toOffset !== undefined && flags.queue === undefined) usageError(command, '--to-offset requires --queue')
+    return withAdmin(flags, io, (admin) => purge(admin, name, flags, io))
+  })
 }
 
 async function purge(admin: Admin, topic: string, flags: PurgeFlags, io: ClientIo): Promise<void> {
-  const { to, broker, queue: queueId, dryRun: isDryRun = false } = flags
-  const position =
-    typeof to === 'number' ? { queueOffset: to } : to === 'all' ? {} : { beforeMs: Math.max(0, to.getTime()) }
-  const brokers = await admin.purgeTopic(topic, { broker, queueId, isDryRun, ...position })
-  const sum = (key: 'messages' | 'retries'): number => brokers.reduce((total, one) => total + one[key], 0)
-  const [messages, retries] = [sum('messages'), sum('retries')]
-  const copies = retries === 0 ? '' : ` and ${retries} waiting for a POP redelivery`
-  const line = `${topic}: ${isDryRun ? 'would remove' : 'removed'} ${pluralize(messages, 'message')}${copies}`
-  await reportChange(io, flags, line, { command: 'topic purge', topic, isDryRun, messages, retries, brokers })
-  for (const { broker: name, unconsumed } of brokers)
-    for (const one of unconsumed) printStatus(io, `${name}: ${one.messages} of them not consumed by ${byWhom(one)}`)
-  if (!isDryRun)
-    printStatus(
-      io,
-      'disk space is freed when the log expires; scheduled messages, open transactions, %RETRY% copies and dead letters are kept',
-    )
+  const { toTime, toOffset: queueOffset, broker, queue: queueId } = flags
+  const beforeMs = toTime && Math.max(0, toTime.getTime())
+  const run = async (isDryRun: boolean) => {
+    const brokers = await admin.purgeTopic(topic, { broker, queueId, isDryRun, queueOffset, beforeMs })
+    const sum = (key: 'messages' | 'retries'): number => brokers.reduce((total, one) => total + one[key], 0)
+    const [messages, retries] = [sum('messages'), sum('retries')]
+    const copies = retries === 0 ? '' : ` and ${retries} waiting for a POP redelivery`
+    return {
+      line: `${topic}: ${isDryRun ? 'would remove' : 'removed'} ${pluralize(messages, 'message')}${copies}`,
+      notes: brokers.flatMap(({ broker: name, unconsumed }) =>
+        unconsumed.map((one) => `${name}: ${one.messages} of them not consumed by ${byWhom(one)}`),
+      ),
+      result: { command: 'topic purge', topic, isDryRun, messages, retries, brokers },
+    }
+  }
+  const preview = () => run(true).then(({ line, notes, result }) => ({ plan: [line, ...notes], ...result }))
+  if (!(await confirm(io, flags, { command: 'topic purge', preview }))) return
+  const { line, notes, result } = await run(false)
+  await reportChange(io, flags, line, result)
+  for (const note of notes) printStatus(io, note)
+  printStatus(
+    io,
+    'disk space is freed when the log expires; scheduled messages, open transactions, %RETRY% copies and dead letters are kept',
+  )
 }

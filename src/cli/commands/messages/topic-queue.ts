@@ -11,6 +11,7 @@ import {
   printStatus,
   withConnection,
 } from '../../support/client-io.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
 
 interface QueueFlags extends ClientFlags {
   readonly topic: string
@@ -21,14 +22,14 @@ interface QueueFlags extends ClientFlags {
 }
 
 export function addQueueCommand(parent: Command, io: ClientIo): void {
-  clientCommand(
+  const command = clientCommand(
     parent,
     'queue',
     'Show the consume queue entries on the leader: the CommitLog offset, size and tag hash of each message.',
   )
     .summary('show the entries of a consume queue')
     .requiredOption('-t, --topic <topic>', 'topic name')
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+  withOneBroker(command, io)
     .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
     .option('--from <n>', 'first queue offset', integerArgument(0), 0)
     .option('--count <n>', 'maximum number of entries', integerArgument(1, 10_000), 10)

@@ -1,17 +1,10 @@
 import { Option, InvalidArgumentError, type Command } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
-import { OrderedTopics } from '../../../client/admin/topics/ordered-topics.ts'
-import { leaderOf, type TopicRoute } from '../../../client/core/topic-route.ts'
-import { settingsByGroup, topicSettings, type TopicSettings } from '../../../client/admin/topics/topic-configs.ts'
-import {
-  CLEANUP_POLICIES,
-  type CleanupPolicy,
-  DEDUPLICATION_WINDOW_MAX_MS,
-  QUEUE_TYPES,
-  type QueueType,
-} from '../../../lib/topic-flags.ts'
-import { integerArgument, usageError } from '../../support/arguments.ts'
+import { checkQueueList, OrderedTopics } from '../../../client/admin/topics/ordered-topics.ts'
+import { leaderOf } from '../../../client/core/topic-route.ts'
+import { configsByGroup, topicSettings } from '../../../client/admin/topics/topic-configs.ts'
+import { usageError } from '../../support/arguments.ts'
 import { warnOfMissingGroups } from '../../support/missing-groups.ts'
 import { kindOfTopic } from '../../../client/admin/topics/topic-kinds.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../../client/consumer/allocate-queues.ts'
@@ -35,109 +28,21 @@ import { addStatsCommand } from './topic-stats.ts'
 import { withLeaders } from '../../../client/admin/base/change-clusters.ts'
 import { topicStorage } from '../../../client/admin/topics/topic-limits.ts'
 import { compareText } from '../../../client/core/message-queue.ts'
-import {
-  addPurgeCommand,
-  type LimitFlags,
-  limitsOfFlags,
-  storageLines,
-  storageTable,
-  withLimitOptions,
-} from './topic-limits.ts'
+import { addPurgeCommand, storageLines, storageTable } from './topic-limits.ts'
+import { addSettingCommands } from './topic-settings.ts'
+import { checkTopicDeletion, writeQueuesOf } from '../../../client/admin/topics/topic-changes.ts'
+import { keyMappingWarning } from '../../../client/admin/topics/key-mapping.ts'
 import { allowStaleReads } from '../../support/stale-reads.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
 
 interface TopicFlags extends ClientFlags {
   readonly all?: boolean
   readonly long?: boolean
 }
 
-interface CreateFlags extends TopicFlags, LimitFlags {
-  readonly queues?: number
-  readonly static?: boolean
-  readonly broker?: string
-  readonly readQueues?: number
-  readonly writeQueues?: number
-  readonly permission?: 'r' | 'w' | 'rw'
-  readonly ordered?: boolean
-  readonly type?: string
-  readonly queueType?: QueueType
-  readonly cleanupPolicy?: CleanupPolicy
-  readonly deleteRetentionMs?: number
-  readonly deduplicationWindowMs?: number
-  readonly liteExpirationMinutes?: number
-}
-
-const STATIC_REMEDY = 'a static topic (--static) keeps the order while its queues move between groups'
-const LITE_REMEDY = 'to keep their order, stop the producers until the consumers have caught up'
-const messageTypes = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'LITE', 'MIXED', 'UNSPECIFIED']
-const queueCountArgument = integerArgument(1, 1_024)
-const DEFAULTS = { queues: 4, permission: 'rw' } as const
-
 export function register(program: Command, io: ClientIo = processIo()): void {
   const topic = program.command('topic').description('Manage topics.')
-  const creation = clientCommand(
-    topic,
-    'create <topic>',
-    'create a topic, or update the specified settings of an existing topic',
-  )
-    .option(
-      '--queues <n>',
-      `queues per broker group (default for a new topic: ${DEFAULTS.queues})`,
-      integerArgument(1, 4_096),
-    )
-    .option(
-      '--static',
-      'a fixed number of queues (--queues, in total) that can move between broker groups; converts a topic of one group',
-    )
-    .option('--read-queues <n>', 'number of read queues; overrides --queues', queueCountArgument)
-    .option('--write-queues <n>', 'number of write queues; overrides --queues', queueCountArgument)
-    .option('--broker <name>', 'limit to this broker group')
-    .addOption(
-      new Option(
-        '--permission <permission>',
-        `client permission (default for a new topic: ${DEFAULTS.permission})`,
-      ).choices(['r', 'w', 'rw']),
-    )
-    .option(
-      '--ordered',
-      'mark the topic as ordered; name servers with orderMessageEnable keep its queue layout fixed while a broker group is down',
-    )
-    .option('--no-ordered', 'remove the ordered flag')
-    .addOption(
-      new Option(
-        '--type <type>',
-        'the message.type attribute; enforced by a proxy, or with enableTopicMessageTypeCheck=true',
-      ).choices(messageTypes),
-    )
-    .addOption(
-      new Option(
-        '--queue-type <type>',
-        'BatchCQ stores each batch as one record; cannot be changed later (default for a new topic: SimpleCQ)',
-      ).choices(QUEUE_TYPES),
-    )
-    .addOption(
-      new Option(
-        '--cleanup-policy <policy>',
-        'COMPACTION keeps the latest message of each key forever; cannot be changed later (default for a new topic: DELETE)',
-      ).choices(CLEANUP_POLICIES),
-    )
-    .option(
-      '--delete-retention-ms <ms>',
-      'grace period of the deletion markers of a compacted topic (default for a new topic: one day)',
-      integerArgument(0),
-    )
-    .option(
-      '--deduplication-window-ms <ms>',
-      'store a message only once if it is sent again within this time; 0 turns it off (default for a new topic: 0)',
-      integerArgument(0, DEDUPLICATION_WINDOW_MAX_MS),
-    )
-    .option(
-      '--lite-expiration-minutes <n>',
-      'for a LITE topic, remove a lite topic that has been idle for this long; -1 never does (default for a new topic: -1)',
-      integerArgument(-1, 43_200),
-    )
-  withLimitOptions(creation).action((name: string, flags: CreateFlags) =>
-    withConnection(flags, io, (connection) => create(connection, name, flags, io)),
-  )
+  addSettingCommands(topic, io)
   clientCommand(topic, 'list', 'list topics')
     .option('--all', 'include system topics')
     .option('-l, --long', 'show the size, oldest message and retention of each topic in each broker group')
@@ -145,8 +50,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   clientCommand(topic, 'show <topic>', 'show the broker groups, size, retention and queue offsets of a topic').action(
     (name: string, flags: TopicFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
   )
-  clientCommand(topic, 'delete <topic>', 'delete a topic and its messages').action((name: string, flags: TopicFlags) =>
-    withAdmin(flags, io, (admin) => remove(admin, name, flags, io)),
+  confirming(clientCommand(topic, 'delete <topic>', 'delete a topic and its messages')).action(
+    (name: string, flags: TopicFlags) => withConnection(flags, io, (connection) => remove(connection, name, flags, io)),
   )
   clientCommand(topic, 'compact <topic>', 'compact a topic now, and wait until that is done').action(
     (name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => compact(admin, name, flags, io)),
@@ -156,115 +61,6 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   addQueueLayoutCommands(topic, io)
   addStatsCommand(topic, io)
   addQueueCommand(topic, io)
-}
-
-const compactionOf = ({ cleanupPolicy, deleteRetentionMs }: CreateFlags) => ({ cleanupPolicy, deleteRetentionMs })
-
-function queuesText(read: number, write: number): string {
-  return read === write ? pluralize(read, 'queue') : `${read} read queues, ${write} write queues`
-}
-
-async function create(connection: AdminConnection, topic: string, flags: CreateFlags, io: ClientIo): Promise<void> {
-  const route = await connection.route(topic)
-  if (flags.static === true || route?.isStatic) return createStatic(connection, topic, flags, io, route)
-  const { queues, readQueues = queues, writeQueues = queues, broker, type: messageType, deduplicationWindowMs } = flags
-  const where = broker === undefined ? {} : { broker }
-  const byGroup = await settingsByGroup(connection, topic, where)
-  const existing = [...byGroup.values()]
-  const config = {
-    readQueues: readQueues ?? currentSetting(existing, 'readQueues') ?? DEFAULTS.queues,
-    writeQueues: writeQueues ?? currentSetting(existing, 'writeQueues') ?? DEFAULTS.queues,
-    permission: flags.permission ?? currentSetting(existing, 'permission') ?? DEFAULTS.permission,
-    ordered: flags.ordered ?? currentSetting(existing, 'ordered') ?? false,
-  }
-  const brokers = await new Admin(connection).createTopic({
-    topic,
-    ...config,
-    messageType,
-    queueType: flags.queueType,
-    ...compactionOf(flags),
-    deduplicationWindowMs,
-    liteExpirationMinutes: flags.liteExpirationMinutes,
-    limits: limitsOfFlags(flags),
-    ...where,
-  })
-  if (flags.ordered === false && broker === undefined) await new OrderedTopics(connection).delete(topic)
-  const line = `${topic}: ${queuesText(config.readQueues, config.writeQueues)} on ${brokers.join(', ')}`
-  // A lite topic cannot be static, and its keys keep their order among the queues of one group.
-  const isLite = existing.some((old) => old.messageType === 'LITE')
-  const remedy = isLite ? LITE_REMEDY : 'a static topic keeps their order'
-  const added = brokers.filter((name) => !byGroup.has(name))
-  if (existing.length > 0 && added.length > 0)
-    printStatus(io, `warning: ${topic} is now also on ${added.join(', ')}, so keys map to other queues; ${remedy}`)
-  const previousReadQueues = Math.max(0, ...existing.map((old) => old.readQueues))
-  if (config.readQueues < previousReadQueues) {
-    const warning = `warning: queues ${config.readQueues} and above are no longer consumed, even if they contain messages`
-    printStatus(io, `${warning}; use --read-queues ${previousReadQueues} to consume them again`)
-  }
-  const kept = route?.writeQueues.filter(({ brokerName }) => !brokers.includes(brokerName)).length ?? 0
-  const total = kept + (config.permission === 'r' ? 0 : brokers.length * config.writeQueues)
-  if (!isLite) warnOfNewQueueCount(io, route, total, STATIC_REMEDY)
-  else if (new Set([...brokers, ...(route?.brokers.keys() ?? [])]).size > 1)
-    warnOfNewQueueCount(io, route, total, remedy)
-  await reportChange(io, flags, line, {
-    command: 'topic create',
-    topic,
-    ...config,
-    type: messageType ?? null,
-    queueType: flags.queueType,
-    ...compactionOf(flags),
-    deduplicationWindowMs,
-    limits: limitsOfFlags(flags),
-    brokers,
-  })
-}
-
-async function createStatic(
-  connection: AdminConnection,
-  topic: string,
-  flags: CreateFlags,
-  io: ClientIo,
-  route: TopicRoute | undefined,
-): Promise<void> {
-  const { queues: queueCount, broker, permission, ordered, type: messageType, queueType, deduplicationWindowMs } = flags
-  if (flags.readQueues !== undefined || flags.writeQueues !== undefined)
-    throw new Error('a static topic has one number of queues; use --queues')
-  if (flags.liteExpirationMinutes !== undefined) throw new Error('a static topic cannot have lite topics')
-  const settings = { queueCount, permission, ordered, messageType, queueType, deduplicationWindowMs }
-  const brokerNames = broker === undefined ? undefined : [broker]
-  const { queues } = await new Admin(connection).createStaticTopic(topic, {
-    ...settings,
-    ...compactionOf(flags),
-    brokerNames,
-    limits: limitsOfFlags(flags),
-  })
-  const brokers = [...new Set(queues.map(({ brokerName }) => brokerName))].sort()
-  warnOfNewQueueCount(io, route, queues.length)
-  const line = `${topic}: ${pluralize(queues.length, 'static queue')} on ${brokers.join(', ')}`
-  await reportChange(io, flags, line, { command: 'topic create', topic, isStatic: true, queues, brokers })
-}
-
-/** Producers may send with keys whether or not the topic is marked as ordered, so every topic gets the warning. */
-function warnOfNewQueueCount(io: ClientIo, route: TopicRoute | undefined, writeQueues: number, remedy?: string): void {
-  const before = route?.writeQueues.length ?? 0
-  if (route === undefined || before === 0 || writeQueues === 0 || before === writeQueues) return
-  const warning = `warning: ${route.topic} now has ${writeQueues} write queues instead of ${before}, so most keys change their queue, and their new messages can overtake unread ones`
-  printStatus(io, remedy === undefined ? warning : `${warning}; ${remedy}`)
-}
-
-/**
- * The current value of a setting that was not specified. Resetting it to the default could, for example, hide queues
- * that still contain messages.
- */
-function currentSetting<Key extends keyof TopicSettings>(
-  configs: readonly TopicSettings[],
-  key: Key,
-): TopicSettings[Key] | undefined {
-  const [value, ...others] = new Set(configs.map((config) => config[key]))
-  if (others.length === 0) return value
-  throw new Error(
-    'the topic is configured differently across broker groups; specify --queues, --permission and --ordered, or select one with --broker',
-  )
 }
 
 async function list(
@@ -363,7 +159,22 @@ async function compact(admin: Admin, topic: string, flags: TopicFlags, io: Clien
   })
 }
 
-async function remove(admin: Admin, topic: string, flags: TopicFlags, io: ClientIo): Promise<void> {
+async function remove(connection: AdminConnection, topic: string, flags: TopicFlags, io: ClientIo): Promise<void> {
+  const admin = new Admin(connection)
+  const preview = async () => {
+    const brokers = await checkTopicDeletion(connection, topic)
+    // A topic can be deleted while one of its groups is down, and by a user who may not read it.
+    const stats = await admin.topicStats(topic).catch(() => undefined)
+    const messages = stats?.reduce((sum, row) => sum + row.maxOffset - row.minOffset, 0)
+    const contents = messages === undefined ? 'messages' : pluralize(messages, 'message')
+    return {
+      plan: [`would delete topic ${topic} and its ${contents} on ${brokers.join(', ')}`],
+      topic,
+      brokers,
+      messages,
+    }
+  }
+  if (!(await confirm(io, flags, { command: 'topic delete', preview }))) return
   await admin.deleteTopic(topic)
   await reportChange(io, flags, `${topic}: deleted`, { command: 'topic delete', topic })
 }
@@ -373,7 +184,7 @@ interface AllocateFlags extends ClientFlags {
   readonly strategy: string
 }
 
-interface OrderFlags extends ClientFlags {
+interface OrderFlags extends ClientFlags, ConfirmFlags {
   readonly set?: string
   readonly delete?: boolean
 }
@@ -383,10 +194,12 @@ function addQueueLayoutCommands(topic: Command, io: ClientIo): void {
     .requiredOption('--clients <ids>', 'comma-separated client IDs', clientIdsArgument)
     .addOption(new Option('--strategy <name>', 'allocation strategy').choices(allocateStrategies).default('averagely'))
     .action((name: string, flags: AllocateFlags) => showAllocation(name, flags, io))
-  clientCommand(
-    topic,
-    'order <topic>',
-    'show or change the fixed queue layout of an ordered topic, which is kept while a broker group is down',
+  confirming(
+    clientCommand(
+      topic,
+      'order <topic>',
+      'show or change the fixed queue layout of an ordered topic, which is kept while a broker group is down',
+    ),
   )
     .option('--set <queues>', 'queues per broker group, e.g. "broker-a:4;broker-b:4"')
     .option('--delete', 'delete the layout and route to the available broker groups')
@@ -426,10 +239,34 @@ function showAllocation(
   })
 }
 
+/** What replacing the queue layout of a topic with `layout`, or deleting it, would do. */
+async function planLayout(connection: AdminConnection, topic: string, layout: string | undefined) {
+  const current = await new OrderedTopics(connection).get(topic)
+  const unfixed = writeQueuesOf(await configsByGroup(connection, topic, {}).catch(() => new Map()))
+  const [from, to] = [current ?? unfixed, layout ?? unfixed]
+  const warnings =
+    from === to || from === ''
+      ? []
+      : [keyMappingWarning(`the write queues of ${topic} change from ${from} to ${to || 'those that are available'}`)]
+  const plan = [`would ${layout === undefined ? 'delete' : 'set'} the queue layout of ${topic}`]
+  return { warnings, plan }
+}
+
 function order(topic: string, { set, delete: isDeleted, json = false, ...flags }: OrderFlags, io: ClientIo) {
   const noLayout = `${topic} has no fixed queue layout`
   return withConnection(flags, io, async (connection) => {
     const ordered = new OrderedTopics(connection)
+    if (set !== undefined || isDeleted === true) {
+      if (set !== undefined) checkQueueList(set)
+      const { warnings, plan } = await planLayout(connection, topic, set)
+      const confirmation = {
+        command: 'topic order',
+        warnings,
+        asks: warnings.length > 0,
+        preview: async () => ({ plan }),
+      }
+      if (!(await confirm(io, { json, ...flags }, confirmation))) return
+    }
     if (set !== undefined) {
       await ordered.set(topic, set)
       return reportChange(io, { json }, `set the queue layout of ${topic} to ${set}`, {

@@ -33,9 +33,10 @@ import {
   reportChange,
 } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
+import { brokerOption } from '../../support/broker-option.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
 
-interface Flags extends ChainFilter, PassphraseFlags {
-  readonly json?: boolean
+interface Flags extends ChainFilter, PassphraseFlags, ConfirmFlags {
   readonly keepDays: number
 }
 
@@ -50,10 +51,11 @@ export function addChainCommands(parent: Command, io: ClientIo): void {
       .command(name)
       .argument('<store>', STORE_HELP)
       .description(summary)
-      .option('--broker <name>', 'limit to this broker group')
+      .addOption(brokerOption())
       .addOption(jsonOption())
       .action((url: string, flags: Flags) => {
-        if (!isStore(url)) throw new Error(`${url} is not ${STORE_HELP}; to verify a file, use backup restore --check`)
+        if (!isStore(url))
+          throw new Error(`${url} is not ${STORE_HELP}; to verify a file, use backup restore --dry-run`)
         return withStore(url, async (store) => {
           const chains = await listChains(store, flags)
           if (chains.length === 0 && action !== list)
@@ -65,10 +67,12 @@ export function addChainCommands(parent: Command, io: ClientIo): void {
   add('verify', 'read every object of the chains in a store, and check it', verify)
     .addOption(chainOption())
     .addOption(passphraseOption('file with the passphrase of encrypted backups'))
-  add(
-    'prune',
-    'delete the backups that only a restore to an earlier time needs, after verifying their successors',
-    prune,
+  confirming(
+    add(
+      'prune',
+      'delete the backups that only a restore to an earlier time needs, after verifying their successors',
+      prune,
+    ),
   )
     .addOption(passphraseOption('file with the passphrase of encrypted backups'))
     .requiredOption(
@@ -142,22 +146,20 @@ const prune: Action = async (store, chains, flags, io) => {
     const old = prunable(own, expiry)
     const found = await verifySuccessors(access, own, old, () => byteProgress(io)('verifying'))
     problems.push(...found.slice(0, PROBLEMS_SHOWN))
-    for (const object of found.length === 0 ? old : []) {
-      await store.delete(object.key)
-      objects.push(object)
-    }
+    for (const object of found.length === 0 ? old : []) objects.push(object)
+  }
+  const bytes = bytesOf(objects)
+  const what = `${pluralize(objects.length, 'object')} (${formatBytes(bytes)}) that no restore to ${isoTime(cutoffMs)} or later needs`
+  const result = { command: 'backup prune', store: store.url, cutoffMs, objects: objects.length, bytes }
+  const preview = async () => ({ plan: [`would delete ${what}`], ...result })
+  const isConfirmed = await confirm(io, flags, { command: result.command, preview })
+  for (const object of isConfirmed ? objects : []) {
+    access.signal.throwIfAborted()
+    await store.delete(object.key)
   }
   if (problems.length > 0) {
     const summary = 'the older backups of these groups were kept, because the newer ones failed verification'
     throw backupErrors.create('BACKUP_DAMAGED', [`${summary}:`, ...problems].join('\n'))
   }
-  const bytes = bytesOf(objects)
-  const line = `deleted ${pluralize(objects.length, 'object')} (${formatBytes(bytes)}) that no restore to ${isoTime(cutoffMs)} or later needs`
-  await reportChange(io, flags, line, {
-    command: 'backup prune',
-    store: store.url,
-    cutoffMs,
-    objects: objects.length,
-    bytes,
-  })
+  if (isConfirmed) await reportChange(io, flags, `deleted ${what}`, result)
 }

@@ -24,12 +24,15 @@ import { chainOption, isStore, noteExternal, STORE_HELP, withStore } from '../..
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
 import { type ClientIo, jsonOption, printStatus, reportChange, stderrLog } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
+import { warnDeprecated } from '../../support/deprecations.ts'
 
 interface RestoreFlags extends PassphraseFlags {
   readonly configFile?: string
   readonly time?: Date
   readonly chain?: string
   readonly members?: MemberSource
+  readonly dryRun?: boolean
+  /** Deprecated. It verifies only the backup, even with a `configFile`. */
   readonly check?: boolean
   readonly json?: boolean
 }
@@ -51,12 +54,14 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
         "take the members from the backup's log or from dLegerPeers (default: the log, unless all addresses are new)",
       ).choices(MEMBER_SOURCES),
     )
-    .option('--check', 'only verify the backup')
+    .option('--dry-run', 'verify the backup, and write nothing; with -c, also check that this node can be restored')
+    .addOption(new Option('--check').hideHelp())
     .addOption(passphraseOption('file with the passphrase of an encrypted backup'))
     .addOption(jsonOption())
     .action(async (source: string, flags: RestoreFlags) => {
       const { time, chain } = flags
-      const use = flags.check === true ? check : restore
+      if (flags.check === true) warnDeprecated(io, '--check', '--dry-run')
+      const use = flags.check === true || (flags.dryRun === true && flags.configFile === undefined) ? check : restore
       const passphrase = await passphraseOf(flags, io)
       if (!isStore(source)) {
         if (time !== undefined || chain !== undefined)
@@ -94,7 +99,7 @@ async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo):
   const withMembers = members === undefined ? '' : `\nmembers: ${formatMembers(members)}`
   const line = `${path} ${backup.chain === undefined ? 'is' : 'has'} a valid backup of ${describe(backup)}${withMembers}`
   await reportChange(io, flags, line, {
-    command: 'backup restore --check',
+    ...(flags.check === true ? { command: 'backup restore --check' } : { command: 'backup restore', isDryRun: true }),
     ...locationOf(path, backup),
     ...backup,
     members,
@@ -105,6 +110,7 @@ async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo):
 async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo): Promise<void> {
   const options = await optionsOf(flags)
   await checkPeersStopped(options, io)
+  const { dryRun: isDryRun = false } = flags
   const { moreFeatures } = machineOverrides()
   const parts = { moreFeatures, log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
   const { nodeId: node, storePathRootDir: dir } = options
@@ -121,6 +127,7 @@ async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo
     parts,
     membersFrom: flags.members,
     checkMembers,
+    isDryRun,
     signal: io.interrupted(),
     progress: byteProgress(io),
   })
@@ -128,8 +135,15 @@ async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo
   const same = backup.chain === undefined ? 'from the same file' : `with --time ${isoTime(backup.createdMs)}`
   const next =
     backup.members.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
-  const line = `restored ${describe(backup)}, as node ${node} in ${dir}; ${next}\nmembers, from ${origin}: ${formatMembers(backup.members)}`
-  await reportChange(io, flags, line, { command: 'backup restore', ...locationOf(path, backup), node, dir, ...backup })
+  const line = `${isDryRun ? 'would restore' : 'restored'} ${describe(backup)}, as node ${node} in ${dir}; ${isDryRun ? 'nothing was written' : next}\nmembers, from ${origin}: ${formatMembers(backup.members)}`
+  await reportChange(io, flags, line, {
+    command: 'backup restore',
+    ...locationOf(path, backup),
+    node,
+    dir,
+    ...backup,
+    ...(isDryRun && { isDryRun }),
+  })
   noteExternal(io, backup.broker, backup)
 }
 

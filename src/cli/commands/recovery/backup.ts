@@ -23,6 +23,7 @@ import {
 import { byteProgress } from '../../support/progress.ts'
 import { addChainCommands } from './backup-chains.ts'
 import { addRestoreCommand } from './backup-restore.ts'
+import { brokerOption } from '../../support/broker-option.ts'
 
 interface BackupFlags extends PassphraseFlags, ClientFlags {
   readonly broker?: string
@@ -40,7 +41,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .summary('back up running broker groups to a new file or to a store')
     .option('--incremental', 'add only what is new to the latest chain in the store')
     .option('--require-existing', 'fail if the store has no backup of a group, as when it is not mounted')
-    .option('--broker <name>', 'broker group (default: all; a file holds only one)')
+    .addOption(brokerOption('limit to this broker group; a file holds only one'))
     .addOption(passphraseOption('encrypt the backup with the passphrase in this file'))
     .action((destination: string, flags: BackupFlags) =>
       withConnection(flags, io, (connection) =>

@@ -9,6 +9,7 @@ import { exportTables } from '../../../client/admin/migration/table-export.ts'
 import { makeDirectory, syncDirectory } from '../../../lib/directories.ts'
 import { namesrvOption, pluralize, printStatus, withConnection } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
 
 interface ExportFlags {
   readonly namesrv: string
@@ -18,14 +19,14 @@ interface ExportFlags {
 }
 
 export function addExportCommand(parent: Command, io: ClientIo): void {
-  parent
+  const command = parent
     .command('export')
     .summary('write the files of a broker group')
     .description(
       "Export topics.json, subscriptionGroup.json and consumerOffset.json in the format of RocketMQ's store/config directory.",
     )
     .addOption(namesrvOption())
-    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+  withOneBroker(command, io)
     .requiredOption('--dir <dir>', 'output directory; created if it does not exist', directoryArgument)
     .option('--users', 'also write users.json, with the users, their passwords and their ACLs')
     .action(({ broker, dir, users = false, ...flags }: ExportFlags) =>

@@ -12,13 +12,18 @@ import {
   printStatus,
   withConnection,
 } from '../../support/client-io.ts'
+import { keyMappingWarning } from '../../../client/admin/topics/key-mapping.ts'
+import { withOneBroker } from '../../support/broker-option.ts'
+import { confirm, confirming } from '../../support/confirm.ts'
 
 interface ImportFlags extends ClientFlags {
   readonly broker: string
 }
 
+const NAMED_MAX = 10
+
 export function addImportCommand(parent: Command, io: ClientIo): void {
-  clientCommand(
+  const command = clientCommand(
     parent,
     'import',
     'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x, ' +
@@ -27,8 +32,9 @@ export function addImportCommand(parent: Command, io: ClientIo): void {
   )
     .summary('read the files into a broker group')
     .argument('<files...>', 'files from store/config; the type of each is detected from its content')
-    .requiredOption('--broker <name>', 'destination broker group, for example broker-a')
-    .action((paths: readonly string[], flags: ImportFlags) => importFiles(paths, flags, io))
+  withOneBroker(confirming(command), io, 'destination broker group').action(
+    (paths: readonly string[], flags: ImportFlags) => importFiles(paths, flags, io),
+  )
 }
 
 async function importFiles(
@@ -38,6 +44,13 @@ async function importFiles(
 ): Promise<void> {
   const files = await Promise.all(paths.map(async (path) => ({ name: path, text: await readFile(path) })))
   await withConnection(flags, io, async (connection) => {
+    const remapped = await new TableImport(connection).remappedTopics(broker, files)
+    const more = remapped.length > NAMED_MAX ? ` and ${remapped.length - NAMED_MAX} more` : ''
+    const names = `${remapped.slice(0, NAMED_MAX).join(', ')}${more}`
+    const warnings = remapped.length === 0 ? [] : [keyMappingWarning(`the write queues of ${names} change`)]
+    const preview = async () => ({ plan: [`would import ${paths.join(', ')} into ${broker}`], broker, remapped })
+    const confirmation = { command: 'metadata import', warnings, asks: warnings.length > 0, preview }
+    if (!(await confirm(io, { json, ...flags }, confirmation))) return
     const rows: ImportResult[] = []
     for await (const row of new TableImport(connection).into(broker, files)) rows.push(row)
     if (json) await printJson(io, rows)

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { readFileSync } from 'node:fs'
 import type { Command } from 'commander'
 import { type GroupMirror, MirrorAdmin, type MirrorListing } from '../../../client/admin/migration/mirrors.ts'
@@ -27,8 +28,11 @@ import {
 import { isTerminal, promptSecrets, readSecret } from '../../support/secret-input.ts'
 import { acceptOption } from './accept-option.ts'
 import { checkImported, summary } from './metadata-import.ts'
+import { brokerOption } from '../../support/broker-option.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { warnDeprecated } from '../../support/deprecations.ts'
 
-interface MirrorFlags extends ClientFlags {
+interface MirrorFlags extends ClientFlags, ConfirmFlags {
   readonly broker?: string
   readonly cluster?: string
   readonly accept?: readonly FindingKind[]
@@ -57,52 +61,66 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const command = (usage: string, description: string): Command =>
     clientCommand(mirror, usage, description).option('--cluster <name>', 'limit to this cluster')
   const inGroups = (usage: string, description: string): Command =>
-    command(usage, description).option('--broker <name>', 'limit to this broker group')
+    command(usage, description).addOption(brokerOption())
   const withMirrors = <Result>(flags: MirrorFlags, use: (mirrors: MirrorAdmin) => Promise<Result>): Promise<Result> =>
     withConnection(flags, io, (connection) => use(new MirrorAdmin(connection, flags)))
 
-  command('create <name>', 'start copying topics into this cluster; repeat it with all options to change the mirror')
-    .requiredOption('--from <addresses>', 'name servers of the source (host:port;host:port), as the brokers reach them')
-    .requiredOption('-t, --topics <names>', 'comma-separated names, or prefixes such as orders*; * selects all')
-    .option(
-      '--map <source=group>',
-      'copy this broker of the source into a group of another name; repeatable',
-      settingsArgument,
-    )
-    .option('--adopt', 'take over topics that already have messages here: they become read-only and are continued')
-    .option('--copy-users', 'also copy the users and ACLs of the source, once; this command must be able to reach it')
-    .addOption(acceptOption(MIRROR_FINDINGS))
-    .option('--source-user <name>', 'an administrator of the source')
-    .option('--source-password-file <file>', 'that user’s password, or - for standard input; default: a prompt')
-    .option('--source-tls', 'connect to the source with TLS; implied by the options below')
-    .option('--source-ca <file>', 'the CA of the source; default: the built-in CAs')
-    .option('--source-cert <file>', 'a client certificate for the source')
-    .option('--source-key <file>', 'its unencrypted key')
-    .option('--source-servername <name>', 'the name to verify in the source’s certificates; default: each address')
-    .option('--source-insecure', 'do not verify the source’s certificates')
-    .action(async (name: string, flags: CreateFlags, self: Command) => {
-      const topics = flags.topics.split(',').map((topic) => topic.trim())
-      const invalid = topics.filter((topic) => !isTopicPattern(topic)).at(0)
-      if (!isMirrorName(name)) usageError(self, 'the name of a mirror has up to 64 letters, digits, - and _')
-      if (invalid !== undefined)
-        usageError(self, `${JSON.stringify(invalid)} is neither a topic nor a prefix followed by *`)
-      const source = await sourceOf(flags, self, io)
-      const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
-      const { copies, unmatched, findings } = await withMirrors(flags, (mirrors) =>
-        mirrors.create({ ...options, accepted: flags.accept }),
+  const define = (verb: 'create' | 'set', description: string): Command =>
+    command(`${verb} <name>`, description)
+      .requiredOption(
+        '--from <addresses>',
+        'name servers of the source (host:port;host:port), as the brokers reach them',
       )
-      if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)
-      for (const finding of findings)
-        if (finding.kind !== 'users' || flags.copyUsers !== true)
-          printStatus(io, `warning: this will block the promotion: ${findingText(finding)}`)
-      for (const pattern of unmatched) printStatus(io, `warning: no topic of the source matches ${pattern} yet`)
-      const pairs = copies.map(({ broker, sourceBroker }) => `${sourceBroker} into ${broker}`).join(', ')
-      await reportChange(io, flags, `mirror ${name} copies ${pairs}; follow it with: raftmq mirror status`, {
-        command: 'mirror create',
-        name,
-        copies,
+      .requiredOption('-t, --topics <names>', 'comma-separated names, or prefixes such as orders*; * selects all')
+      .option(
+        '--map <source=group>',
+        'copy this broker of the source into a group of another name; repeatable',
+        settingsArgument,
+      )
+      .option('--adopt', 'take over topics that already have messages here: they become read-only and are continued')
+      .option('--copy-users', 'also copy the users and ACLs of the source, once; this command must be able to reach it')
+      .addOption(acceptOption(MIRROR_FINDINGS))
+      .option('--source-user <name>', 'an administrator of the source')
+      .option('--source-password-file <file>', 'that user’s password, or - for standard input; default: a prompt')
+      .option('--source-tls', 'connect to the source with TLS; implied by the options below')
+      .option('--source-ca <file>', 'the CA of the source; default: the built-in CAs')
+      .option('--source-cert <file>', 'a client certificate for the source')
+      .option('--source-key <file>', 'its unencrypted key')
+      .option('--source-servername <name>', 'the name to verify in the source’s certificates; default: each address')
+      .option('--source-insecure', 'do not verify the source’s certificates')
+      .action(async (name: string, flags: CreateFlags, self: Command) => {
+        const topics = flags.topics.split(',').map((topic) => topic.trim())
+        const invalid = topics.filter((topic) => !isTopicPattern(topic)).at(0)
+        if (!isMirrorName(name)) usageError(self, 'the name of a mirror has up to 64 letters, digits, - and _')
+        if (invalid !== undefined)
+          usageError(self, `${JSON.stringify(invalid)} is neither a topic nor a prefix followed by *`)
+        const source = await sourceOf(flags, self, io)
+        const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
+        const { copies, unmatched, findings } = await withMirrors(flags, async (mirrors) => {
+          const parts = verb === 'create' ? (await mirrors.list(name)).mirrors : []
+          if (parts.some((part) => !isDeepStrictEqual([part.namesrvs, part.topics], [source.namesrvs, topics])))
+            throw clientErrors.create(
+              'CLIENT_EXISTS',
+              `mirror ${name} already exists, with another source or other topics; change it with raftmq mirror set`,
+            )
+          if (parts.length > 0)
+            warnDeprecated(io, 'changing a mirror with "mirror create"', `raftmq mirror set ${name}`)
+          return mirrors.create({ ...options, accepted: flags.accept, mustExist: verb === 'set' })
+        })
+        if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)
+        for (const finding of findings)
+          if (finding.kind !== 'users' || flags.copyUsers !== true)
+            printStatus(io, `warning: this will block the promotion: ${findingText(finding)}`)
+        for (const pattern of unmatched) printStatus(io, `warning: no topic of the source matches ${pattern} yet`)
+        const pairs = copies.map(({ broker, sourceBroker }) => `${sourceBroker} into ${broker}`).join(', ')
+        await reportChange(io, flags, `mirror ${name} copies ${pairs}; follow it with: raftmq mirror status`, {
+          command: `mirror ${verb}`,
+          name,
+          copies,
+        })
       })
-    })
+  define('create', 'start copying topics into this cluster')
+  define('set', 'replace the source, topics and credentials of a mirror; takes all options again')
 
   inGroups('status [name]', 'show the lag and the problems of mirrors; exits with 1 if there are problems')
     .alias('list')
@@ -110,21 +128,28 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withMirrors(flags, async (mirrors) => showStatus(await mirrors.list(name), name, flags, io)),
     )
 
-  inGroups('promote <name>', 'fence the source, copy the rest, and open the topics here for writes')
-    .option('--dry-run', 'rehearse the promotion without fencing the source, and show what would block it')
+  confirming(inGroups('promote <name>', 'fence the source, copy the rest, and open the topics here for writes'))
     .addOption(acceptOption(MIRROR_FINDINGS))
     .option('--force', 'promote even if the source is lost or something cannot be carried over')
-    .action((name: string, flags: MirrorFlags & { readonly dryRun?: boolean; readonly force?: boolean }) =>
+    .action((name: string, flags: MirrorFlags & { readonly force?: boolean }) =>
       withMirrors(flags, async (mirrors) => {
         const { dryRun = false, force = false } = flags
+        // A forced promotion does not wait for a rehearsal with a source that may be lost.
         const obstacles = force && !dryRun ? [] : await mirrors.obstacles(name, flags.accept)
         if (obstacles.length > 0) throw blocked(name, obstacles)
-        if (dryRun)
-          return reportChange(io, flags, `nothing blocks the promotion of ${name}`, {
-            command: 'mirror promote',
+        const preview = async () => {
+          const brokers = (await mirrors.parts(name)).map(({ broker }) => broker).join(', ')
+          const state =
+            force && !dryRun
+              ? `whatever ${name} has not copied would be lost`
+              : `nothing blocks the promotion of ${name}`
+          return {
+            plan: [state, `would fence the source, and open the topics for writes on ${brokers}`],
             name,
             obstacles,
-          })
+          }
+        }
+        if (!(await confirm(io, flags, { command: 'mirror promote', preview }))) return
         const ended = await untilSettled(mirrors, name, await mirrors.promote(name, force), io)
         const promoted = ended.filter(({ phase }) => phase === 'promoted')
         if (flags.json === true) await printJson(io, { command: 'mirror promote', name, mirrors: ended })
@@ -145,35 +170,41 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       }),
   )
 
-  inGroups('resync <name>', 'discard the copies of queues that differ from the source, and copy them again')
+  confirming(inGroups('resync <name>', 'discard the copies of queues that differ from the source, and copy them again'))
     .option('-t, --topic <topic>', 'limit to this topic')
-    .option('--yes', 'discard them; otherwise they are only counted')
-    .action((name: string, flags: MirrorFlags & { readonly topic?: string; readonly yes?: boolean }) =>
+    .action((name: string, flags: MirrorFlags & { readonly topic?: string }) =>
       withMirrors(flags, async (mirrors) => {
-        const isDryRun = flags.yes !== true
-        const { queues, messages } = await mirrors.resync(name, { topic: flags.topic, isDryRun })
-        const what = `${pluralize(messages, 'message')} in ${pluralize(queues, 'queue')}`
-        const line = isDryRun
-          ? `this would discard ${what}; save what you need, and repeat it with --yes`
-          : `discarded ${what}`
-        await reportChange(io, flags, queues === 0 ? 'no queue has stopped' : line, {
-          command: 'mirror resync',
-          name,
-          isDryRun,
-          queues,
-          messages,
-        })
+        const run = async (isDryRun: boolean) => {
+          const { queues, messages } = await mirrors.resync(name, { topic: flags.topic, isDryRun })
+          const what = `${pluralize(messages, 'message')} in ${pluralize(queues, 'queue')}`
+          const outcome = isDryRun ? `would discard ${what}; save what you need first` : `discarded ${what}`
+          const result = { command: 'mirror resync', name, isDryRun, queues, messages }
+          return { line: queues === 0 ? 'no queue has stopped' : outcome, result }
+        }
+        const preview = () => run(true).then(({ line, result }) => ({ plan: [line], ...result }))
+        if (!(await confirm(io, flags, { command: 'mirror resync', preview }))) return
+        const { line, result } = await run(false)
+        await reportChange(io, flags, line, result)
       }),
     )
 
-  inGroups('delete <name>', 'stop copying without touching the source; the topics stay, and accept writes').action(
-    (name: string, flags: MirrorFlags) =>
-      withMirrors(flags, async (mirrors) => {
-        for (const { broker, phase } of await mirrors.delete(name))
-          if (phase === 'cancelling')
-            printStatus(io, `warning: the source of ${broker} may still be fenced; see docs/operations/mirroring.md`)
-        await reportChange(io, flags, `deleted mirror ${name}`, { command: 'mirror delete', name })
-      }),
+  confirming(
+    inGroups('delete <name>', 'stop copying without touching the source; the topics stay, and accept writes'),
+  ).action((name: string, flags: MirrorFlags) =>
+    withMirrors(flags, async (mirrors) => {
+      const preview = async () => {
+        const parts = (await mirrors.parts(name)).map(({ broker, phase }) => `${broker} (${phase})`)
+        return {
+          plan: [`would delete mirror ${name} on ${parts.join(', ')}; its topics stay, and accept writes`],
+          name,
+        }
+      }
+      if (!(await confirm(io, flags, { command: 'mirror delete', preview }))) return
+      for (const { broker, phase } of await mirrors.delete(name))
+        if (phase === 'cancelling')
+          printStatus(io, `warning: the source of ${broker} may still be fenced; see docs/operations/mirroring.md`)
+      await reportChange(io, flags, `deleted mirror ${name}`, { command: 'mirror delete', name })
+    }),
   )
 
   inGroups('unfence <name>', 'in a source: reopen the topics that the promotion of this mirror has closed').action(

@@ -8,16 +8,15 @@ import { loadBrokerConfiguration } from '../../../process/broker-configuration.t
 import { acceptsConnections } from '../../support/accepts-connections.ts'
 import { formatBytes, printStatus, stderrLog, formatTable, reportChange } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
+import { confirm, type ConfirmFlags } from '../../support/confirm.ts'
 
-interface SingleNodeFlags {
+interface SingleNodeFlags extends ConfirmFlags {
   readonly configFile: string
   readonly unsafe?: boolean
-  readonly confirm?: boolean
-  readonly json?: boolean
 }
 
 export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): Promise<void> {
-  const { configFile, unsafe = false, confirm = false } = flags
+  const { configFile, unsafe = false } = flags
   const { options } = await loadBrokerConfiguration({ configFile })
   const { nodeId, brokerName } = options
   const deps = { log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
@@ -31,11 +30,14 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
         `WARNING: other nodes are reachable: ${reachable.join(', ')}. If they belong to this group, start ${nodeId} normally instead.`,
       )
     const isSafe = replica.warnings.length === 0 && reachable.length === 0
-    const missingFlags = [...(unsafe || isSafe ? [] : ['--unsafe']), ...(confirm ? [] : ['--confirm'])]
-    const unchangedMessage = `Nothing was changed. To recover from this replica, add ${missingFlags.join(' ')}`
-    if (!confirm) return printStatus(io, unchangedMessage)
-    if (missingFlags.length > 0) throw new Error(unchangedMessage)
     const { others, isAlone } = replica
+    const refusal = unsafe || isSafe ? undefined : 'Nothing was changed. To recover from this replica, add --unsafe'
+    const preview = async () => {
+      const plan = [refusal ?? `would make ${nodeId} the only voter in ${brokerName}`]
+      return { plan, asks: refusal === undefined, broker: brokerName, removed: others }
+    }
+    if (!(await confirm(io, flags, { command: 'recover', preview }))) return
+    if (refusal !== undefined) throw new Error(refusal)
     await replica.forceSingleNode()
     const line = isAlone
       ? `discarded the ${replica.corruptRanges.length > 0 ? 'corrupt entries' : 'lost state'} of ${nodeId}; you can now start it`

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { Admin, BrokerNode } from '../../../client/admin/admin.ts'
+import { Admin, type BrokerNode } from '../../../client/admin/admin.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { usageError } from '../../support/arguments.ts'
 import {
@@ -10,37 +10,40 @@ import {
   printStatus,
   processIo,
   reportChange,
-  withAdmin,
+  withConnection,
 } from '../../support/client-io.ts'
+import { oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
+import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { deprecatedOption } from '../../support/deprecations.ts'
 
-interface RecoverFlags extends ClientFlags {
+interface RecoverFlags extends ClientFlags, ConfirmFlags {
   readonly broker?: string
   readonly forceSingleNode?: boolean
   readonly configFile?: string
   readonly unsafe?: boolean
-  readonly confirm?: boolean
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  clientCommand(
+  const recovery = clientCommand(
     program,
     'recover',
-    '--broker: after a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this option lets ' +
+    'After a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this command lets ' +
       'the remaining majority elect the node with the most complete log. Entries that only the lost voter had are lost ' +
       '(docs/concepts/durability.md).\n\n--force-single-node: if a majority of the voters is permanently lost, this option makes one surviving node the only voter. ' +
       "Run it on that node's machine while the node is stopped (docs/operations/membership.md).",
   )
-    .option('--broker <name>', 'broker group to recover; a majority of its nodes must be running')
+    .addOption(oneBrokerOption('broker group to recover; a majority of its nodes must be running'))
     .addOption(new Option('--force-single-node', 'rebuild the group from one stopped node').conflicts('broker'))
     .option('-c, --configFile <file>', "with --force-single-node: the node's .properties file")
     .option(
       '--unsafe',
-      'accept that acknowledged messages may be lost; always required with --broker, and with --force-single-node if the log is incomplete or other nodes are reachable',
+      'accept that acknowledged messages may be lost; with --force-single-node, required only if the log is incomplete or other nodes are reachable',
     )
-    .option('--confirm', 'perform the recovery (default: dry run)')
-    .action((flags: RecoverFlags, command: Command) => {
+  deprecatedOption(confirming(recovery), io, '--confirm', () => ['--yes']).action(
+    (flags: RecoverFlags, command: Command) => {
       return flags.forceSingleNode === true ? forceSingleNode(flags, command, io) : recover(flags, command, io)
-    })
+    },
+  )
 }
 
 async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
@@ -52,10 +55,11 @@ async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: 
 }
 
 async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
-  const { broker, unsafe = false, confirm = false } = flags
-  if (broker === undefined) usageError(command, 'specify --broker, or --force-single-node if only one node survives')
-  if (!unsafe) usageError(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
-  await withAdmin(flags, io, async (admin) => {
+  if (flags.unsafe !== true && flags.dryRun !== true)
+    usageError(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
+  await withConnection(flags, io, async (connection) => {
+    const admin = new Admin(connection)
+    const broker = flags.broker ?? (await onlyBroker(command, connection))
     const nodes = (await admin.nodes()).filter(({ brokerName }) => brokerName === broker)
     if (nodes.length === 0) command.error(`error: broker group ${broker} is not registered with any name server`)
     const responding = nodes.filter(({ runtime }) => runtime !== undefined)
@@ -80,7 +84,12 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
       )
     }
     printStatus(io, describe(responding, voters, missing))
-    if (!confirm) return printStatus(io, 'Nothing was changed. To recover and accept the data loss, add --confirm')
+    const preview = async () => ({
+      plan: [`would let the available voters of ${broker} elect a leader`],
+      broker,
+      missing,
+    })
+    if (!(await confirm(io, flags, { command: 'recover', preview }))) return
     const failures = await overrideAll(admin, voting)
     const ids = voting.map((node) => runtimeValue(node, 'nodeId')).filter((id) => !failures.has(id))
     const line =

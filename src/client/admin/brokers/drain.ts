@@ -80,6 +80,22 @@ export class Drains {
     return { warnings: [...created, ...warnings] }
   }
 
+  /** Makes the checks of `drain`, and returns its warnings. */
+  async checkDrain(
+    brokerName: string,
+    { force, createTopics }: DrainOptions,
+  ): Promise<{ warnings: readonly string[] }> {
+    const { metadataGroup } = await this.#clusterOf(brokerName)
+    const request = { brokerName, force, createsTopics: createTopics }
+    return this.#call(metadataGroup, 'checkDrain', request, shape({ warnings: strings }))
+  }
+
+  /** Makes the checks of `remove`, and returns what it would lose. */
+  async checkRemoval(brokerName: string, { force }: RemoveOptions): Promise<{ lost: readonly Remainder[] }> {
+    const { metadataGroup } = await this.#clusterOf(brokerName)
+    return this.#call(metadataGroup, 'checkRemoval', { brokerName, force }, shape({ lost: Remainders }))
+  }
+
   async undrain(brokerName: string): Promise<void> {
     const { metadataGroup } = await this.#clusterOf(brokerName)
     await this.#call(metadataGroup, 'undrainBrokerGroup', { brokerName }, anything)

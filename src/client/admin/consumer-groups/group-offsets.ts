@@ -5,7 +5,7 @@ import { integer, string } from '../../../lib/value-types.ts'
 import { STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
 import { ConsumerOffsetSerializeWrapper, ResetOffsetBody } from '../../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
-import { queryOffset, updateOffset } from '../../core/broker-client.ts'
+import { maxOffset, minOffset, queryOffset, searchOffset, updateOffset } from '../../core/broker-client.ts'
 import { clientErrors } from '../../core/errors.ts'
 import { compareQueues, type MessageQueue } from '../../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../../core/names.ts'
@@ -102,6 +102,34 @@ export class GroupOffsets {
       .flatMap(({ body }) => decodeResponse(ResetOffsetBody, body).offsetTable)
       .map(([position, queueOffset]) => ({ queue: position, queueOffset }))
       .sort((a, b) => compareQueues(a.queue, b.queue))
+  }
+
+  /**
+   * Returns the positions that {@link reset} would set now, with the committed ones, and changes nothing.
+   * @internal
+   */
+  async preview({ group, topic, to, queue: only }: GroupReset) {
+    const { invoke } = this.#connection
+    const queues = (await this.#connection.requireRoute(topic)).readQueues.filter(
+      ({ brokerName, queueId }) =>
+        only === undefined || (queueId === only.queueId && [only.brokerName, STATIC_BROKER_NAME].includes(brokerName)),
+    )
+    if (only !== undefined && queues.length === 0)
+      throw clientErrors.create('CLIENT_OPTION', `topic ${topic} has no queue ${only.queueId} on ${only.brokerName}`)
+    const positions = []
+    for (const queue of queues.toSorted(compareQueues)) {
+      const address = leaderAddress(await this.#connection.groupOfQueue(queue))
+      const [min, max] = await Promise.all([minOffset(invoke, address, queue), maxOffset(invoke, address, queue)])
+      if (typeof to === 'number' && (to < min || to > max + 1))
+        throw clientErrors.create('CLIENT_OPTION', `queue offset ${to} is not in the range ${min} to ${max}`)
+      const queueOffset = isDate(to)
+        ? await searchOffset(invoke, address, { queue, timestampMs: to.getTime() })
+        : typeof to === 'number'
+          ? to
+          : { first: min, last: max }[to]
+      positions.push({ queue, queueOffset, committed: await queryOffset(invoke, address, { group, queue }) })
+    }
+    return positions
   }
 
   /**

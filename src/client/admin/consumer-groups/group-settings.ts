@@ -67,6 +67,13 @@ export class GroupSettings {
     throw rejection({ code: ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, remark })
   }
 
+  /** Whether a broker group with a leader has the group. */
+  async exists(group: string): Promise<boolean> {
+    checkGroupName(group)
+    const brokers = withLeaders(await this.#connection.brokers())
+    return (await Promise.all(brokers.map((broker) => this.#configOf(broker, group)))).some(Boolean)
+  }
+
   /** Creates the group, with the settings that it has elsewhere, unless every broker group has it. Returns whether it did. */
   async create(group: string): Promise<boolean> {
     checkGroupName(group)
@@ -80,14 +87,14 @@ export class GroupSettings {
   }
 
   /**
-   * Binds a group to a parent topic, so that it consumes lite topics, and creates it if necessary.
+   * Binds a group to a parent topic, so that it consumes lite topics. Without `mustExist`, creates it if necessary.
    * @throws `CLIENT_OPTION` unless the topic exists and has the type `LITE`.
    */
-  async bind(group: string, binding: LiteBinding): Promise<void> {
+  async bind(group: string, binding: LiteBinding, mustExist = false): Promise<void> {
     checkGroupName(group)
     const brokers = await this.#connection.brokers()
     const configs = await Promise.all(withLeaders(brokers).map((broker) => this.#configOf(broker, group)))
-    const config = configs.find(Boolean) ?? defaultGroupConfig(group)
+    const config = configs.find(Boolean) ?? (mustExist ? await this.get(group) : defaultGroupConfig(group))
     const attributes = bindingChanges(binding, config.attributes)
     const { topic } = binding
     if (!(await topicSettings(this.#connection, topic, {})).some(({ messageType }) => messageType === 'LITE'))
@@ -95,7 +102,7 @@ export class GroupSettings {
         'CLIENT_OPTION',
         `${topic} is not a LITE topic; run: raftmq topic create ${topic} --type LITE`,
       )
-    await defineGroup(this.#connection, brokers, { ...config, attributes })
+    await defineGroup(this.#connection, brokers, { ...config, attributes }, mustExist)
   }
 
   /**
@@ -113,7 +120,7 @@ export class GroupSettings {
     )
     const config = { ...(await this.get(group, selector)), attributes, ...fields }
     const brokers = await this.#connection.brokersOf(selector)
-    if (selector.broker === undefined) await defineGroup(this.#connection, brokers, config)
+    if (selector.broker === undefined) await defineGroup(this.#connection, brokers, config, true)
     else for (const broker of brokers) await updateIn(this.#connection, broker, config)
   }
 
@@ -138,16 +145,20 @@ const updateIn = (
     body: SubscriptionGroupConfig.encode(config),
   })
 
-/** Creates or updates a consumer group in the clusters of `brokers`. Its `attributes` are changes. */
+/** Creates or updates a consumer group in the clusters of `brokers`. Its `attributes` are changes. `mustExist` only updates. */
 export async function defineGroup(
   connection: AdminConnection,
   brokers: readonly BrokerGroup[],
   config: SubscriptionGroupConfig,
+  mustExist = false,
 ): Promise<void> {
   const { attributes, subscriptionDataSet = null } = config
   await define(connection, brokers, {
     operation: 'defineGroup',
-    request: { group: { ...config, subscriptionDataSet, attributes: Object.fromEntries(attributes) } },
+    request: {
+      group: { ...config, subscriptionDataSet, attributes: Object.fromEntries(attributes) },
+      ...(mustExist && { mustExist }),
+    },
     inStockGroup: (broker) => updateIn(connection, broker, config),
   })
 }

@@ -22,6 +22,8 @@ export interface MirrorOptions {
   readonly groups?: Readonly<Record<string, string>> | undefined
   /** Whether topics that already have messages here become read-only and are continued. */
   readonly adopts?: boolean | undefined
+  /** Only changes a mirror. Default: it is created if necessary. */
+  readonly mustExist?: boolean | undefined
   /** The findings to proceed despite. */
   readonly accepted?: readonly FindingKind[] | undefined
 }
@@ -74,7 +76,8 @@ export class MirrorAdmin {
    * promotion. It is safe to repeat.
    * @throws `CLIENT_REJECTED`, with nothing changed, unless every selected topic can be copied from every broker that has it.
    */
-  async create({ name, source, topics, groups: named = {}, adopts = false, accepted = [] }: MirrorOptions) {
+  async create({ name, source, topics, groups: named = {}, adopts = false, accepted = [], mustExist }: MirrorOptions) {
+    const holders = mustExist === true ? (await this.parts(name)).map(({ broker }) => broker) : []
     const groups = await this.#connection.brokersOf(this.#selector)
     const inspect = (group: BrokerGroup, sourceBroker?: string) =>
       this.#call(group, 'inspectMirrorSource', { name, source, topics, adopts, sourceBroker }, Inspected)
@@ -119,7 +122,9 @@ export class MirrorAdmin {
     const copies = await applyToEach(
       Array.from(targets, ([sourceBroker, group]) => {
         const otherBrokers = [...targets.keys()].filter((other) => other !== sourceBroker)
-        const request = { name, source, sourceBroker, otherBrokers, topics, adopts }
+        // A mirror gains a part when its source gains a broker.
+        const condition = holders.includes(group.brokerName) ? { mustExist } : {}
+        const request = { name, source, sourceBroker, otherBrokers, topics, adopts, ...condition }
         const set = () =>
           this.#call(group, 'setMirror', request, anything).then(() => ({ broker: group.brokerName, sourceBroker }))
         return [group.brokerName, set] as const
@@ -202,8 +207,8 @@ export class MirrorAdmin {
     return opened.reduce((sum, { result }) => sum + result, 0)
   }
 
-  /** Calls nothing unless every group responds, because one that does not may run a part of the mirror. */
-  async #inEach<Result>(name: string, operation: string, request: object, guard: Guard<Result>, timeoutMs?: number) {
+  /** The parts of a mirror. Rejects unless every group responds, because one that does not may run a part. */
+  async parts(name: string): Promise<readonly GroupMirror[]> {
     const { mirrors, unavailable } = await this.list(name)
     const [first] = unavailable
     if (first !== undefined)
@@ -212,6 +217,11 @@ export class MirrorAdmin {
         `${first.broker} cannot be asked about mirror ${name}: ${errorMessage(first.error)}; to go on without it, name another group with --broker`,
       )
     if (mirrors.length === 0) throw rejected(`there is no mirror ${name}; see raftmq mirror status`)
+    return mirrors
+  }
+
+  async #inEach<Result>(name: string, operation: string, request: object, guard: Guard<Result>, timeoutMs?: number) {
+    const mirrors = await this.parts(name)
     return applyToEach(
       mirrors.map(({ broker }) => {
         const call = async () => ({

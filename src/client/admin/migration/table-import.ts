@@ -50,6 +50,29 @@ export class TableImport {
     return undefined
   }
 
+  /**
+   * Returns the topics whose keys would map to other queues after {@link into}, and changes nothing.
+   * @internal
+   */
+  async remappedTopics(broker: string, files: readonly ImportFile[]): Promise<string[]> {
+    const group = await this.#connection.brokerOf(broker)
+    const tables = files.filter((file) => kindOf(file).name === 'topics')
+    if (tables.length === 0) return []
+    const counts = (config: TopicConfig | undefined): number =>
+      config === undefined || (config.perm & Perm.write) === 0 ? 0 : config.writeQueueNums
+    const existing = (await allTopicConfigs(this.#connection, group)).topicConfigTable
+    const remapped: string[] = []
+    for (const { text } of tables) {
+      for (const [name, config] of sorted(TopicConfigWrapper.decode(text).topicConfigTable)) {
+        if (counts(config) === counts(existing.get(name)) || topicSkipReason(name, group, new Set()) !== undefined)
+          continue
+        if (kindOfTopic(name, [group]) !== 'user') continue
+        if (((await this.#connection.route(name))?.writeQueues.length ?? 0) > 0) remapped.push(name)
+      }
+    }
+    return remapped
+  }
+
   readonly #importers: Readonly<Record<FileKind, Importer>> = {
     users: (broker, text) => importUsers(this.#connection, broker, text),
     topics: (broker, text) => this.#topics(broker, text),

@@ -8,6 +8,13 @@ import { ORDER_TOPIC_CONFIG } from '../../../lib/rocketmq-constants.ts'
 
 const QUEUE_LIST = /^[^:;\s]+:\d+(?:;[^:;\s]+:\d+)*$/
 
+/** @throws `CLIENT_OPTION` unless `queues` has the form `broker-a:4;broker-b:4`. */
+export function checkQueueList(queues: string): void {
+  if (!QUEUE_LIST.test(queues)) {
+    throw clientErrors.create('CLIENT_OPTION', `queues must have the form broker-a:4;broker-b:4, got ${queues}`)
+  }
+}
+
 interface CreatedTopic {
   readonly brokers: readonly string[]
   readonly queues: number
@@ -37,9 +44,7 @@ export class OrderedTopics {
    */
   async set(topic: string, queues: string): Promise<void> {
     checkTopicName(topic)
-    if (!QUEUE_LIST.test(queues)) {
-      throw clientErrors.create('CLIENT_OPTION', `queues must have the form broker-a:4;broker-b:4, got ${queues}`)
-    }
+    checkQueueList(queues)
     await this.#servers.put(ORDER_TOPIC_CONFIG, topic, queues)
   }
 

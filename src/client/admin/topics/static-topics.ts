@@ -104,6 +104,11 @@ export async function updateStaticTopic(
   return withIds(await (await caller(connection, cluster))('updateStaticTopic', request, Described))
 }
 
+/** Makes the checks of `updateStaticTopic`. */
+export async function checkStaticTopic(connection: AdminConnection, request: object, cluster?: string): Promise<void> {
+  await (await caller(connection, cluster))('checkStaticTopic', request, (_result): _result is unknown => true)
+}
+
 export async function listStaticTopics(
   connection: AdminConnection,
   { topic, cluster }: { readonly topic?: string | undefined; readonly cluster?: string | undefined },

@@ -26,34 +26,51 @@ export interface TopicSettings {
 
 const permissions = [undefined, 'w', 'r', 'rw'] as const
 
-interface Config {
+/** A topic's configuration in one broker group, as requests carry it. */
+export interface GroupTopicConfig {
   readonly readQueueNums: number
   readonly writeQueueNums: number
   readonly perm: number
   readonly order: boolean
+  readonly topicFilterType: string
+  readonly topicSysFlag: number
+  readonly attributes: Readonly<Record<string, string>>
 }
 
-function settingsOf(config: Config, attribute: (name: string) => string | undefined): TopicSettings {
+export function settingsOf({ attributes, ...config }: GroupTopicConfig): TopicSettings {
   return {
     readQueues: config.readQueueNums,
     writeQueues: config.writeQueueNums,
     permission: permissions[(config.perm >> 1) & 3],
     ordered: config.order,
-    messageType: attribute(MESSAGE_TYPE),
-    queueType: attribute(QUEUE_TYPE) ?? 'SimpleCQ',
-    cleanupPolicy: attribute(CLEANUP_POLICY) ?? 'DELETE',
-    deduplicationWindowMs: Number(attribute(DEDUPLICATION_WINDOW) ?? 0),
+    messageType: attributes[MESSAGE_TYPE],
+    queueType: attributes[QUEUE_TYPE] ?? 'SimpleCQ',
+    cleanupPolicy: attributes[CLEANUP_POLICY] ?? 'DELETE',
+    deduplicationWindowMs: Number(attributes[DEDUPLICATION_WINDOW] ?? 0),
   }
 }
 
-async function settingsIn(
+const configOf = (
+  { readQueueNums, writeQueueNums, perm, order, topicFilterType, topicSysFlag }: Omit<GroupTopicConfig, 'attributes'>,
+  attributes: Iterable<readonly [string, string]>,
+): GroupTopicConfig => ({
+  readQueueNums,
+  writeQueueNums,
+  perm,
+  order,
+  topicFilterType,
+  topicSysFlag,
+  attributes: Object.fromEntries(attributes),
+})
+
+async function configIn(
   connection: AdminConnection,
   topic: string,
   group: BrokerGroup,
-): Promise<TopicSettings | undefined> {
+): Promise<GroupTopicConfig | undefined> {
   const response = await connection.leader(group, { code: RequestCode.GET_ALL_TOPIC_CONFIG, header: { topic } })
   const config = decodeResponse(TopicConfigWrapper, response.body).topicConfigTable.get(topic)
-  return config && settingsOf(config, (name) => config.attributes.get(name))
+  return config && configOf(config, config.attributes)
 }
 
 /**
@@ -67,8 +84,8 @@ export async function topicSettings(
 ): Promise<TopicSettings[]> {
   checkTopicName(topic)
   const groups = await connection.brokersOf(selector)
-  return (await connection.fromEach(groups, (group) => settingsIn(connection, topic, group))).flatMap(
-    (one) => one ?? [],
+  return (await connection.fromEach(groups, (group) => configIn(connection, topic, group))).flatMap((one) =>
+    one === undefined ? [] : settingsOf(one),
   )
 }
 
@@ -80,6 +97,8 @@ const isDefinition = arrayOf(
       writeQueueNums: isInteger,
       perm: isInteger,
       order: isBoolean,
+      topicFilterType: isString,
+      topicSysFlag: isInteger,
       attributes: recordOf(isString),
     }),
   ),
@@ -96,31 +115,46 @@ export async function groupsThatDefine(
   return definitions.flatMap((one, at) => (isDefinition(one) && one.length > 0 ? (groups[at] ?? []) : []))
 }
 
-/**
- * Like `topicSettings`, by broker group, before a change. A group that is down has the configuration that is defined for it, so that
- * the change does not mistake the topic for a new one.
- */
+/** `configsByGroup` as settings. */
 export async function settingsByGroup(
   connection: AdminConnection,
   topic: string,
   selector: BrokerSelector,
 ): Promise<Map<string, TopicSettings>> {
+  const configs = await configsByGroup(connection, topic, selector)
+  return new Map(Array.from(configs, ([name, config]) => [name, settingsOf(config)]))
+}
+
+/**
+ * The topic's configuration by broker group, before a change. A group that is down has the configuration that is defined for it, so that
+ * the change does not mistake the topic for a new one.
+ */
+export async function configsByGroup(
+  connection: AdminConnection,
+  topic: string,
+  selector: BrokerSelector,
+): Promise<Map<string, GroupTopicConfig>> {
   checkTopicName(topic)
   const groups = await connection.brokersOf(selector)
-  const outcomes = await Promise.allSettled(groups.map((group) => settingsIn(connection, topic, group)))
+  const outcomes = await Promise.allSettled(groups.map((group) => configIn(connection, topic, group)))
   const responding = groups.filter((_group, at) => outcomes[at]?.status === 'fulfilled')
-  const settings = new Map<string, TopicSettings>()
+  const settings = new Map<string, GroupTopicConfig>()
   const [first] = responding
   if (first !== undefined && selector.broker === undefined) {
     const defined = await callOperation(connection, first, 'getTopicDefinition', { topic }).catch((error: unknown) => {
       if (isUnsupported(error)) return []
       throw error
     })
-    for (const [name, config] of checkedResult(isDefinition, 'getTopicDefinition', defined))
+    for (const [name, config] of checkedResult(isDefinition, 'getTopicDefinition', defined)) {
+      const added = Object.entries(config.attributes).filter(([key]) => key.startsWith('+'))
       settings.set(
         name,
-        settingsOf(config, (attribute) => config.attributes[`+${attribute}`]),
+        configOf(
+          config,
+          added.map(([key, value]) => [key.slice(1), value]),
+        ),
       )
+    }
   }
   for (const [at, outcome] of outcomes.entries()) {
     const name = groups[at]?.brokerName ?? ''

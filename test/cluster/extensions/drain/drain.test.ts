@@ -73,7 +73,7 @@ test('retires a group as documented, through leader failures on both sides', { t
 
   expect((await run(`${look}`)).out).toMatch(/scheduled messages +timers +900/)
   expect((await run(`${remove}`)).error).toContain('holds the cluster metadata')
-  await refuse(`cluster drain ${A}`, /sends to them will fail: Sole; .*--create-topics/)
+  await refuse(`cluster drain ${A} --yes`, /sends to them will fail: Sole; .*--create-topics/)
 
   const load = { isRunning: true }
   const sending = (async () => {
@@ -84,7 +84,9 @@ test('retires a group as documented, through leader failures on both sides', { t
     }
   })()
   await succeed(`${start}`)
-  await until('messages are moving', async () => (await run(`cluster drain ${B} --status`)).out.includes('timers'))
+  await until('messages are moving', async () =>
+    (await run(`cluster drain ${B} --dry-run --force`)).out.includes('timers'),
+  )
   await Promise.all([killLeader(cluster, A), killLeader(cluster, B)])
   await cluster.ready()
   load.isRunning = false
@@ -144,7 +146,7 @@ test('keeps draining through a restart, is undrained, and is removed by force', 
   expect((await run(`config permission wipe --broker ${C}`)).notes).toContain(`raftmq cluster drain ${C}`)
   await run(`config permission restore --broker ${C}`)
 
-  expect((await succeed(`cluster drain ${A}`)).notes).toMatch(/warning: .*ordered topics .*: Keyed/)
+  expect((await succeed(`cluster drain ${A} --yes`)).notes).toMatch(/warning: .*ordered topics .*: Keyed/)
   const outcomes = await Promise.all(Array.from({ length: 30 }, () => grpc.send(message('T', 'after'))))
   expect(new Set(outcomes.map(({ code }) => code))).toEqual(new Set(['OK']))
   expect(await new OrderedTopics(connection).get('Keyed')).toBe(`${B}:2;${C}:2`)
@@ -163,16 +165,16 @@ test('keeps draining through a restart, is undrained, and is removed by force', 
     return home !== A && items.length === 1 && items[0]?.message.brokerName === home
   })
 
-  await succeed(`cluster drain ${C}`)
+  await succeed(`cluster drain ${C} --yes`)
   await expect(admin.drainBrokerGroup(B)).rejects.toThrow(`${B} is the last active group`)
   await expect(admin.drainBrokerGroup('broker-x')).rejects.toThrow('broker-x is not a RaftMQ broker group')
   await succeed(`${undo}`)
   await untilWritable('T', A, B)
   await producer.send({ ...inA, body: 'accepted' })
 
-  expect((await run(`cluster remove ${A}`)).error).toContain('it is active')
+  expect((await run(`cluster remove ${A} --yes`)).error).toContain('it is active')
   cluster.kill(present(cluster.nodes[2], 'the node of broker-c'))
-  expect((await run(`cluster remove ${C}`)).error).toContain('--force')
+  expect((await run(`cluster remove ${C} --yes`)).error).toContain('--force')
   expect((await admin.removeBrokerGroup(C, { force: true })).lost[0]?.kind).toBe('unreachable groups')
   expect((await run(`${force}`)).out).toMatch(/unread messages +T \(no consumer group\)/)
   const states = (await admin.describeCluster())?.groups.map(({ state }) => state)

@@ -22,7 +22,7 @@ test.each(['lists', 'does not list'])(
     })
     onTestFinished(() => spy.mockRestore())
     await standby.succeed(`mirror create dr --from ${source.namesrv} -t ${topic}`)
-    await standby.succeed('mirror promote dr')
+    await standby.succeed('mirror promote dr --yes')
     expect(await standby.admin.topicStats(topic)).toHaveLength(1)
 
     await standby.admin.createTopic({ topic, queues: 6 })
@@ -46,9 +46,9 @@ test("the copy's own limit, its removed messages and dead letters that are not s
   expect(await dryRun('retention')).toContain('not selected: %DLQ%billing. With --accept dead-letters')
   expect(await dryRun('dead-letters')).toBeUndefined()
 
-  await standby.succeed(`topic create ${topic} --max-age 1s`)
+  await standby.succeed(`topic set ${topic} --max-age 1s --yes`)
   await poll(() => dryRun('dead-letters')).toMatch(
     /sooner than at the source: orders[^]*removed here: 3 in queue 0 of orders/,
   )
-  await standby.succeed('mirror promote dr --accept dead-letters,retention')
+  await standby.succeed('mirror promote dr --accept dead-letters,retention --yes')
 })

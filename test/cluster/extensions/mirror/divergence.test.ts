@@ -36,7 +36,7 @@ async function expiredCopy(level: number) {
     await source.commit('orders', 'G', offset)
     await poll(() => standby.offsetOf('orders', 'G')).toBe(offset)
   }
-  await standby.succeed('topic purge orders --queue 0 --to 5')
+  await standby.succeed('topic purge orders --queue 0 --to-offset 5 --yes')
   return { source, standby, link }
 }
 
@@ -59,7 +59,7 @@ async function expectResyncNeeded(standby: Site): Promise<void> {
   await standby.succeed('mirror resync dr --yes')
   await restart(standby)
   await poll(() => bodiesOf(standby, 'orders')).toEqual(numbered('new', 8))
-  await standby.succeed('mirror promote dr')
+  await standby.succeed('mirror promote dr --yes')
 }
 
 describe.each([1, 2])('at feature level %i', (level) => {
@@ -111,7 +111,7 @@ describe.each([1, 2])('at feature level %i', (level) => {
     await restart(standby)
     await source.send('orders', ['later'])
     await poll(() => bodiesOf(standby, 'orders', 5)).toEqual(['later'])
-    await standby.succeed('mirror promote dr --accept retention')
+    await standby.succeed('mirror promote dr --accept retention --yes')
   })
 })
 
@@ -119,7 +119,7 @@ test('a gap stays reported when the source has been recreated since', async () =
   const { source, standby, link } = await expiredCopy(2)
   link.cut()
   await source.send('orders', numbered('unread', 3))
-  await source.succeed('topic purge orders --queue 0 --to 7')
+  await source.succeed('topic purge orders --queue 0 --to-offset 7 --yes')
   link.heal()
   await poll(() => kindsOf(standby)).toEqual(['expired'])
   await recreate(source, numbered('new', 8))
@@ -133,7 +133,7 @@ test('a deleted topic stays stopped when it returns with messages that cannot be
   link.cut()
   await createTopic(source, 'orders')
   await source.send('orders', numbered('new', 8))
-  await source.succeed('topic purge orders --queue 0 --to 5')
+  await source.succeed('topic purge orders --queue 0 --to-offset 5 --yes')
   await restart(standby)
   link.heal()
   await poll(() => kindsOf(standby)).toEqual(['recreated'])
@@ -184,7 +184,7 @@ test('an adopted queue whose messages have expired is copied from the start', as
   for (const one of [source, standby]) await createTopic(one, 'orders')
   await source.send('orders', numbered('theirs', 8))
   await standby.send('orders', numbered('ours', 5))
-  await standby.succeed('topic purge orders --queue 0 --to 5')
+  await standby.succeed('topic purge orders --queue 0 --to-offset 5 --yes')
   await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders --adopt`)
   await poll(() => bodiesOf(standby, 'orders')).toEqual(numbered('theirs', 8))
 })
@@ -193,7 +193,7 @@ test('a forced promotion counts every message of the recreated queue as left beh
   const { source, standby } = await expiredCopy(2)
   await recreate(source, numbered('new', 8))
   await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
-  expect((await standby.succeed('mirror promote dr --force')).out).toContain('queues of the source: 8 messages')
+  expect((await standby.succeed('mirror promote dr --force --yes')).out).toContain('queues of the source: 8 messages')
 })
 
 test('a new leader continues the wait of a promotion for its source', async () => {

@@ -75,14 +75,14 @@ test('reports a source that has expired messages, recreated or deleted a topic, 
     await createTopic(source, topic)
     await source.send(topic, numbered('old', 3))
   }
-  await source.succeed('topic purge healthy --queue 0 --to 1')
+  await source.succeed('topic purge healthy --queue 0 --to-offset 1 --yes')
   await source.commit('recreated', 'G', 2)
   await standby.succeed(`mirror create dr --from ${link.namesrv} -t *`)
   await poll(() => standby.offsetOf('recreated', 'G')).toBe(2)
   await poll(() => bodiesOf(standby, 'healthy', 1)).toEqual(['old1', 'old2'])
   link.cut()
   await source.send('expired', numbered('unread', 4))
-  await source.succeed('topic purge expired --queue 0 --to 5')
+  await source.succeed('topic purge expired --queue 0 --to-offset 5 --yes')
   for (const topic of ['recreated', 'deleted']) await source.admin.deleteTopic(topic)
   await createTopic(source, 'recreated')
   await source.send('recreated', numbered('new', 6))
@@ -97,7 +97,7 @@ test('reports a source that has expired messages, recreated or deleted a topic, 
   expect(await standby.offsetOf('recreated', 'G')).toBe(2)
   await poll(() => bodiesOf(standby, 'healthy', 3)).toEqual(['later'])
   expect((await standby.run('mirror status')).error).toContain('no longer has the 2 messages from queue offset 3')
-  expect((await standby.run('mirror promote dr')).error).toMatch(/blocked[^]*different queue/)
+  expect((await standby.run('mirror promote dr --yes')).error).toMatch(/blocked[^]*different queue/)
   await standby.mirrors.promote('dr', false)
   await poll(async () => (await standby.mirrors.list()).mirrors[0]).toMatchObject({
     phase: 'copying',
@@ -105,7 +105,7 @@ test('reports a source that has expired messages, recreated or deleted a topic, 
   })
   await source.send('healthy', ['not fenced'])
 
-  expect((await standby.succeed(`${documented[2]}`)).notes).toContain('would discard 6 messages in 2 queues')
+  expect((await standby.succeed(`${documented[2]}`)).out).toContain('would discard 6 messages in 2 queues')
   await standby.succeed(`${documented[3]}`)
   await standby.admin.deleteTopic('deleted')
   await poll(() => kindsOf(standby)).toEqual([])
@@ -138,7 +138,7 @@ test('a forced promotion skips nothing new, and the old source reports its extra
   await expect(source.send('orders', ['refused'])).rejects.toThrow('read-only')
   expect(await bodiesOf(source, 'orders', 10)).toEqual(numbered('lost', 5))
   await source.succeed('mirror resync back --yes')
-  await source.succeed('mirror promote back')
+  await source.succeed('mirror promote back --yes')
   expect(await source.read('orders')).toEqual(await standby.read('orders'))
 })
 
@@ -161,7 +161,7 @@ test('offsets follow the source backwards, unless the group consumes the copy', 
     await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders`)
   }
   expect(await standby.offsetOf('orders', 'moved')).toBe(10)
-  await standby.succeed('mirror delete dr')
+  await standby.succeed('mirror delete dr --yes')
   await Promise.all([source, standby].map((one) => one.send('orders', ['open'])))
 })
 
@@ -191,7 +191,7 @@ test('refuses what it cannot copy, and copies a compacted topic with its gaps', 
   await poll(() => bodiesOf(standby, 'keyed')).toEqual(['v3', 'v19', 'v20'])
   await expect(standby.admin.createStaticTopic('keyed')).rejects.toThrow('keyed has a mirror')
   await source.admin.createStaticTopic('later', { queueCount: 1, brokerNames: [B] })
-  expect((await standby.run('mirror promote dr')).error).toMatch(
+  expect((await standby.run('mirror promote dr --yes')).error).toMatch(
     /broker-a of the source has selected topics[^]*later is static/,
   )
 })
@@ -243,7 +243,7 @@ test('uses TLS and credentials, and only an administrator controls either side',
     source.call(A, 'readFencedPending', { id: 'x' }, tenant.accessKey),
   ]
   await Promise.all(attempts.map((attempt) => expect(attempt).rejects.toMatchObject({ code: 'BROKER_NO_PERMISSION' })))
-  expect((await standby.run('mirror promote dr')).error).toBeUndefined()
+  expect((await standby.run('mirror promote dr --yes')).error).toBeUndefined()
   expect((await source.run('mirror status')).out).toContain('the promotion of mirror dr has fenced 1 topic: orders')
   expect((await source.run('mirror unfence dr')).error).toBeUndefined()
   expect((await source.run('mirror status')).out).toBe('')
@@ -296,7 +296,7 @@ test('carries over scheduled messages that differ only in their due time, queue 
     expect((await sendRaw(await source.leader(), RequestCode.SEND_MESSAGE, fields, 'reminder')).code).toBe(0)
   }
   await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders`)
-  expect((await standby.succeed('mirror promote dr')).out).toContain('carried over: 4 scheduled')
+  expect((await standby.succeed('mirror promote dr --yes')).out).toContain('carried over: 4 scheduled')
 })
 
 test('two promotions read the pending messages of one source at the same time', async () => {

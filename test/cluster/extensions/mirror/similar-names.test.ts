@@ -69,7 +69,7 @@ test.each([
     for (const reader of readers) await source.fail(reader, reader !== readers[0])
     const run = (line: string) => runWith([mirrorCommands])([...line.split(' '), '-n', standby.namesrv])
     expect((await run(`mirror create dr --from ${source.namesrv} -t orders`)).error).toBeUndefined()
-    expect((await run('mirror promote dr')).out).toContain(' 3 waiting for a retry')
+    expect((await run('mirror promote dr --yes')).out).toContain(' 3 waiting for a retry')
     await until('the retirement', async () => (await source.lagOf(leaving.group)) === 0)
     expect(await standby.receive(leaving)).toEqual(bodiesOf(leaving))
     expect(await source.receive(staying)).toEqual(bodiesOf(staying))

@@ -74,7 +74,7 @@ test('a mirror of all topics leaves out those that the source lists as system to
   const standby = await mirrorOf(stock, '*')
   await standby.succeed('mirror promote move --dry-run')
   expect(stock.fenced).toEqual([])
-  expect((await standby.succeed('mirror promote move')).out).toContain('carried over: 30 scheduled')
+  expect((await standby.succeed('mirror promote move --yes')).out).toContain('carried over: 30 scheduled')
   expect(stock.fenced).toEqual(['orders'])
 })
 
@@ -98,7 +98,7 @@ test('a forced promotion counts what stays in a source that refuses the fence', 
   const stock = await stockSource()
   const standby = await mirrorOf(stock)
   stock.refused.add(RequestCode.UPDATE_AND_CREATE_TOPIC)
-  expect((await standby.succeed('mirror promote move --force')).out).toMatch(THIRTY)
+  expect((await standby.succeed('mirror promote move --force --yes')).out).toMatch(THIRTY)
 })
 
 test('a forced promotion reports the last count of a lost source, even on another leader', async () => {
@@ -110,7 +110,7 @@ test('a forced promotion reports the last count of a lost source, even on anothe
     standby.cluster.kill(node)
     await standby.cluster.restart(node)
   }
-  await poll(async () => (await standby.run('mirror promote move --force')).out).toMatch(THIRTY)
+  await poll(async () => (await standby.run('mirror promote move --force --yes')).out).toMatch(THIRTY)
 })
 
 test('the preflight of the offline migration applies to a mirror', async () => {

@@ -88,7 +88,7 @@ test('moves MQTT state there and back with its sessions, QoS 2 state, retained m
     [A, B],
     [B, A],
   ] as const) {
-    expect(await cli('place', 'mqtt', '--to', to)).toContain(`${to} holds the MQTT state\n`)
+    expect(await cli('place', 'mqtt', '--to-broker', to)).toContain(`${to} holds the MQTT state\n`)
     await watcher.publish('t', to, 2)
     await expect.poll(() => stateAt(from, 'mqtt'), POLL).toBe('vacant')
   }
@@ -156,7 +156,7 @@ test('keeps MQTT.js clients connected, and QoS 2 exactly once, while leaders die
       if (state !== step || killed !== undefined || (step === 'sealed page' && ++pages < (to === B ? 20 : 4))) return
       cluster.kill((killed = present(cluster.leader(victim), 'a leader')))
     }
-    await cli('place', 'mqtt', '--to', to, '--no-wait')
+    await cli('place', 'mqtt', '--to-broker', to, '--no-wait')
     await expect.poll(() => stateAt(from, 'mqtt').catch(String), POLL).toBe('vacant')
     await cluster.restart(present(killed, 'a leader was killed'))
     await cluster.ready()
@@ -176,7 +176,7 @@ test('gives up a move whose target is down, and resumes it when the target is ba
   const sealed = new Promise<void>((resolve) => {
     hooks.onState = (state) => state === 'sealed' && target.status !== undefined && resolve(cluster.kill(target))
   })
-  await cli('place', 'mqtt', '--to', B, '--no-wait')
+  await cli('place', 'mqtt', '--to-broker', B, '--no-wait')
   await sealed
   hooks.onState = () => {}
   expect(await client.publish('t', 'during')).toBe(0)
@@ -185,7 +185,7 @@ test('gives up a move whose target is down, and resumes it when the target is ba
   await expect.poll(() => stateAt(A, 'mqtt'), POLL).toBe('vacant')
   await client.publish('t', 'end')
   expect(await client.receiveUntil('end')).toEqual(['during'])
-  await expect(cli('place', 'mqtt', '--to', 'broker-x')).rejects.toThrow(/broker-x/)
+  await expect(cli('place', 'mqtt', '--to-broker', 'broker-x')).rejects.toThrow(/broker-x/)
 })
 
 test('takes the RocketMQ producers and consumers of the topic MQTT along', async () => {
@@ -212,7 +212,7 @@ test('takes the RocketMQ producers and consumers of the topic MQTT along', async
   await device.publish('up', 'unread')
   await producer.send({ topic: 'MQTT', tag: 'down', body: 'end', delayMs: 2_000 })
 
-  await cli('place', 'mqtt', '--to', B)
+  await cli('place', 'mqtt', '--to-broker', B)
   await expect.poll(() => stateAt(A, 'mqtt'), POLL).toBe('vacant')
   expect(await device.receiveUntil('end')).toEqual(['first'])
   await producer.send({ topic: 'MQTT', tag: 'down', body: 'stale route' })
@@ -240,7 +240,7 @@ test('moves JMS client ids and live temporary queues there and back', async () =
     [B, A],
   ] as const) {
     const move = { isDone: false }
-    const moved = cli('place', 'jms', '--to', to).finally(() => (move.isDone = true))
+    const moved = cli('place', 'jms', '--to-broker', to).finally(() => (move.isDone = true))
     const first = sent
     for (let round = 0; !move.isDone && round < 300; round++) {
       const outcomes = await Promise.all(range(3).map(() => peer.transfer(sender, { body: String(sent++) })))
@@ -299,7 +299,7 @@ test('a drain moves both placements, and JMS applications continue in the remain
   )
   let sent = 0
   await producer.transfer(orders, { body: String(sent++) })
-  const drained = cli('drain', A, '--create-topics').finally(() => (drain.isDone = true))
+  const drained = cli('drain', A, '--create-topics', '--yes').finally(() => (drain.isDone = true))
   const send = async (): Promise<void> => {
     const outcomes = await Promise.all(range(5).map(() => producer.transfer(orders, { body: String(sent++) })))
     expect(new Set(outcomes)).toEqual(new Set(['accepted']))
@@ -329,7 +329,7 @@ test('a drain moves both placements, and JMS applications continue in the remain
 test('starts with empty state in another group once a lost holder is removed by force', async () => {
   const { cluster, cli, mqtt } = await start()
   await (await mqtt.connect({}, 5, mqttAt(cluster, A))).publish('t', 'lost', 1, { retain: true })
-  await cli('place', 'mqtt', '--to', B)
+  await cli('place', 'mqtt', '--to-broker', B)
   cluster.kill(present(cluster.leader(B), 'a leader'))
   await cli('remove', B, '--force')
   const client = await mqtt.connect({}, 5, mqttAt(cluster, A))

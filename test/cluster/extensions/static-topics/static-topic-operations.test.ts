@@ -55,8 +55,8 @@ test('the documented commands create, move and rebalance queues, and a drain emp
   expect(await succeeds(groups, rebalance)).toContain('moved 7 queues')
   expect(await succeeds(groups, plan)).toContain('balanced')
 
-  await succeeds(groups, `cluster drain ${A} --wait`)
-  await succeeds(groups, `cluster remove ${A}`)
+  await succeeds(groups, `cluster drain ${A} --wait --yes`)
+  await succeeds(groups, `cluster remove ${A} --yes`)
   await groups.stop(A)
   expect((await homesOf(groups, B)).filter((home) => home === B)).toHaveLength(6)
   const received = await consumer(groups)
@@ -68,7 +68,7 @@ test('changing the number of queues warns that keys move', { timeout }, async ()
   const groups = await SeparateGroups.start(A, B)
   expect(await succeeds(groups, `topic create Orders --ordered --broker ${A}`)).not.toContain('warning')
   await until('the route', () => groups.admin().route('Orders'))
-  expect(await succeeds(groups, 'topic create Orders --queues 4')).toMatch(/8 write queues instead of 4.*--static/)
+  expect(await succeeds(groups, 'topic set Orders --queues 8 --yes')).toMatch(/broker-a:4 to broker-a:8, so keys/)
 })
 
 test('a group without a queue of the topic reports none, and accepts that number back', { timeout }, async () => {
@@ -117,12 +117,12 @@ test('a move to a group that is down leaves the queue in use, says why, and can 
   const groups = await SeparateGroups.start(A, B)
   await succeeds(groups, `topic create Orders --static --queues 2 --broker ${A}`)
   await groups.stop(B)
-  for (const queue of [0, 1]) await succeeds(groups, `topic move Orders --queue ${queue} --to ${B} --no-wait`)
+  for (const queue of [0, 1]) await succeeds(groups, `topic move Orders --queue ${queue} --to-broker ${B} --no-wait`)
   await until('the problem', async () =>
     (await groups.admin().queueMoves()).some(({ problem }) => problem?.includes(B)),
   )
   await groups.call(A, 'send', send(0, 'meanwhile'))
-  await succeeds(groups, `topic move Orders --queue 1 --to ${A}`)
+  await succeeds(groups, `topic move Orders --queue 1 --to-broker ${A}`)
   await groups.start(B)
   await until('the move', async () => String(await homesOf(groups)) === `${B},${A}`)
   expect(await groups.call(A, 'getQueueBounds', { topic: 'Orders', queueId: 0 })).toEqual({ min: 0, max: 1 })
@@ -131,12 +131,12 @@ test('a move to a group that is down leaves the queue in use, says why, and can 
 test('queues are served and restarted while the metadata group is down', { timeout }, async () => {
   const groups = await SeparateGroups.start(A, B, C)
   await succeeds(groups, `topic create Orders --static --queues 1 --broker ${B}`)
-  await succeeds(groups, `topic move Orders --queue 0 --to ${C}`)
+  await succeeds(groups, `topic move Orders --queue 0 --to-broker ${C}`)
   await groups.converged(A, B, C)
   for (const name of [A, C]) await groups.stop(name)
   await groups.start(C)
   await until('a send through the old home', () => groups.call(B, 'send', send(0, 'x')).catch(() => undefined))
-  expect((await groups.run(`topic move Orders --queue 0 --to ${B}`)).error).toContain('metadata group')
+  expect((await groups.run(`topic move Orders --queue 0 --to-broker ${B}`)).error).toContain('metadata group')
 })
 
 test('the queues of a group that is removed by force continue elsewhere, and running consumers skip nothing new', {
@@ -148,7 +148,7 @@ test('the queues of a group that is removed by force continue elsewhere, and run
   for (let at = 0; at < 5; at++) await groups.call(A, 'send', send(0, `old ${at}`))
   await until('the old messages', () => received.length === 5)
   await groups.stop(B)
-  await succeeds(groups, `cluster remove ${B} --force`)
+  await succeeds(groups, `cluster remove ${B} --force --yes`)
   const producer = opened(new Producer({ namesrv: groups.namesrv, sendTimeoutMs: 30_000, ...root }))
   await producer.start()
   await producer.send({ topic: 'Orders', body: 'new', shardingKey: 'k' })

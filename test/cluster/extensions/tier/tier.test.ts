@@ -177,7 +177,7 @@ test('a group that is restored from a backup reads the objects of the original, 
   })
   expect(await copy.replay(100)).toEqual(numbers(100))
   expect((await raftmq(['status', '-n', namesrv])).out).toContain('broker-a: 1 tiered topic')
-  const release = ['tier', 'release', writer, '--broker', 'broker-a', '-n', namesrv]
+  const release = ['tier', 'release', writer, '--yes', '--broker', 'broker-a', '-n', namesrv]
   expect((await raftmq(release)).error).toContain('repeat with --force')
   expect((await raftmq([...release, '--force'])).error).toBeUndefined()
 })

@@ -114,7 +114,7 @@ test('the documented commands set, show and purge', { timeout }, async () => {
   )
   const fields = { topic: 'Clicks', group: 'readers', cause: 'purge', messages: 2 }
   expect(groups.logged).toContainEqual({ broker: A, message: 'deleted messages that were not consumed', fields })
-  await succeeds(groups, 'topic create Clicks --max-age none --max-bytes none')
+  await succeeds(groups, 'topic set Clicks --max-age none --max-bytes none')
   expect(await succeeds(groups, 'topic show Clicks')).toContain('retention: 3d (default)\n')
 })
 
@@ -460,15 +460,15 @@ test('a static queue is purged at its home, and stays purged after a move', { ti
   await until('the route', () => groups.admin().route('Orders'))
   const orders = new Topic(groups, 'Orders')
   const sent = [await orders.send('a'), await orders.send('b'), await orders.send('c')]
-  await succeeds(groups, 'topic purge Orders --queue 0 --to 1')
-  await succeeds(groups, `topic move Orders --queue 0 --to ${B}`)
+  await succeeds(groups, 'topic purge Orders --queue 0 --to-offset 1 --yes')
+  await succeeds(groups, `topic move Orders --queue 0 --to-broker ${B}`)
   expect(await orders.bodies(0, B)).toEqual(['b', 'c'])
   await orders.send('d')
   await expect(orders.send('e')).rejects.toMatchObject(FULL)
-  expect(await succeeds(groups, 'topic purge Orders --queue 0 --to 2')).toContain('removed 1 message')
+  expect(await succeeds(groups, 'topic purge Orders --queue 0 --to-offset 2 --yes')).toContain('removed 1 message')
   // The log of the old home still has the first three.
   const found = await Promise.allSettled(sent.map(({ offset }) => groups.call(A, 'viewMessage', { offset })))
   expect(found.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled'])
-  await succeeds(groups, `topic move Orders --queue 0 --to ${A}`)
+  await succeeds(groups, `topic move Orders --queue 0 --to-broker ${A}`)
   expect(await orders.bodies()).toEqual(['c', 'd'])
 })

@@ -288,7 +288,7 @@ describe('move-metadata', () => {
     await groups.start(A)
     await groups.call(A, 'createUser', user('returned'))
     for (const name of [A, B, C]) expect(await groups.users(name)).toEqual(['after', 'cached-by-c', 'returned', 'root'])
-    expect((await groups.run(`cluster move-metadata --to ${A}`)).error).toBeUndefined()
+    expect((await groups.run(`cluster move-metadata --to-broker ${A}`)).error).toBeUndefined()
     expect(await viewOf(groups, C)).toMatchObject({ metadataGroup: A })
     expect((await groups.run(documented('Move the metadata'))).notes).toBe('broker-b is the metadata group\n')
   })

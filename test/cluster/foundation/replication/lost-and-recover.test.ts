@@ -140,22 +140,22 @@ test('`recover` lets two nodes with untrusted logs elect a leader without the th
   const withoutUnsafe = recover()
   expect(await withoutUnsafe.exit).toBe(2)
   expect(withoutUnsafe.errors()).toContain('error: recovery may lose acknowledged messages; add --unsafe')
-  const dryRun = recover('--unsafe')
+  const dryRun = recover('--dry-run')
   expect(await dryRun.exit, dryRun.errors()).toBe(0)
   expect(dryRun.errors()).toMatch(
     /^n0 +possibly incomplete .*\nn1 +possibly incomplete .*\nMissing voters: n2 \(of n0, n1, n2\)\.$/m,
   )
-  expect(dryRun.errors()).toContain('Nothing was changed. To recover and accept the data loss, add --confirm')
+  expect(dryRun.errors()).toContain('dry run: nothing was changed')
   expect(await output(group, 'status')).toContain('broker-a: no leader')
 
-  const done = recover('--unsafe', '--confirm')
+  const done = recover('--unsafe', '--yes')
   expect(await done.exit, done.errors()).toBe(0)
   expect(done.errors()).toContain('n0, n1 will now elect the node with the most complete log')
   await waitForLeader(group, 'flush async, replication sync', 2)
   expect(await output(group, 'status')).toMatch(
     /may have lost up to 67 MB of acknowledged messages \(the voters had possibly incomplete logs\)/,
   )
-  const late = recover('--unsafe', '--confirm')
+  const late = recover('--unsafe', '--yes')
   expect(await late.exit).toBe(1)
   expect(late.errors()).toMatch(/error: broker-a already has a leader \(n\d\); no recovery is needed/)
   await sender.send({ topic: 'demo', body: 'after' })

@@ -99,11 +99,11 @@ test.each([
   for (const name of removed) await rm(join(survivor.dir, 'store', name), { recursive: true })
 
   // A dry run leaves the loss to be found again.
-  for (const run of [[], ['--confirm']].slice(0, loss === undefined ? 1 : 2)) {
+  for (const run of [['--dry-run'], ['--yes']].slice(0, loss === undefined ? 1 : 2)) {
     const { notes } = await recoverSingleNode(survivor.dir, propertiesFor(survivor), ...run)
-    expect(notes).toContain(loss ?? 'add --confirm')
+    expect(notes).toContain(loss ?? 'dry run: nothing was changed')
   }
-  const done = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--confirm', '--unsafe')
+  const done = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--yes', '--unsafe')
   expect(done.error).toBeUndefined()
   await cluster.restart(survivor)
   await cluster.ready()
@@ -127,7 +127,7 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   expect((await recoverSingleNode(survivor.dir, propertiesFor(survivor))).error).toContain('is in use')
   cluster.kill(survivor)
   await untilUnlocked(join(survivor.dir, 'store'))
-  const withLivePeers = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--confirm')
+  const withLivePeers = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--yes')
   expect(withLivePeers.notes).toMatch(
     /^WARNING: other nodes are reachable: n1 at 127\.0\.0\.1:\d+, n2 at 127\.0\.0\.1:\d+\. /m,
   )
@@ -136,11 +136,11 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   for (const node of cluster.nodes) await untilUnlocked(join(node.dir, 'store'))
   for (const node of [returning, lost]) await rm(node.dir, { recursive: true })
 
-  const dryRun = await recoverSingleNode(survivor.dir, propertiesFor(survivor))
+  const dryRun = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--dry-run')
   expect(dryRun.notes).toMatch(/^n0 +complete +\d+ +\d+ +\d{4}-/m)
   expect(dryRun.notes).toContain('These nodes will be removed permanently, regardless of their data: n1, n2.')
-  expect(dryRun.notes).toContain('Nothing was changed. To recover from this replica, add --confirm')
-  const done = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--confirm')
+  expect(dryRun.notes).toContain('dry run: nothing was changed')
+  const done = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--yes')
   expect(done.notes).toContain('n0 is now the only voter in broker-a')
 
   await cluster.restart(survivor)
@@ -173,7 +173,7 @@ test('a returning former majority does not override the recovered node', {
   if (survivor === undefined) throw new Error('expected three nodes')
   for (const node of cluster.nodes) cluster.kill(node)
   for (const node of cluster.nodes) await untilUnlocked(join(node.dir, 'store'))
-  expect((await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--confirm')).error).toBeUndefined()
+  expect((await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--yes')).error).toBeUndefined()
   await Promise.all(others.map((node) => cluster.restart(node)))
   await until('a former member is the leader', () => cluster.leader())
   await cluster.restart(survivor)
@@ -238,11 +238,11 @@ test('a slave whose master is lost recovers as a single-node group', { timeout: 
   }
   await rm(join(dir, 'master'), { recursive: true })
 
-  const { error = '' } = await recoverSingleNode(dir, slaveFile, '--confirm')
+  const { error = '' } = await recoverSingleNode(dir, slaveFile, '--yes')
   const [, suggested = ''] = /leader: set (.* dLegerPeers=[\w.:-]+)/.exec(error) ?? []
   expect(suggested).toBe(`enableDLegerCommitLog=true, dLegerSelfId=n1 and dLegerPeers=n1-127.0.0.1:${slaveHaPort}`)
   const file = { ...slaveFile, ...Object.fromEntries(suggested.split(/, | and /).map((pair) => pair.split('='))) }
-  expect((await recoverSingleNode(dir, file, '--confirm')).notes).toContain('n1 is now the only voter in broker-a')
+  expect((await recoverSingleNode(dir, file, '--yes')).notes).toContain('n1 is now the only voter in broker-a')
   const node = await start(file)
   await until('the node is the leader', () => node.status.role === 'leader' && node.status.isReady)
   const after = numbered('later', 20)
@@ -288,7 +288,7 @@ test('a single node recovers by dropping corrupt entries that it had not applied
   stuck.kill()
   await stuck.ended
   expect((await recoverSingleNode(dir, file)).notes).toMatch(/^DATA LOSS if you continue: entries \d+/m)
-  const done = await recoverSingleNode(dir, file, '--unsafe', '--confirm')
+  const done = await recoverSingleNode(dir, file, '--unsafe', '--yes')
   expect(done.notes).toContain('discarded the corrupt entries of n0; you can now start it')
   const node = await start(file)
   await until('the node is ready', () => node.status.isReady)

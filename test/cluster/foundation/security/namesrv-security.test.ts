@@ -73,7 +73,7 @@ test('with access control, the name server has the brokers verify administrators
   await run('acl set app Topic:T --actions All', 'root')
   await run('topic create T', 'app')
   await until('the topic has a route', async () => /^T$/m.test((await run('topic list')).out))
-  expect((await run('topic delete T', 'app')).error).toBeUndefined()
+  expect((await run('topic delete T --yes', 'app')).error).toBeUndefined()
   expect((await run('topic list')).out).not.toMatch(/^T$/m)
 })
 

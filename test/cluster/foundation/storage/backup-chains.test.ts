@@ -92,7 +92,8 @@ async function moment(): Promise<string> {
 }
 
 /** By default, keeps about a millisecond. */
-const prune = (store: string, keepDays = '0.00000001') => raftmq(['backup', 'prune', store, '--keep-days', keepDays])
+const prune = (store: string, keepDays = '0.00000001') =>
+  raftmq(['backup', 'prune', store, '--keep-days', keepDays, '--yes'])
 
 /** Makes the present backups old, which only later ones can do. */
 async function age(backUp: () => Promise<unknown>): Promise<void> {
@@ -408,7 +409,7 @@ test(
     const file = join(temporaryDirectory(), 'backup')
     for (const args of [
       ['create', file, '-n', namesrv],
-      ['restore', file, '--check'],
+      ['restore', file, '--dry-run'],
       ['verify', store],
     ])
       expect(await raftmq(['backup', ...args])).toMatchObject({ error: undefined, notes: dependency })

@@ -248,7 +248,7 @@ test('refuses a damaged backup and overwrites nothing', async () => {
   const bytes = readFileSync(path)
   expect((await raftmq(['backup', 'create', path, '-n', cluster.namesrv])).error).toMatch('already exists')
   expect([readdirSync(dir), readFileSync(path).equals(bytes)]).toEqual([['backup'], true])
-  expect((await raftmq(['backup', 'restore', path, '--check'])).notes).toMatch('is a valid backup of broker-a')
+  expect((await raftmq(['backup', 'restore', path, '--dry-run'])).notes).toMatch('is a valid backup of broker-a')
 
   const node = { brokerName: 'broker-a', storePathRootDir: join(dir, 'store') }
   const damaged = join(dir, 'damaged')
@@ -313,7 +313,7 @@ test('restores an encrypted backup only with its passphrase, and only if it is u
   }
 
   vi.stubEnv('RAFTMQ_BACKUP_PASSPHRASE', passphrase)
-  const checked = await raftmq(['backup', 'restore', path, '--check']).finally(() => vi.unstubAllEnvs())
+  const checked = await raftmq(['backup', 'restore', path, '--dry-run']).finally(() => vi.unstubAllEnvs())
   expect(checked.notes).toMatch('is a valid backup')
   const { namesrv, nodes } = await newGroup({})
   for (const each of nodes.slice(0, 2)) await restore(path, each, ...withSecret)

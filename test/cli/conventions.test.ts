@@ -1,0 +1,186 @@
+/** The rules of "Command line" in CONTRIBUTING.md, for every command. */
+import { execFileSync } from 'node:child_process'
+import type { Command, Option } from 'commander'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { buildProgram } from '../../src/cli/program.ts'
+import { PREVIEWED_UNATTENDED, RAN_UNATTENDED } from '../../src/cli/support/deprecations.ts'
+import { present } from '../../src/lib/assert.ts'
+
+const READING_VERBS = ['list', 'show', 'status', 'get']
+
+/** Every other command must be wrapped in `confirming`. */
+const WITHOUT_CONFIRMATION = {
+  'only reads': [
+    'audit',
+    'backup verify',
+    'completion',
+    'doctor',
+    'message find',
+    'message print',
+    'message trace',
+    'group clients',
+    'group config',
+    'group keys',
+    'group lag',
+    'group producers',
+    'topic allocate',
+    'topic queue',
+    'topic stats',
+  ],
+  'runs a server': ['up', 'namesrv', 'broker', 'proxy', 'console'],
+  'sends or consumes, as an application does': [
+    'produce',
+    'consume',
+    'probe',
+    'bench send',
+    'bench consume',
+    'dlq resend',
+    'lost resend',
+  ],
+  'only adds': [
+    'init',
+    'backup create',
+    'backup restore',
+    'migrate',
+    'metadata export',
+    'group create',
+    'user create',
+    'mirror create',
+    'member add',
+    'cert create-ca',
+    'cert issue',
+    'cert renew',
+    'cert rotate-ca trust',
+    'cert rotate-ca reissue',
+    'cert rotate-ca finish',
+  ],
+  'changes a setting that can be changed back': [
+    'acl set',
+    'config set',
+    'group filter set',
+    'group mode',
+    'group set',
+    'mirror set',
+    'mode set',
+    'quota set',
+    'user set',
+  ],
+  'moves something without loss or reordering': [
+    'cluster place',
+    'member move',
+    'member promote',
+    'member transfer-leader',
+    'topic move',
+  ],
+  'does now what would happen anyway, or reverts another command': ['topic compact', 'mirror cancel', 'mirror unfence'],
+  'is the raw interface, whose effect is unknown': ['call'],
+}
+
+/** Their `--broker` is an alternative to `--name-servers`, until omitting both stops selecting the name servers. */
+const CONFIG_COMMANDS = ['config show', 'config set']
+
+function leavesOf(command: Command, name: string): (readonly [string, Command])[] {
+  const children = command.createHelp().visibleCommands(command)
+  if (children.length === 0) return [[name, command]]
+  return children.flatMap((child) => (child.name() === 'help' ? [] : leavesOf(child, `${name} ${child.name()}`)))
+}
+
+async function load(name: string): Promise<Command> {
+  const { commands } = await buildProgram([name], '1')
+  return present(
+    commands.find((command) => command.name() === name),
+    name,
+  )
+}
+
+const names = (await buildProgram([], '1')).commands.map((command) => command.name())
+const tree = new Map((await Promise.all(names.map(async (name) => leavesOf(await load(name), name)))).flat())
+const optionsOf = (command: Command): Option[] => command.options.filter(({ hidden }) => !hidden)
+const where = (matches: (option: Option, name: string) => boolean): string[] =>
+  [...tree].flatMap(([name, command]) => (optionsOf(command).some((option) => matches(option, name)) ? name : []))
+const having = (flag: string): string[] => where(({ long }) => long === flag)
+
+test('every command asks before it acts, or is declared not to need that', () => {
+  const declared = Object.values(WITHOUT_CONFIRMATION).flat()
+  const undeclared = [...tree.keys()].filter(
+    (name) => !declared.includes(name) && !READING_VERBS.includes(name.split(' ').at(-1) ?? ''),
+  )
+  expect(having('--yes')).toEqual(undeclared)
+  expect(declared.filter((name) => !tree.has(name))).toEqual([])
+  expect(having('--dry-run')).toEqual(
+    expect.arrayContaining([...having('--yes'), ...RAN_UNATTENDED, ...PREVIEWED_UNATTENDED]),
+  )
+})
+
+test('a command that deletes or removes is never declared harmless', () => {
+  expect(
+    Object.values(WITHOUT_CONFIRMATION)
+      .flat()
+      .filter((name) => /delete|remove|purge|prune|reset/.test(name)),
+  ).toEqual([])
+})
+
+test.each(['--check', '--status', '--confirm', '--preview', '--plan', '--to'])('no command has %s', (flag) => {
+  expect(having(flag)).toEqual([])
+})
+
+test('--broker is never required, and omitting it means all groups, of which there may have to be only one', () => {
+  const isOdd = ({ long, mandatory, description }: Option, name: string): boolean =>
+    long === '--broker' &&
+    (mandatory || (!/\(default: (?:all|the only one)\)$/.test(description) && !CONFIG_COMMANDS.includes(name)))
+  expect(where(isOdd)).toEqual([])
+})
+
+test('only cluster drain offers to stop the writes of a broker group', () => {
+  const offering = [...tree].filter(([, command]) => /stop writes|write permission/.test(command.description()))
+  expect(offering.map(([name]) => name)).toEqual(['cluster drain'])
+})
+
+test.each([
+  ['topic move T --queue 1 --to b', { toBroker: 'b' }],
+  ['cluster move-metadata --to b', { toBroker: 'b' }],
+  ['cluster merge --broker a --to=b', { toBroker: 'b' }],
+  ['cluster place mqtt --to b', { toBroker: 'b' }],
+  ['member transfer-leader --broker a --to n1', { toNode: 'n1' }],
+  [
+    'message find -t T --from 2026-01-01 --to 2026-01-02',
+    { fromTime: new Date('2026-01-01'), toTime: new Date('2026-01-02') },
+  ],
+  ['message print -t T --to 2026-01-02', { toTime: new Date('2026-01-02') }],
+  ['group reset G -t T --to first', { toFirst: true }],
+  ['group reset G -t T --to last', { toLast: true }],
+  ['group reset G -t T --to 2026-01-02', { toTime: new Date('2026-01-02') }],
+  ['group reset G -t T --to 7', { toOffset: 7 }],
+  ['topic purge T --to all', { all: true }],
+  ['topic purge T --to 2026-01-02', { toTime: new Date('2026-01-02') }],
+  ['topic purge T --to 7', { toOffset: 7 }],
+  ['recover --confirm', { yes: true }],
+  ['config show', {}],
+  ['config set a=1', {}],
+])('the old spelling "%s" still works, with a warning', async (line, expected) => {
+  const argv = line.split(' ')
+  const top = await load(argv[0] ?? '')
+  const command = (top.commands.find((child) => child.name() === argv[1]) ?? top).action(() => undefined)
+  const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
+  onTestFinished(() => stderr.mockRestore())
+  await top.parent?.parseAsync(argv, { from: 'user' })
+  expect(command.opts()).toMatchObject(expected)
+  expect(stderr).toHaveBeenCalledWith(expect.stringMatching(/^warning: .* is deprecated, .*; use --/))
+})
+
+describe('completion', () => {
+  const raftmq = (...args: string[]): string =>
+    execFileSync(process.execPath, ['dist/cli/main.js', ...args], { encoding: 'utf8' })
+  const suggestions = (...words: string[]): string[] => raftmq('complete', '--', ...words).match(/^[^:\t\n]+/gm) ?? []
+
+  test('prints a script that asks the program for suggestions', () => {
+    expect(raftmq('completion', 'bash')).toContain('raftmq complete --')
+  })
+
+  test('suggests commands, options and choices, but no deprecated spelling', () => {
+    expect(suggestions('to')).toEqual(['topic'])
+    expect(suggestions('topic', 'purge', 'T', '--to')).toEqual(['--to-time', '--to-offset'])
+    expect(suggestions('mode', 'set', '--flush', '')).toEqual(['sync', 'async'])
+    expect(suggestions('config', '')).not.toContain('permission')
+  })
+})
