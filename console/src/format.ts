@@ -57,7 +57,10 @@ export const relativeTime = optional((ms) => {
     ['minute', 60],
   ] as const
   const [unit, size] = units.find(([, size]) => Math.abs(seconds) >= size) ?? ['second', 1]
-  return new Intl.RelativeTimeFormat(language(), { numeric: 'auto' }).format(Math.round(seconds / size), unit)
+  return new Intl.RelativeTimeFormat(language(), { numeric: 'auto', style: 'short' }).format(
+    Math.round(seconds / size),
+    unit,
+  )
 })
 
 export const flushLabel = (flush: Mode['flush']): string => (flush === 'sync' ? t('Sync flush') : t('Async flush'))

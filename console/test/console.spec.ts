@@ -58,7 +58,8 @@ test('a topic is created, edited, and deleted only after its name is typed', asy
   await expect(row(page, 'orders')).toBeVisible()
   await expect(row(page, 'scratch')).toBeHidden()
   await page.goto('/cluster/audit?q=scratch')
-  await expect(row(page, 'deleteTopic').first()).toContainText(/scratch.*Succeeded/)
+  await expect(row(page, 'Deleted topic scratch.').first()).toContainText('Succeeded')
+  await expect(page.getByRole('main')).not.toContainText('{"')
   await page.getByLabel('Result').selectOption('denied')
   await expect(page.getByText('No matches')).toBeVisible()
 })
@@ -92,7 +93,7 @@ test('a message is found by key and by ID, with its trace, and has its own URL',
 test('a scan finds messages by content, and can be stopped and continued', async ({ page }) => {
   await page.goto('/topics/orders/search')
   await page.getByLabel('Search by').selectOption('filter')
-  await page.getByLabel('SQL92 filter').fill(`TAGS = 'paid' AND $body CONTAINS '"c-102"'`)
+  await page.getByRole('textbox', { name: 'SQL92 filter' }).fill(`TAGS = 'paid' AND $body CONTAINS '"c-102"'`)
   // The first request gets no response, so the scan is still running when it is stopped.
   await page.route('**/scan?*', () => undefined)
   await button(page, 'Search').click()
@@ -105,9 +106,72 @@ test('a scan finds messages by content, and can be stopped and continued', async
     `CompleteScanned ${ORDERS} of ${ORDERS}. Matches: 3.`,
   )
   await expect(row(page, 'order-12')).toBeVisible()
-  await page.getByLabel('SQL92 filter').fill("$body LIKE '%x%'")
+  await page.getByRole('textbox', { name: 'SQL92 filter' }).fill("$body LIKE '%x%'")
   await button(page, 'Search').click()
   await expect(page.getByRole('alert')).toContainText('column 7')
+})
+
+test('plain text is found and highlighted, whatever it contains', async ({ page, shared }) => {
+  const topic = 'texts'
+  const texts = ['c-102', `it's "a.*b" (x`, '订单已支付', "TAGS = 'paid'", '<img src=x onerror=alert(1)>']
+  await shared.api('createTopic', { topic, queues: 1 })
+  for (const text of texts)
+    await shared.api('sendMessage', { topic, tag: 'paid', body: `${'.'.repeat(20_000)}${text}.` })
+  await page.goto(`/topics/${topic}/search`)
+  await page.getByLabel('Search by').selectOption('Content')
+  for (const text of texts) {
+    await page.getByRole('textbox', { name: 'Text' }).fill(text.toUpperCase())
+    await button(page, 'Search').click()
+    await expect(page.locator('td mark')).toHaveText([text])
+    await expect(page.locator('td mark')).toBeInViewport()
+  }
+  await page.locator('.row-link').click()
+  await expect(page.getByRole('dialog').locator('mark')).toHaveText(texts.slice(-1))
+  await shared.api('deleteTopic', { topic })
+})
+
+test('the lists show rates, dead letters and a group that is behind', async ({ page }) => {
+  await page.goto('/topics')
+  await expect(row(page, 'payments').getByRole('cell').nth(1)).toHaveText(/^[\d.]+$/)
+  await page.goto('/groups')
+  await expect(row(page, 'billing').getByRole('link', { name: '2' })).toHaveAttribute(
+    'href',
+    '/groups/billing/dead-letters',
+  )
+  await expect(row(page, 'shipping')).toContainText('Keeping up')
+  await page.route('**/api/v1/groups?*', async (route) => {
+    const json = await (await route.fetch()).json()
+    for (const group of json.items) group.lagAgeMs = 180_000
+    await route.fulfill({ json })
+  })
+  await expect(row(page, 'shipping')).toContainText(/Behind.*3 min/)
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+})
+
+test('the navigation fits at 1280 px, and budgets have names for people', async ({ page }) => {
+  await page.setViewportSize({ width: 1_280, height: 720 })
+  for (const path of [
+    '/topics',
+    '/groups',
+    '/cluster',
+    '/cluster/producers',
+    '/cluster/audit',
+    '/cluster/usage?unused=1',
+  ] as const) {
+    await page.goto(path)
+    await expect(page.locator('.table, .nodes').first()).toBeVisible()
+    await expect(page.locator('.sidebar [aria-current=page]')).toHaveCount(1)
+    const clipped = await page
+      .locator('.sidebar, .tabs, .table-scroll')
+      .evaluateAll((all) =>
+        all
+          .filter((one) => one.scrollWidth > one.clientWidth || one.scrollHeight > one.clientHeight + 1)
+          .map(({ className }) => className),
+      )
+    expect(clipped, path).toEqual([])
+  }
+  const names = await page.locator('td:first-child').allInnerTexts()
+  expect(names.filter((name) => /^[a-z]\w*$/.test(name))).toEqual([])
 })
 
 test('a body is decoded with an uploaded Protobuf schema, in a worker without network access', async ({
@@ -326,15 +390,18 @@ test('the keyboard alone reaches a message', async ({ page }) => {
 test('a setting, the membership and the leader are changed', async ({ page, shared }) => {
   await page.goto('/cluster/config?q=fileReservedTime')
   await act(page, 'Edit fileReservedTime', { Value: '99' })
-  await expect(row(page, 'fileReservedTime').first().locator('code')).toHaveText('99')
+  await expect(row(page, 'fileReservedTime').first().locator('.setting')).toHaveText('99 h ChangedDefault: 3 d')
+  await page.goto('/cluster/config?changed=1')
+  await expect(page.getByRole('region', { name: 'Storage and retention' })).toContainText('fileReservedTime')
+  await expect(row(page, 'maxUnflushedBytes')).toHaveCount(0)
 
-  await page.getByRole('link', { name: 'Membership' }).click()
+  await page.getByRole('link', { name: 'Maintenance' }).click()
   await act(page, 'Add learner', { 'Node ID': 'n9', 'Peer address': '127.0.0.1:1' })
   await expect(row(page, 'n9')).toContainText('Learner')
   await act(page, button(row(page, 'n9'), 'Remove'), { Type: 'n9' })
   await expect(page.getByText('Removed nodes: n9')).toBeVisible()
 
-  await page.getByRole('link', { name: 'Overview' }).click()
+  await page.getByRole('link', { name: 'Cluster', exact: true }).click()
   const to = (await shared.healthy()) === 'n0' ? 'n1' : 'n0'
   await act(page, 'Transfer leadership', { 'New leader': to })
   await expect(page.getByRole('region', { name: 'Timeline' })).toContainText(`${to} became leader`)

@@ -35,6 +35,7 @@ import { consumeFeature } from './messaging/consume/feature.ts'
 import type { OffsetInheritanceDeps } from './messaging/consume/offset-inheritance.ts'
 import type { TopicQueuesDeps } from './messaging/consume/topic-queues.ts'
 import { deduplicationFeature } from './messaging/deduplication/feature.ts'
+import { trafficFeature } from './management/traffic/feature.ts'
 import { definitionFeature } from './management/definitions/feature.ts'
 import { deliveryFeature } from './messaging/delivery/feature.ts'
 import { drainFeature } from './extensions/drain/feature.ts'
@@ -124,6 +125,7 @@ export const features = [
   temporaryModeFeature,
   healthFeature,
   adminFeature,
+  trafficFeature,
   staticTopicFeature,
   definitionFeature,
   mirrorFeature,

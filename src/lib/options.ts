@@ -19,6 +19,8 @@ export const optionErrors = defineErrors({
  */
 type OptionScope = 'replicated' | 'group' | 'process'
 
+type OptionUnit = 'bytes' | 'ms' | 'seconds' | 'hours' | 'percent'
+
 /** What a table declares about an option, apart from the type of its value. */
 export interface OptionSpec<T> {
   readonly default: T
@@ -29,6 +31,8 @@ export interface OptionSpec<T> {
   /** Can be changed at runtime and takes effect immediately. */
   readonly isLive?: true
   readonly doc: string
+  /** Only for a number whose key does not state its unit. */
+  readonly unit?: OptionUnit
   /** Contains a password and is masked wherever the configuration is displayed. */
   readonly isSecret?: boolean
 }
@@ -47,6 +51,18 @@ export function option<T>(type: TextType<T>, spec: OptionSpec<NoInfer<T>>): Opti
   const { allowed, fromText, toText, range } = type
   return { scope: 'process', allowed, fromText, toText, ...(range && { range }), ...spec }
 }
+
+const UNIT_NAMES: readonly (readonly [OptionUnit, RegExp])[] = [
+  ['bytes', /Bytes/],
+  ['ms', /Ms$|Milli?s/],
+  ['seconds', /Sec(onds)?$/],
+  ['hours', /Hours$/],
+  ['percent', /(Percent|Ratio)$/],
+]
+
+/** Undefined for counts, and for options that are not numbers. */
+export const unitOf = (key: string, { unit }: Option<unknown>): OptionUnit | undefined =>
+  unit ?? UNIT_NAMES.find(([, name]) => name.test(key))?.[0]
 
 /** An option that is undefined when absent or empty. */
 export function optional<T>(type: TextType<T>, spec: Omit<OptionSpec<T>, 'default'>): Option<T | undefined> {

@@ -81,7 +81,9 @@ test(`writes ${archivePath(level)}`, async () => {
     if (/\bLOG(\.old)?$/.test(path)) rmSync(join(directory, path))
   // The header of a backup names the tier, under a checksum. Nothing else may name the temporary directory.
   const namesDirectory = (path: string): boolean =>
-    readFileSync(path, 'latin1').replaceAll(/"externalStore":"[^"]*"/g, '').includes(directory)
+    readFileSync(path, 'latin1')
+      .replaceAll(/"externalStore":"[^"]*"/g, '')
+      .includes(directory)
   for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true }))
     if (entry.isFile()) expect(namesDirectory(join(entry.parentPath, entry.name)), entry.name).toBe(false)
   writeArchive(level, directory, {

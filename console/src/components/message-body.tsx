@@ -6,8 +6,10 @@ import { ActionIcon, Group, SegmentedControl, Text } from '@mantine/core'
 import { Download } from 'lucide-react'
 import { useMemo, useState, type ReactNode } from 'react'
 import type { Message } from '../api.ts'
-import { bytes, visible } from '../format.ts'
+import { bytes } from '../format.ts'
 import { t } from '../i18n/index.ts'
+import { useUrlState } from '../url-state.ts'
+import { highlighted } from './highlight.tsx'
 import { CopyIcon } from './page.tsx'
 import { Protobuf, useSchema } from './protobuf.tsx'
 import { Warning } from './states.tsx'
@@ -42,7 +44,7 @@ function isJson(text: string): boolean {
 }
 
 /** Indents JSON token by token. Parsing and printing it would round 64-bit integers and drop duplicate keys. */
-function highlightJson(json: string): ReactNode[] {
+function highlightJson(json: string, search = ''): ReactNode[] {
   const tokens = json.match(/"(?:[^"\\]|\\.)*"?|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g) ?? []
   let depth = 0
   const newline = (): string => `\n${'  '.repeat(Math.min(depth, MAX_INDENT_LEVELS))}`
@@ -54,7 +56,7 @@ function highlightJson(json: string): ReactNode[] {
     const kind = tokens[index + 1] === ':' ? 'key' : token.startsWith('"') ? 'string' : 'literal'
     return (
       <span key={index} data-token={kind}>
-        {visible(token)}
+        {highlighted(token, search)}
       </span>
     )
   })
@@ -73,14 +75,15 @@ export function MessageBody({ message }: { readonly message: Message }) {
   const schema = useSchema(message.topic)
   const hasSchema = schema[0].files.length > 0
   const [view, setView] = useState<string>(canBeJson ? 'json' : hasSchema ? 'protobuf' : isText ? 'text' : 'hex')
+  const search = useUrlState().get('text')
   const limit = view === 'hex' ? MAX_HEX_BYTES : MAX_TEXT_BYTES
   const content = useMemo(() => {
     if (view === 'protobuf') return null
     const start = data.subarray(0, limit)
     if (view === 'hex') return hexDump(start)
     const text = new TextDecoder().decode(start)
-    return view === 'json' ? highlightJson(text) : visible(text)
-  }, [data, limit, view])
+    return view === 'json' ? highlightJson(text, search) : highlighted(text, search)
+  }, [data, limit, view, search])
   const show = (text: ReactNode, isCut: boolean) => (
     <div>
       <pre className="body" data-view={view} tabIndex={0}>

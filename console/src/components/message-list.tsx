@@ -4,11 +4,12 @@ import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
 import { Inbox, Pause, Play, Search, SearchX } from 'lucide-react'
 import { useState, type ReactNode } from 'react'
 import { Link } from 'react-router'
-import { call, queryClient, type Input, type Message } from '../api.ts'
-import { bytes, dateTimeInput, preciseTime, visible } from '../format.ts'
+import { call, queryClient, type Input, type Message, type Output } from '../api.ts'
+import { bytes, dateTimeInput, preciseTime } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { positionOf, searchWith, useUrlState } from '../url-state.ts'
 import { fieldsOf } from './action.tsx'
+import { highlighted } from './highlight.tsx'
 import { Panel } from './page.tsx'
 import { useScan } from './scan.ts'
 import { Empty, ErrorAlert, Loaded, Warning } from './states.tsx'
@@ -17,11 +18,12 @@ import { DataTable } from './table.tsx'
 const TAIL_LENGTH = 100
 const PREVIEW_CHARACTERS = 200
 
-const preview = (text: string): string => visible(text.slice(0, PREVIEW_CHARACTERS))
+type Found = Output<'scanMessages'>['items'][number]
 
-/** The columns of a table whose rows hold a message. */
-export function messageColumns<Row>(messageOf: (row: Row) => Message) {
-  const column = (header: string, kind: 'nowrap' | 'fill' | 'number', cell: (message: Message) => ReactNode) => ({
+/** The columns of a table whose rows hold a message. They highlight `search`. */
+export function messageColumns<Row>(messageOf: (row: Row) => Found, search = '') {
+  const preview = (text: string) => highlighted(text.slice(0, PREVIEW_CHARACTERS + search.length), search)
+  const column = (header: string, kind: 'nowrap' | 'fill' | 'number', cell: (message: Found) => ReactNode) => ({
     header,
     kind,
     cell: (row: Row) => cell(messageOf(row)),
@@ -45,8 +47,12 @@ export function messageColumns<Row>(messageOf: (row: Row) => Message) {
         ),
     ),
     keys: column(t('Keys'), 'nowrap', ({ keys }) => <span className="clip">{preview(keys.join(' '))}</span>),
-    body: column(t('Body'), 'fill', ({ body, bodyEncoding }) =>
-      bodyEncoding === 'utf8' ? <code>{preview(body)}</code> : <i className="muted">{t('Binary data')}</i>,
+    body: column(t('Body'), 'fill', ({ body, bodyEncoding, excerpt }) =>
+      excerpt !== undefined || bodyEncoding === 'utf8' ? (
+        <code>{preview(excerpt ?? body)}</code>
+      ) : (
+        <i className="muted">{t('Binary data')}</i>
+      ),
     ),
     size: column(t('Size'), 'number', ({ bodyBytes }) => <span className="muted">{bytes(bodyBytes)}</span>),
   }
@@ -60,8 +66,14 @@ function MessageLink({ message }: { readonly message: Message }) {
   )
 }
 
-function MessageTable({ messages, empty }: { readonly messages: readonly Message[]; readonly empty: ReactNode }) {
-  const { stored, position, tag, keys, body, size } = messageColumns<Message>((message) => message)
+interface MessageTableProps {
+  readonly messages: readonly Found[]
+  readonly search?: string | undefined
+  readonly empty: ReactNode
+}
+
+function MessageTable({ messages, search, empty }: MessageTableProps) {
+  const { stored, position, tag, keys, body, size } = messageColumns<Found>((message) => message, search)
   return (
     <DataTable rows={messages} rowKey={positionOf} columns={[stored, position, tag, keys, body, size]} empty={empty} />
   )
@@ -130,17 +142,18 @@ export function LiveTail({ topic }: { readonly topic: string }) {
   )
 }
 
-type Criteria = Omit<Input<'searchMessages'>, 'topic'> & { readonly filter?: string | undefined }
+type Criteria = Omit<Input<'searchMessages'>, 'topic'> & Pick<Input<'scanMessages'>, 'text' | 'filter'>
 
 export function MessageSearch({ topic }: { readonly topic: string }) {
   const url = useUrlState()
   const [id, key, tag] = ['id', 'key', 'tag'].map((name) => url.get(name) || undefined)
   const criteria = { id, key, tag, fromMs: url.integer('from'), toMs: url.integer('to') }
-  const filter = url.get('filter') || undefined
+  const text = url.get('text') || undefined
+  const filter = (text === undefined && url.get('filter')) || undefined
   const [searches, setSearches] = useState(0)
-  const scan = filter && { topic, filter, fromMs: criteria.fromMs, toMs: criteria.toMs }
+  const scan = (text ?? filter) && { topic, text, filter, fromMs: criteria.fromMs, toMs: criteria.toMs }
   return (
-    <Panel toolbar={<SearchForm criteria={{ filter, ...criteria }} onSearch={() => setSearches(searches + 1)} />}>
+    <Panel toolbar={<SearchForm criteria={{ text, filter, ...criteria }} onSearch={() => setSearches(searches + 1)} />}>
       {scan ? (
         <ScanResults key={JSON.stringify([scan, searches])} {...scan} />
       ) : Object.values(criteria).some((value) => value !== undefined) ? (
@@ -153,9 +166,11 @@ export function MessageSearch({ topic }: { readonly topic: string }) {
 }
 
 function SearchForm({ criteria, onSearch }: { readonly criteria: Criteria; readonly onSearch: () => void }) {
-  const { id, key, tag, filter, fromMs, toMs } = criteria
+  const { id, key, tag, text: content, filter, fromMs, toMs } = criteria
   const url = useUrlState()
-  const [by, setBy] = useState(filter ? 'filter' : id ? 'id' : (fromMs ?? toMs ?? tag) === undefined ? 'key' : 'time')
+  const [by, setBy] = useState(
+    content ? 'text' : filter ? 'filter' : id ? 'id' : (fromMs ?? toMs ?? tag) === undefined ? 'key' : 'time',
+  )
   const [hourAgoMs] = useState(() => Date.now() - 3_600_000)
   const time = { type: 'datetime-local', step: 1 }
   return (
@@ -167,7 +182,15 @@ function SearchForm({ criteria, onSearch }: { readonly criteria: Criteria; reado
         const { optional, text } = fieldsOf(event.currentTarget)
         const [from, to] = ['from', 'to'].map((name) => (text(name) ? Date.parse(text(name)) : undefined))
         url.set(
-          { id: optional('id'), key: optional('key'), tag: optional('tag'), filter: optional('filter'), from, to },
+          {
+            id: optional('id'),
+            key: optional('key'),
+            tag: optional('tag'),
+            text: optional('text'),
+            filter: optional('filter'),
+            from,
+            to,
+          },
           { push: true },
         )
         onSearch()
@@ -182,7 +205,8 @@ function SearchForm({ criteria, onSearch }: { readonly criteria: Criteria; reado
           { value: 'key', label: t('Key') },
           { value: 'id', label: t('Message ID') },
           { value: 'time', label: t('Time') },
-          { value: 'filter', label: t('Content') },
+          { value: 'text', label: t('Content') },
+          { value: 'filter', label: t('SQL92 filter') },
         ]}
       />
       {by === 'key' && <TextInput key={key} name="key" label={t('Key')} defaultValue={key} required w={380} />}
@@ -200,20 +224,34 @@ function SearchForm({ criteria, onSearch }: { readonly criteria: Criteria; reado
           <TextInput name="tag" label={t('Tag')} defaultValue={tag} w={140} />
         </Group>
       )}
+      {by === 'text' && (
+        <TextInput
+          key={content}
+          name="text"
+          label={t('Text')}
+          placeholder={t('Any text')}
+          defaultValue={content}
+          required
+          flex={1}
+          miw={170}
+        />
+      )}
       {by === 'filter' && (
+        <TextInput
+          key={filter}
+          name="filter"
+          className="mono-input"
+          label={t('SQL92 filter')}
+          placeholder="region = 'eu' AND $body CONTAINS 'timeout'"
+          defaultValue={filter}
+          maxLength={1_024}
+          required
+          flex={1}
+          miw={240}
+        />
+      )}
+      {(by === 'text' || by === 'filter') && (
         <>
-          <TextInput
-            key={filter}
-            name="filter"
-            className="mono-input"
-            label={t('SQL92 filter')}
-            placeholder="region = 'eu' AND $body CONTAINS 'timeout'"
-            defaultValue={filter}
-            maxLength={1_024}
-            required
-            flex={1}
-            miw={300}
-          />
           <TextInput
             {...time}
             name="from"
@@ -292,12 +330,17 @@ function ScanResults(input: Input<'scanMessages'>) {
       </Stack>
       <MessageTable
         messages={messages}
+        search={input.text}
         empty={
           state === 'complete' && (
             <Empty
               icon={SearchX}
               title={t('No matching messages')}
-              hint={t('Names are properties, such as TAGS and KEYS, or $body. Text is case-sensitive.')}
+              hint={
+                input.text === undefined
+                  ? t('Names are properties, such as TAGS and KEYS, or $body. Text is case-sensitive.')
+                  : t('The text is searched for as it is, ignoring case.')
+              }
             />
           )
         }

@@ -55,14 +55,16 @@ export function TabRoutes({ base, search = '', tabs }: { base: string; search?: 
   if (current === undefined) return <Navigate to={base} replace />
   return (
     <>
-      <nav className="tabs" aria-label={t('Sections')}>
-        {tabs.map(({ path, label, badge }) => (
-          <Link key={path} to={(path ? `${base}/${path}` : base) + search} aria-current={path === tab && 'page'}>
-            {label}
-            {badge}
-          </Link>
-        ))}
-      </nav>
+      {tabs.length > 1 && (
+        <nav className="tabs" aria-label={t('Sections')}>
+          {tabs.map(({ path, label, badge }) => (
+            <Link key={path} to={(path ? `${base}/${path}` : base) + search} aria-current={path === tab && 'page'}>
+              {label}
+              {badge}
+            </Link>
+          ))}
+        </nav>
+      )}
       <Fragment key={`${base}/${tab}`}>{current.content}</Fragment>
     </>
   )

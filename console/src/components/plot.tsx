@@ -1,12 +1,13 @@
 import { Area, AreaChart, CartesianGrid, ReferenceArea, ReferenceLine, Tooltip, XAxis, YAxis } from 'recharts'
-import { bytes, clock } from '../format.ts'
+import { bytes, clock, compact, duration, percent } from '../format.ts'
+import { type Quantity, valueAxis } from './axis.ts'
 
 export interface PlotProps {
   readonly points: readonly { readonly atMs: number }[]
   readonly lines: readonly { readonly key: string; readonly label: string; readonly color: string }[]
   readonly fromMs: number
   readonly toMs: number
-  readonly format: (value: number) => string
+  readonly quantity: Quantity
   /** The axis reaches at least this value, so that an idle chart has a sensible scale. */
   readonly minTop: number
   /** Events, drawn as vertical lines. One with `untilMs` also shades its duration. */
@@ -15,15 +16,7 @@ export interface PlotProps {
 
 const AXIS = { tickLine: false, axisLine: false, tick: { fill: 'var(--muted)', fontSize: 11 } }
 const MARK = 'var(--bad)'
-
-/** Five ticks from zero that cover `max`, in steps that are round in binary for bytes, and otherwise in decimal. */
-function valueTicks(max: number, minTop: number, isBinary: boolean): number[] {
-  const ratio = Math.max(1, max / minTop)
-  const magnitude = 10 ** Math.floor(Math.log10(ratio))
-  const decimal = magnitude * ([1, 2, 3, 5].find((one) => one * magnitude >= ratio) ?? 10)
-  const top = minTop * (isBinary ? 2 ** Math.ceil(Math.log2(ratio)) : decimal)
-  return [0, 1, 2, 3, 4].map((step) => (step * top) / 4)
-}
+const FORMATS = { count: compact, bytes, duration, ratio: percent }
 
 /** Ticks at round times, so that they scroll with the data. */
 function timeTicks(fromMs: number, toMs: number): number[] {
@@ -33,11 +26,11 @@ function timeTicks(fromMs: number, toMs: number): number[] {
   return ticks
 }
 
-export default function Plot({ points, lines, fromMs, toMs, format, minTop, marks }: PlotProps) {
+export default function Plot({ points, lines, fromMs, toMs, quantity, minTop, marks }: PlotProps) {
   const shown = points.filter(({ atMs }) => atMs >= fromMs)
   const has = (index: number, key: string): boolean => typeof Reflect.get(shown[index] ?? {}, key) === 'number'
-  const values = shown.flatMap((point) => lines.map(({ key }) => Number(Reflect.get(point, key))))
-  const ticks = valueTicks(Math.max(0, ...values), minTop, format === bytes)
+  const values = shown.flatMap((point) => lines.map(({ key }) => Number(Reflect.get(point, key)) || 0))
+  const { ticks, label: tickLabel } = valueAxis(quantity, Math.max(minTop, ...values))
   const recent = marks.filter(({ atMs, untilMs = atMs }) => untilMs >= fromMs)
   return (
     <AreaChart responsive width="100%" height="100%" data={shown} margin={{ top: 8, right: 26, bottom: 0, left: 0 }}>
@@ -57,14 +50,15 @@ export default function Plot({ points, lines, fromMs, toMs, format, minTop, mark
         width={62}
         domain={[0, ticks.at(-1) ?? minTop]}
         ticks={ticks}
-        tickFormatter={format}
+        interval={0}
+        tickFormatter={tickLabel}
       />
       <Tooltip
         isAnimationActive={false}
         cursor={{ stroke: 'var(--muted)' }}
         contentStyle={{ background: 'var(--surface)', border: '1px solid var(--line)', borderRadius: 8, fontSize: 12 }}
         labelFormatter={(atMs) => clock(Number(atMs))}
-        formatter={(value) => format(Number(value))}
+        formatter={(value) => FORMATS[quantity](Number(value))}
       />
       {recent.map(
         ({ atMs, untilMs }) =>

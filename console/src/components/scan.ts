@@ -1,13 +1,13 @@
 /** Drives a scan of a topic, which the server does in steps and which ends as soon as nobody requests the next one. */
 import { useEffect, useState } from 'react'
-import { call, type Input, type Message } from '../api.ts'
+import { call, type Input, type Output } from '../api.ts'
 
 /** A run stops by itself after this many matches or messages, and the user decides whether to continue. */
 const MATCHES_PER_RUN = 100
 const MESSAGES_PER_RUN = 1_000_000
 
 interface Progress {
-  readonly messages: readonly Message[]
+  readonly messages: Readonly<Output<'scanMessages'>['items']>
   readonly scanned: number
   readonly total: number
   readonly unreadable: number
@@ -19,7 +19,7 @@ interface Progress {
 const START: Progress = { messages: [], scanned: 0, total: 0, unreadable: 0, unavailable: [] }
 
 /** The input must not change while the component is mounted. */
-export function useScan({ topic, filter, fromMs, toMs }: Input<'scanMessages'>) {
+export function useScan({ topic, text, filter, fromMs, toMs }: Input<'scanMessages'>) {
   const [progress, setProgress] = useState(START)
   /** The progress at the start of the current run; undefined while the scan is stopped. */
   const [run, setRun] = useState<Progress | undefined>(START)
@@ -31,7 +31,7 @@ export function useScan({ topic, filter, fromMs, toMs }: Input<'scanMessages'>) 
     if (!isRunning || cursor === null) return undefined
     const controller = new AbortController()
     const { signal } = controller
-    call('scanMessages', { topic, filter, fromMs, toMs, cursor, limit }, signal).then(
+    call('scanMessages', { topic, text, filter, fromMs, toMs, cursor, limit }, signal).then(
       ({ items, unreadable, unavailable, ...rest }) =>
         signal.aborted ||
         setProgress({
@@ -47,7 +47,7 @@ export function useScan({ topic, filter, fromMs, toMs }: Input<'scanMessages'>) 
       },
     )
     return () => controller.abort()
-  }, [topic, filter, fromMs, toMs, progress, limit, isRunning])
+  }, [topic, text, filter, fromMs, toMs, progress, limit, isRunning])
   return {
     ...progress,
     state: progress.cursor === null ? 'complete' : isRunning ? 'running' : 'stopped',

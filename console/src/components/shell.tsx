@@ -10,32 +10,90 @@ import {
   LogOut,
   Mail,
   Moon,
-  Network,
   Search,
   ShieldCheck,
   Sun,
   Users,
   Zap,
+  type LucideIcon,
 } from 'lucide-react'
-import { useEffect, useState, type KeyboardEvent, type ReactNode } from 'react'
-import { Link, NavLink, useLocation, useNavigate } from 'react-router'
+import { Fragment, useEffect, useState, type KeyboardEvent, type ReactNode } from 'react'
+import { Link, useLocation, useNavigate } from 'react-router'
 import { call, useApi, useCluster, type Session } from '../api.ts'
 import { language, setLanguage, t } from '../i18n/index.ts'
-import { groupPath, topicPath } from '../url-state.ts'
+import { groupPath, topicPath, useUrlState } from '../url-state.ts'
+import { clusterPath, type ClusterSection, clusterSections } from './cluster-sections.ts'
 import { MessageDrawer } from './message-drawer.tsx'
 import { healthLabel } from './nodes.tsx'
 import { ErrorBoundary, statusOf } from './states.tsx'
 
-const sectionsOf = ({ chaos }: Session) => [
-  { to: '/cluster', label: t('Cluster'), icon: Network },
-  { to: '/topics', label: t('Topics'), icon: Layers },
-  { to: '/groups', label: t('Consumer groups'), icon: Users },
-  { to: '/messages', label: t('Messages'), icon: Mail },
-  { to: '/users', label: t('Users and ACLs'), icon: ShieldCheck },
-  { to: '/quotas', label: t('Quotas'), icon: Gauge },
-  { to: '/mirrors', label: t('Mirrors'), icon: Copy },
-  ...(chaos ? [{ to: '/chaos', label: t('Chaos'), icon: Zap }] : []),
-]
+interface Section {
+  readonly label: string
+  readonly icon: LucideIcon
+  /** Its pages. The first is the target of its link. */
+  readonly paths: readonly string[]
+}
+
+/** The sidebar, by task. */
+function tasksOf({ chaos }: Session): { readonly label: string; readonly sections: readonly Section[] }[] {
+  const cluster = clusterSections()
+  const of = ({ label, icon, tabs }: ClusterSection): Section => ({
+    label,
+    icon,
+    paths: tabs.map(({ path }) => clusterPath(path)),
+  })
+  return [
+    {
+      label: t('Messaging'),
+      sections: [
+        { paths: ['/topics'], label: t('Topics'), icon: Layers },
+        { paths: ['/groups'], label: t('Consumer groups'), icon: Users },
+        { paths: ['/messages'], label: t('Messages'), icon: Mail },
+        of(cluster.clients),
+      ],
+    },
+    {
+      label: t('Administration'),
+      sections: [
+        ...[cluster.health, cluster.capacity, cluster.maintenance, cluster.configuration].map(of),
+        { paths: ['/mirrors'], label: t('Mirrors'), icon: Copy },
+        ...(chaos ? [{ paths: ['/chaos'], label: t('Chaos'), icon: Zap }] : []),
+      ],
+    },
+    {
+      label: t('Access'),
+      sections: [
+        { paths: ['/users'], label: t('Users and ACLs'), icon: ShieldCheck },
+        { paths: ['/quotas'], label: t('Quotas'), icon: Gauge },
+        of(cluster.audit),
+      ],
+    },
+  ]
+}
+
+function Navigation({ session }: { readonly session: Session }) {
+  const [, first = '', second = ''] = useLocation().pathname.split('/')
+  const current = first === 'cluster' ? clusterPath(second) : `/${first}`
+  const broker = useUrlState().get('broker')
+  // The selected broker group stays selected.
+  const target = (path: string): string =>
+    broker !== '' && path.startsWith('/cluster') ? `${path}?broker=${encodeURIComponent(broker)}` : path
+  return (
+    <nav aria-label={t('Main navigation')}>
+      {tasksOf(session).map((task) => (
+        <Fragment key={task.label}>
+          <small>{task.label}</small>
+          {task.sections.map(({ paths, label, icon: Icon }) => (
+            <Link key={label} to={target(paths[0] ?? '/')} aria-current={paths.includes(current) && 'page'}>
+              <Icon size={16} />
+              {label}
+            </Link>
+          ))}
+        </Fragment>
+      ))}
+    </nav>
+  )
+}
 
 export function Shell({ session, children }: { readonly session: Session; readonly children: ReactNode }) {
   const { pathname } = useLocation()
@@ -55,14 +113,7 @@ export function Shell({ session, children }: { readonly session: Session; readon
           <span>{t('Go to…')}</span>
           <kbd>{navigator.userAgent.includes('Mac') ? '⌘ K' : 'Ctrl K'}</kbd>
         </button>
-        <nav aria-label={t('Main navigation')}>
-          {sectionsOf(session).map(({ to, label, icon: Icon }) => (
-            <NavLink key={to} to={to}>
-              <Icon size={17} />
-              {label}
-            </NavLink>
-          ))}
-        </nav>
+        <Navigation session={session} />
         <footer>
           <Health />
           <a className="sidebar-link" href="/api/v1/openapi.json" target="_blank" rel="noreferrer">
@@ -157,7 +208,11 @@ function Palette({ session }: { readonly session: Session }) {
   const options = { enabled: search !== '', pollMs: false, keepPrevious: true } as const
   const topics = useApi('listTopics', { search, limit: 6 }, options).data?.items ?? []
   const groups = useApi('listGroups', { search, limit: 6 }, options).data?.items ?? []
-  const pages = sectionsOf(session)
+  const sections = tasksOf(session).flatMap((task) => task.sections)
+  const tabs = Object.values(clusterSections()).flatMap(({ icon, tabs }) =>
+    tabs.length === 1 || query === '' ? [] : tabs.map(({ path, label }) => ({ to: clusterPath(path), label, icon })),
+  )
+  const pages = [...sections.map(({ paths, label, icon }) => ({ to: paths[0] ?? '/', label, icon })), ...tabs]
   const resources = [
     ...topics.map(({ topic }) => ({ to: topicPath(topic), label: topic, icon: Layers })),
     ...groups.map(({ group }) => ({ to: groupPath(group), label: group, icon: Users })),
@@ -187,7 +242,7 @@ function Palette({ session }: { readonly session: Session }) {
         leftSection: <Search size={18} />,
       }}
       actions={targets.map(({ to, label, icon: Icon }) => ({
-        id: to,
+        id: `${to} ${label}`,
         label,
         leftSection: <Icon size={17} />,
         onClick: () => void navigate(to),

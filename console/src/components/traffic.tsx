@@ -2,7 +2,6 @@
 import { Group, Text } from '@mantine/core'
 import type { UseQueryResult } from '@tanstack/react-query'
 import { useApi, type Traffic } from '../api.ts'
-import { compact, duration } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { Chart, color, useTimeRange } from './chart.tsx'
 import { Loaded, Warning } from './states.tsx'
@@ -16,7 +15,7 @@ export function GroupCharts({ group }: { readonly group: string }) {
 }
 
 function Charts({ query, lagTitle }: { readonly query: UseQueryResult<Traffic>; readonly lagTitle: string }) {
-  const { rangeMs, control } = useTimeRange(5)
+  const { rangeMs, control } = useTimeRange(15)
   return (
     <Loaded query={query}>
       {({ atMs, points, omittedGroups, error }) => {
@@ -33,14 +32,14 @@ function Charts({ query, lagTitle }: { readonly query: UseQueryResult<Traffic>; 
             )}
             <Group justify="space-between">
               <Text size="sm" c="dimmed">
-                {t('Sampled every 5 seconds, from your first visit until 15 minutes after your last.')}
+                {t('The brokers keep the last 15 minutes in memory, starting from their last restart.')}
               </Text>
               {control}
             </Group>
             <Chart
               {...plot}
               title={t('Messages per second')}
-              format={compact}
+              quantity="count"
               minTop={4}
               lines={[
                 { key: 'messagesInPerSecond', label: t('In'), color: color('indigo') },
@@ -51,14 +50,14 @@ function Charts({ query, lagTitle }: { readonly query: UseQueryResult<Traffic>; 
               <Chart
                 {...plot}
                 title={lagTitle}
-                format={compact}
+                quantity="count"
                 minTop={4}
                 lines={[{ key: 'lag', label: t('Lag'), color: color('orange') }]}
               />
               <Chart
                 {...plot}
                 title={t('Oldest unread message')}
-                format={duration}
+                quantity="duration"
                 minTop={4_000}
                 lines={[{ key: 'lagAgeMs', label: t('Age'), color: color('grape') }]}
               />

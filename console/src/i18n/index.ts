@@ -3,6 +3,7 @@ import { useSyncExternalStore } from 'react'
 import { zh } from './zh.ts'
 
 export type Language = 'en' | 'zh-CN'
+export type Text = keyof typeof zh
 
 const STORAGE_KEY = 'raftmq-language'
 const listeners = new Set<() => void>()
@@ -40,7 +41,7 @@ function subscribe(listener: () => void): () => void {
 export const useLanguage = (): Language => useSyncExternalStore(subscribe, language)
 
 /** Translates `text` and fills in its `{placeholders}`. */
-export function t(text: keyof typeof zh, values: Readonly<Record<string, string | number>> = {}): string {
+export function t(text: Text, values: Readonly<Record<string, string | number>> = {}): string {
   return (current === 'en' ? text : zh[text]).replace(/\{(\w+)\}/g, (_, name: string) => {
     const value = values[name] ?? ''
     return typeof value === 'number' ? value.toLocaleString(current) : value

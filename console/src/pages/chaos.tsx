@@ -15,7 +15,7 @@ import {
 import { Page, Panel, Stat } from '../components/page.tsx'
 import { Empty, ErrorAlert, Loaded, Warning } from '../components/states.tsx'
 import { DataTable } from '../components/table.tsx'
-import { clock, compact, count, duration, modeLabel, NONE } from '../format.ts'
+import { clock, count, duration, modeLabel, NONE } from '../format.ts'
 import { t } from '../i18n/index.ts'
 
 const CHART_MS = 60_000
@@ -154,13 +154,13 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
         <Chart
           {...plot}
           title={t('Acknowledged per second')}
-          format={compact}
+          quantity="count"
           lines={[{ key: 'acknowledgedPerSecond', label: t('Acknowledged'), color: color('indigo') }]}
         />
         <Chart
           {...plot}
           title={t('Send latency, p99')}
-          format={duration}
+          quantity="duration"
           lines={[{ key: 'p99Ms', label: 'p99', color: color('orange') }]}
         />
       </div>

@@ -7,9 +7,10 @@ import { useApi, type AuditEntry, type Input } from '../api.ts'
 import { Panel } from '../components/page.tsx'
 import { Empty, Loaded, Warning } from '../components/states.tsx'
 import { DataTable, SearchBox } from '../components/table.tsx'
-import { dateTime, NONE, visible } from '../format.ts'
+import { dateTime, visible } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { useUrlState } from '../url-state.ts'
+import { AuditSentence } from './audit-sentences.tsx'
 
 const OUTCOMES = ['succeeded', 'failed', 'denied', 'unknown'] as const
 const COLORS = { succeeded: 'teal', failed: 'red', denied: 'orange', unknown: 'yellow' }
@@ -94,30 +95,20 @@ function Entries(criteria: Input<'listAudit'>) {
                 kind: 'nowrap',
                 cell: ({ user, userVerified, address }) => (
                   <>
-                    <span className="clip">{visible(user ?? NONE)}</span>
+                    <span className="clip">{user === null ? t('Anonymous') : visible(user)}</span>
                     {user !== null && !userVerified && <small data-tone="warning">{t('Not verified')}</small>}
                     <small>{address}</small>
                   </>
                 ),
               },
               {
-                header: t('Action'),
-                kind: 'nowrap',
-                cell: ({ action, summary }) => (
+                header: t('Change'),
+                cell: (entry) => (
                   <>
-                    <b>{action}</b>
-                    <small>{summary}</small>
-                  </>
-                ),
-              },
-              {
-                header: t('Request'),
-                cell: ({ input, droppedBefore }) => (
-                  <>
-                    <code>{visible(input)}</code>
-                    {droppedBefore > 0 && (
+                    <AuditSentence {...entry} />
+                    {entry.droppedBefore > 0 && (
                       <small data-tone="warning">
-                        {t('Older entries of this kind that were evicted: {count}', { count: droppedBefore })}
+                        {t('Older entries of this kind that were evicted: {count}', { count: entry.droppedBefore })}
                       </small>
                     )}
                   </>

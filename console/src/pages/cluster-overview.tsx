@@ -5,7 +5,7 @@ import { Chart, color, useTimeRange } from '../components/chart.tsx'
 import { HealthBadge, ModeBadges, NodeCards, SwitchMode, TransferLeader } from '../components/nodes.tsx'
 import { Panel, Stat } from '../components/page.tsx'
 import { Empty, Loaded, Warning } from '../components/states.tsx'
-import { bytes, clock, compact, count, dateTime, duration, modeLabel, NONE, percent } from '../format.ts'
+import { bytes, clock, count, dateTime, duration, modeLabel, NONE } from '../format.ts'
 import { t } from '../i18n/index.ts'
 
 const HISTORY_POINTS = 15 * 60
@@ -82,7 +82,7 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
           <Chart
             {...plot}
             title={t('Messages per second')}
-            format={compact}
+            quantity="count"
             minTop={4}
             marks={elections.map(({ atMs, node }) => ({ atMs, label: t('{node} elected', { node: node ?? NONE }) }))}
             lines={[
@@ -93,7 +93,7 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
           <Chart
             {...plot}
             title={t('Send latency')}
-            format={duration}
+            quantity="duration"
             minTop={4}
             lines={[
               { key: 'sendP50Ms', label: 'p50', color: color('indigo') },
@@ -103,14 +103,14 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
           <Chart
             {...plot}
             title={t('Replication lag')}
-            format={bytes}
+            quantity="bytes"
             minTop={4_096}
             lines={[{ key: 'maxLagBytes', label: t('Slowest follower'), color: color('grape') }]}
           />
           <Chart
             {...plot}
             title={t('Log latency, p99')}
-            format={duration}
+            quantity="duration"
             minTop={4}
             lines={[
               { key: 'commitP99Ms', label: t('Commit'), color: color('indigo') },
@@ -120,14 +120,14 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
           <Chart
             {...plot}
             title={t('Bytes in per second')}
-            format={bytes}
+            quantity="bytes"
             minTop={4_096}
             lines={[{ key: 'bytesInPerSecond', label: t('In'), color: color('indigo') }]}
           />
           <Chart
             {...plot}
             title={t('Disk usage')}
-            format={percent}
+            quantity="ratio"
             minTop={1}
             lines={[{ key: 'diskUsedRatio', label: t('Disk usage'), color: color('teal') }]}
           />

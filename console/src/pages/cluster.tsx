@@ -1,7 +1,8 @@
 import { Plug, ServerOff } from 'lucide-react'
 import type { ReactNode } from 'react'
-import { useLocation } from 'react-router'
+import { Navigate, useParams } from 'react-router'
 import { useApi, useCluster, type Broker } from '../api.ts'
+import { clusterSections, type ClusterTab } from '../components/cluster-sections.ts'
 import { BrokerSelect, useSelectedBroker } from '../components/nodes.tsx'
 import { Page, Panel, TabRoutes } from '../components/page.tsx'
 import { Empty, Loaded, Warning } from '../components/states.tsx'
@@ -23,7 +24,10 @@ export function ClusterPage() {
   const cluster = useCluster()
   const broker = useSelectedBroker(cluster.data?.brokers)
   const selected = useUrlState().get('broker')
-  const isClusterWide = /\/(producers|connections|mqtt|audit)$/.test(useLocation().pathname)
+  const { tab = '' } = useParams()
+  const sections = clusterSections()
+  const section = Object.values(sections).find(({ tabs }) => tabs.some(({ path }) => path === tab))
+  const isClusterWide = section === sections.clients || section === sections.audit
   const forBroker = (render: (broker: Broker, nowMs: number) => ReactNode) => (
     <Loaded query={cluster}>
       {({ atMs, error }) => (
@@ -42,37 +46,27 @@ export function ClusterPage() {
       )}
     </Loaded>
   )
+  const contents: Record<ClusterTab, ReactNode> = {
+    '': forBroker((one, nowMs) => <Overview broker={one} nowMs={nowMs} />),
+    groups: <Loaded query={cluster}>{(data) => <AllGroups {...data} />}</Loaded>,
+    storage: forBroker((one) => <Storage broker={one} />),
+    usage: forBroker((one) => <Usage broker={one.broker} />),
+    members: forBroker((one) => <Membership broker={one.broker} />),
+    drain: forBroker((one) => <Drain key={one.broker} broker={one} />),
+    config: forBroker((one) => <Configuration broker={one.broker} />),
+    producers: <Producers />,
+    connections: <Connections />,
+    mqtt: <MqttSessions />,
+    audit: <AuditLog />,
+  }
+  if (section === undefined) return <Navigate to="/cluster" replace />
   return (
-    <Page title={t('Cluster')} actions={!isClusterWide && <BrokerSelect brokers={cluster.data?.brokers} />}>
+    <Page title={section.label} actions={!isClusterWide && <BrokerSelect brokers={cluster.data?.brokers} />}>
       <Problems problems={cluster.error ? [] : (cluster.data?.problems ?? [])} />
       <TabRoutes
         base="/cluster"
         search={selected && `?broker=${encodeURIComponent(selected)}`}
-        tabs={[
-          {
-            path: '',
-            label: t('Overview'),
-            content: forBroker((one, nowMs) => <Overview broker={one} nowMs={nowMs} />),
-          },
-          {
-            path: 'groups',
-            label: t('All groups'),
-            content: <Loaded query={cluster}>{(data) => <AllGroups {...data} />}</Loaded>,
-          },
-          { path: 'members', label: t('Membership'), content: forBroker((one) => <Membership broker={one.broker} />) },
-          {
-            path: 'config',
-            label: t('Configuration'),
-            content: forBroker((one) => <Configuration broker={one.broker} />),
-          },
-          { path: 'usage', label: t('Usage'), content: forBroker((one) => <Usage broker={one.broker} />) },
-          { path: 'storage', label: t('Storage'), content: forBroker((one) => <Storage broker={one} />) },
-          { path: 'drain', label: t('Drain'), content: forBroker((one) => <Drain key={one.broker} broker={one} />) },
-          { path: 'producers', label: t('Producers'), content: <Producers /> },
-          { path: 'connections', label: t('MQTT and AMQP'), content: <Connections /> },
-          { path: 'mqtt', label: t('MQTT sessions'), content: <MqttSessions /> },
-          { path: 'audit', label: t('Audit log'), content: <AuditLog /> },
-        ]}
+        tabs={section.tabs.map(({ path, label }) => ({ path, label, content: contents[path] }))}
       />
     </Page>
   )

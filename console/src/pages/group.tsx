@@ -1,7 +1,7 @@
 import { Badge, Progress } from '@mantine/core'
 import { Gauge, Pencil, Plug, Trash2 } from 'lucide-react'
 import { Link, useNavigate, useParams } from 'react-router'
-import { call, useApi, useCluster, type Group, type GroupClients } from '../api.ts'
+import { call, useApi, type Group, type GroupClients } from '../api.ts'
 import { Action, SMALL } from '../components/action.tsx'
 import { Facts, Page, Panel, Stat, TabRoutes } from '../components/page.tsx'
 import { Empty, Loaded, StaleWarning, Warning } from '../components/states.tsx'
@@ -14,7 +14,7 @@ import { DeadLetters } from './group-dead-letters.tsx'
 import { GroupFilter } from './group-filter.tsx'
 import { LiteTopics } from './group-lite-topics.tsx'
 import { ResetOffsets } from './group-reset.tsx'
-import { GroupFields, groupSettingsOf, GroupState, liteModeLabel } from './groups.tsx'
+import { GroupFields, groupSettingsOf, GroupState, lagTone, liteModeLabel, MissingWarning } from './groups.tsx'
 import { isRetryTopic } from '../../../src/message/topic-name.ts'
 
 export function GroupPage() {
@@ -22,12 +22,15 @@ export function GroupPage() {
   const query = useApi('getGroup', { group }, { pollMs: 2_000 })
   const clients = useApi('getGroupClients', { group }, { pollMs: 5_000 })
   const connected = clients.data?.clients
-  const missing = useCluster().data?.brokers.flatMap(({ broker, isMissing }) => (isMissing ? broker : [])) ?? []
   return (
     <Page
       title={group}
       parent={{ label: t('Consumer groups'), to: '/groups' }}
-      badge={query.data && <GroupState {...query.data.settings} clients={connected?.length ?? null} />}
+      badge={
+        query.data && (
+          <GroupState {...query.data.settings} clients={connected?.length ?? null} lagAgeMs={query.data.lagAgeMs} />
+        )
+      }
       actions={
         query.data && (
           <>
@@ -41,15 +44,13 @@ export function GroupPage() {
         {(data) => (
           <>
             <StaleWarning brokers={data.stale} />
-            {missing.length > 0 && (
-              <Warning title={t('These numbers omit the queues of {brokers}', { brokers: missing.join(', ') })} />
-            )}
+            <MissingWarning />
             {clients.data?.mismatches.map((mismatch) => (
               <Mismatch key={mismatch.topic} {...mismatch} />
             ))}
             <div className="stats">
               <Stat label={t('Lag')} value={count(data.lag)} note={t('messages')} />
-              <Stat label={t('Oldest unread message')} value={lagAge(data.lagAgeMs)} />
+              <Stat label={t('Oldest unread message')} value={lagAge(data.lagAgeMs)} tone={lagTone(data.lagAgeMs)} />
               <Stat label={t('Clients')} value={count(connected?.length)} />
               {data.lite ? (
                 <Stat label={t('Parent topic')} value={data.lite.topic} note={liteModeLabel(data.lite.mode)} />

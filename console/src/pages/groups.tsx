@@ -1,10 +1,10 @@
 import { Badge, NativeSelect, Switch, TextInput } from '@mantine/core'
 import { Plus, SearchX, Users } from 'lucide-react'
 import { Link, useNavigate } from 'react-router'
-import { call, useApi, type GroupSettings } from '../api.ts'
+import { call, useApi, useCluster, type GroupSettings, type GroupSummary } from '../api.ts'
 import { Action, nameField, PRIMARY, type Fields } from '../components/action.tsx'
 import { Page, Panel } from '../components/page.tsx'
-import { Empty, Loaded } from '../components/states.tsx'
+import { Empty, Loaded, Warning } from '../components/states.tsx'
 import { DataTable, Pager, SearchBox, UrlSwitch, usePagedList } from '../components/table.tsx'
 import { count, lagAge, NONE } from '../format.ts'
 import { t } from '../i18n/index.ts'
@@ -15,6 +15,7 @@ export function GroupsPage() {
   const query = useApi('listGroups', input, { keepPrevious: true })
   return (
     <Page title={t('Consumer groups')} actions={<CreateGroup />}>
+      <MissingWarning />
       <Panel
         toolbar={<SearchBox label={t('Search groups')} />}
         actions={<UrlSwitch name="system" label={t('Show system groups')} />}
@@ -57,7 +58,19 @@ export function GroupsPage() {
                   },
                   { header: t('Clients'), kind: 'number', cell: ({ clients }) => count(clients) },
                   { header: t('Lag'), kind: 'number', cell: ({ lag }) => count(lag) },
-                  { header: t('Oldest unread message'), kind: 'number', cell: ({ lagAgeMs }) => lagAge(lagAgeMs) },
+                  { header: t('Oldest unread message'), kind: 'number', cell: (group) => <LagAge {...group} /> },
+                  {
+                    header: t('Dead letters'),
+                    kind: 'number',
+                    cell: ({ group, deadLetters }) =>
+                      deadLetters ? (
+                        <Link to={`${groupPath(group)}/dead-letters`}>
+                          <strong data-tone="warning">{count(deadLetters)}</strong>
+                        </Link>
+                      ) : (
+                        count(deadLetters)
+                      ),
+                  },
                 ]}
               />
               <Pager {...pager} total={total} />
@@ -69,16 +82,46 @@ export function GroupsPage() {
   )
 }
 
+/** The second is the threshold of the alert on consumer lag. */
+const BEHIND_MS = 60_000
+const FAR_BEHIND_MS = 600_000
+
+export const lagTone = (lagAgeMs: number | null): 'warning' | 'bad' | undefined =>
+  lagAgeMs === null || lagAgeMs < BEHIND_MS ? undefined : lagAgeMs < FAR_BEHIND_MS ? 'warning' : 'bad'
+
+/** The broker groups whose queues the numbers of a consumer group omit. */
+const useMissingBrokers = (): string[] =>
+  useCluster().data?.brokers.flatMap(({ broker, isMissing }) => (isMissing ? broker : [])) ?? []
+
+/** Green only for a group that has clients and is known to keep up. */
 export function GroupState({
   consumeEnable,
   clients,
-}: {
-  readonly consumeEnable: boolean
-  readonly clients: number | null
-}) {
-  if (!consumeEnable) return <Badge color="orange">{t('Disabled')}</Badge>
+  lagAgeMs,
+}: Pick<GroupSummary, 'consumeEnable' | 'clients' | 'lagAgeMs'>) {
+  const isComplete = useMissingBrokers().length === 0
+  const tone = lagTone(lagAgeMs)
+  const color = tone === undefined ? 'gray' : tone === 'bad' ? 'red' : 'orange'
+  if (!consumeEnable) return <Badge color={tone === 'bad' ? 'red' : 'orange'}>{t('Disabled')}</Badge>
+  if (clients === 0) return <Badge color={color}>{t('No clients')}</Badge>
+  if (tone !== undefined) return <Badge color={color}>{t('Behind')}</Badge>
   if (clients === null) return null
-  return clients > 0 ? <Badge color="teal">{t('Active')}</Badge> : <Badge color="gray">{t('No clients')}</Badge>
+  return lagAgeMs !== null && isComplete ? (
+    <Badge color="teal">{t('Keeping up')}</Badge>
+  ) : (
+    <Badge color="gray">{t('Connected')}</Badge>
+  )
+}
+
+export function LagAge({ lagAgeMs }: Pick<GroupSummary, 'lagAgeMs'>) {
+  const tone = lagTone(lagAgeMs)
+  return tone === undefined ? lagAge(lagAgeMs) : <strong data-tone={tone}>{lagAge(lagAgeMs)}</strong>
+}
+
+export function MissingWarning() {
+  const missing = useMissingBrokers()
+  if (missing.length === 0) return null
+  return <Warning title={t('These numbers omit the queues of {brokers}', { brokers: missing.join(', ') })} />
 }
 
 const DEFAULTS: GroupSettings = {

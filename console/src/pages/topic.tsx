@@ -9,9 +9,10 @@ import { SendMessage } from '../components/send-message.tsx'
 import { Empty, Loaded, StaleWarning } from '../components/states.tsx'
 import { DataTable } from '../components/table.tsx'
 import { TopicCharts } from '../components/traffic.tsx'
-import { bytes, count, dateTime, duration, lagAge, NONE, percent, relativeTime } from '../format.ts'
+import { bytes, count, dateTime, duration, NONE, percent, relativeTime } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { groupPath, topicPath } from '../url-state.ts'
+import { LagAge } from './groups.tsx'
 import { KindBadge, permissionLabel, TopicFields, topicSettingsOf } from './topics.tsx'
 import { PurgeTopic, Retention } from './topic-retention.tsx'
 
@@ -157,7 +158,7 @@ function Groups({ groups }: Topic) {
             ),
           },
           { header: t('Lag'), kind: 'number', cell: ({ lag }) => count(lag) },
-          { header: t('Oldest unread message'), kind: 'number', cell: ({ lagAgeMs }) => lagAge(lagAgeMs) },
+          { header: t('Oldest unread message'), kind: 'number', cell: (group) => <LagAge {...group} /> },
         ]}
       />
     </Panel>

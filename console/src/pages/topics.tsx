@@ -6,7 +6,7 @@ import { Action, nameField, PRIMARY, type Fields } from '../components/action.ts
 import { Page, Panel } from '../components/page.tsx'
 import { Empty, Loaded } from '../components/states.tsx'
 import { DataTable, Pager, SearchBox, UrlSwitch, usePagedList } from '../components/table.tsx'
-import { bytes, count, relativeTime } from '../format.ts'
+import { bytes, compact, count, relativeTime } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { topicPath } from '../url-state.ts'
 import { ageLabel } from './topic-retention.tsx'
@@ -43,7 +43,7 @@ export function TopicsPage() {
                     kind: 'fill',
                     cell: ({ topic, kind, isFull }) => (
                       <>
-                        <Link className="row-link" to={topicPath(topic)}>
+                        <Link className="row-link" to={topicPath(topic)} title={topic}>
                           {topic}
                         </Link>
                         <KindBadge kind={kind} />
@@ -51,6 +51,8 @@ export function TopicsPage() {
                       </>
                     ),
                   },
+                  { header: t('In/s'), kind: 'number', cell: (row) => compact(row.messagesInPerSecond) },
+                  { header: t('Consumed/s'), kind: 'number', cell: (row) => compact(row.messagesOutPerSecond) },
                   { header: t('Queues'), kind: 'number', cell: ({ queues }) => count(queues) },
                   { header: t('Messages'), kind: 'number', cell: ({ messages }) => count(messages) },
                   { header: t('Size'), kind: 'number', cell: (row) => bytes(row.bytes) },

@@ -193,7 +193,7 @@ const topics = {
   getTopic: route(['GET', '/topics/:topic'], 'Get the settings, queues and groups of a topic', { topic }, s.Topic),
   getTopicSeries: route(
     ['GET', '/topics/:topic/series'],
-    'Get the rates and lag of a topic, sampled every five seconds from the first request on',
+    'Get the rates and lag of a topic over the last 15 minutes',
     { topic, sinceMs },
     s.Traffic,
   ),
@@ -232,7 +232,7 @@ const groups = {
   getGroup: route(['GET', '/groups/:group'], 'Get the settings and lag of a consumer group', { group }, s.Group),
   getGroupSeries: route(
     ['GET', '/groups/:group/series'],
-    'Get the rates and lag of a consumer group, sampled every five seconds from the first request on',
+    'Get the rates and lag of a consumer group over the last 15 minutes',
     { group, sinceMs },
     s.Traffic,
   ),
@@ -353,17 +353,28 @@ const messages = {
     'Scan a topic queue by queue for up to a second; repeat the request with its cursor until that is null',
     {
       topic,
+      text: z
+        .string()
+        .min(1)
+        .max(1_024)
+        .optional()
+        .describe('Literal text to find in the body, keys, tag, ID or properties, ignoring case.'),
       filter: z
         .string()
         .min(1)
         .max(1_024)
-        .describe("An SQL92 filter, in which `$body` is the body: `$body CONTAINS 'x'`."),
+        .optional()
+        .describe("Instead of `text`: an SQL92 filter, in which `$body` is the body: `$body CONTAINS 'x'`."),
       fromMs: position.optional(),
       toMs: position.optional(),
       cursor,
       limit,
     },
-    list(s.Message).extend({
+    list(
+      s.Message.extend({
+        excerpt: z.string().optional().describe('The part of the body, or the property, in which `text` was found.'),
+      }),
+    ).extend({
       cursor: z.string().nullable(),
       scanned: z.number().describe('Queue offsets that this scan has passed, including in earlier requests.'),
       total: z.number().describe('An estimate of `scanned` at the end.'),

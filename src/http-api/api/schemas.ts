@@ -219,6 +219,25 @@ export const ConfigEntry = z.object({
   value: text,
   editable: flag.describe('Whether the setting can be changed without a restart.'),
   doc: text.nullable(),
+  subject: z.enum([
+    'durability',
+    'storage',
+    'messages',
+    'timers',
+    'limits',
+    'security',
+    'network',
+    'raft',
+    'slaves',
+    'proxy',
+    'mqtt',
+    'amqp',
+    'metrics',
+    'other',
+  ]),
+  unit: z.enum(['bytes', 'ms', 'seconds', 'hours', 'percent']).nullable(),
+  default: text.nullable().describe("RaftMQ's default; null if it depends on the machine or on other settings."),
+  isChanged: flag.describe('Whether the value is known to differ from the default.'),
 })
 export type ConfigEntry = z.infer<typeof ConfigEntry>
 
@@ -237,6 +256,8 @@ export const TopicSummary = z.object({
     .describe('The shortest effective retention among its broker groups; 0 if messages do not expire.'),
   isFull: flag.describe('Whether a limit rejects sends in some broker group.'),
   lastMessageAtMs: number.nullable(),
+  messagesInPerSecond: number.nullable().describe('Over about the last 30 seconds.'),
+  messagesOutPerSecond: number.nullable().describe('Consumed messages, added up over its consumer groups.'),
 })
 export type TopicSummary = z.infer<typeof TopicSummary>
 
@@ -342,6 +363,7 @@ export const GroupSummary = z.object({
   lag: number.nullable(),
   lagAgeMs,
   clients: number.nullable(),
+  deadLetters: number.nullable().describe('Retained dead letters, including those that were resent.'),
 })
 export type GroupSummary = z.infer<typeof GroupSummary>
 

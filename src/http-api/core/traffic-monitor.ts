@@ -1,26 +1,34 @@
 /**
  * Keeps a short history of the topics and consumer groups that somebody has viewed recently. Each history belongs to one viewer, and
- * is read with that viewer's credentials, so it never holds what the brokers would deny.
+ * is read with that viewer's credentials, so it never holds what the brokers would deny. It starts with what the brokers have recorded.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Traffic, TrafficPoint } from '../api/schemas.ts'
 import type { ConsoleClient } from './cluster-client.ts'
-import { statusOf } from './errors.ts'
+import { lacksOperation, statusOf } from './errors.ts'
 import type { Reading } from './traffic.ts'
 
 const PERIOD_MS = 5_000
 const TICK_MS = 500
 const HISTORY_MS = 15 * 60_000
+const POINTS_MAX = HISTORY_MS / PERIOD_MS
 const WATCHES_MAX = 64
 /** A subject that is expensive to read is sampled less often, and keeps the brokers busy for at most a fifth of the time. */
 const SLOW_READ_FACTOR = 5
 
+export interface TrafficSource {
+  read(): Promise<Reading>
+  /** The points that the brokers have recorded, oldest first. */
+  recorded(): Promise<TrafficPoint[]>
+}
+
 interface Watch {
   readonly client: ConsoleClient
   readonly subject: string
-  readonly read: () => Promise<Reading>
+  readonly source: TrafficSource
   readonly points: TrafficPoint[]
+  hasRecorded?: boolean
   viewedAtMs: number
   dueAtMs: number
   last?: { readonly reading: Reading; readonly readAtMs: number } | undefined
@@ -48,9 +56,9 @@ export class TrafficMonitor {
   }
 
   /** Starts or prolongs the sampling of `subject`. Throws if the latest sample was denied or found no such subject. */
-  async view(client: ConsoleClient, subject: string, sinceMs: number, read: Watch['read']): Promise<Traffic> {
+  async view(client: ConsoleClient, subject: string, sinceMs: number, source: TrafficSource): Promise<Traffic> {
     const known = [...this.#watches].find((one) => one.client === client && one.subject === subject)
-    const watch: Watch = known ?? { client, subject, read, points: [], viewedAtMs: 0, dueAtMs: -Infinity }
+    const watch: Watch = known ?? { client, subject, source, points: [], viewedAtMs: 0, dueAtMs: -Infinity }
     watch.viewedAtMs = this.#clock.monotonicMs()
     this.#watches.delete(watch)
     this.#watches.add(watch)
@@ -89,7 +97,7 @@ export class TrafficMonitor {
     const [clock, before] = [this.#clock, watch.last]
     const readAtMs = clock.monotonicMs()
     try {
-      Object.assign(watch, { last: { reading: await watch.read(), readAtMs }, error: undefined })
+      Object.assign(watch, { last: { reading: await watch.source.read(), readAtMs }, error: undefined })
     } catch (error) {
       Object.assign(watch, { last: undefined, error })
       if (isFinal(error)) this.#watches.delete(watch)
@@ -102,13 +110,31 @@ export class TrafficMonitor {
       const perSecond = (1_000 * (now[counter] - before.reading[counter])) / (readAtMs - before.readAtMs)
       return Math.max(0, Math.round(100 * perSecond) / 100)
     }
-    const points = watch.points.push({
+    watch.points.push({
       atMs: clock.nowMs(),
       messagesInPerSecond: rate('stored'),
       messagesOutPerSecond: rate('consumed'),
       lag: now?.lag ?? null,
       lagAgeMs: now?.lagAgeMs ?? null,
     })
-    if (points > HISTORY_MS / PERIOD_MS) watch.points.shift()
+    if (now !== undefined && watch.hasRecorded !== true) await this.#prependRecorded(watch)
+    const { points } = watch
+    while (points.length > POINTS_MAX || (points[0]?.atMs ?? Infinity) < clock.nowMs() - HISTORY_MS) points.shift()
+  }
+
+  /** A failure is retried with the next sample, and the chart works without these points. */
+  async #prependRecorded(watch: Watch): Promise<void> {
+    try {
+      const recorded = await watch.source.recorded()
+      const [first] = watch.points
+      const earlier = recorded.filter(({ atMs }) => atMs < (first?.atMs ?? Infinity))
+      // A rate takes two samples. Without this, the lines would break between the brokers' points and the console's.
+      const { messagesInPerSecond = null, messagesOutPerSecond = null } = earlier.at(-1) ?? {}
+      if (first !== undefined && first.lag !== null) Object.assign(first, { messagesInPerSecond, messagesOutPerSecond })
+      watch.points.unshift(...earlier)
+      watch.hasRecorded = true
+    } catch (error) {
+      watch.hasRecorded = isFinal(error) || lacksOperation(error)
+    }
   }
 }

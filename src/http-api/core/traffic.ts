@@ -1,5 +1,7 @@
-/** Reads the message counters and the lag of one topic or consumer group. */
+/** Reads the message counters, the lag and the recorded history of one topic or consumer group. */
+import type { Operation } from '../../broker/foundation/api/operation.ts'
 import { adminOperations } from '../../broker/management/admin/operations.ts'
+import { LISTED_TOPICS_MAX, trafficOperations } from '../../broker/management/traffic/operations.ts'
 import { isUnsupported } from '../../client/admin/base/change-clusters.ts'
 import { missingGroups } from '../../client/admin/base/change-groups.ts'
 import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
@@ -9,6 +11,7 @@ import { liteBindingOf, liteLag } from '../../client/admin/consumer-groups/lite-
 import { topicConsumers } from '../../client/admin/topics/topic-consumers.ts'
 import { clientErrors } from '../../client/core/errors.ts'
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
+import type { TrafficPoint } from '../api/schemas.ts'
 import type { ConsoleClient } from './cluster-client.ts'
 import { isDenied } from './errors.ts'
 
@@ -31,19 +34,27 @@ interface Lag {
   readonly ageMs?: number | undefined
 }
 
-const TOPICS_PER_REQUEST = 100
 /** Each consumer group of a topic costs one request to each broker group. */
 const GROUPS_MAX = 20
 
 export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
 
-const oldestOf = (lags: readonly Lag[]): number | null =>
+export const oldestOf = (lags: readonly Pick<Lag, 'ageMs'>[]): number | null =>
   lags.some(({ ageMs }) => ageMs === undefined) ? null : lags.reduce((max, { ageMs = 0 }) => Math.max(max, ageMs), 0)
+
+/** Calls a public operation on the leader of a broker group. */
+export async function callTyped<Request extends object, Result>(
+  connection: AdminConnection,
+  broker: BrokerGroup,
+  { name, result }: Operation<Request, Result>,
+  request: NoInfer<Request>,
+): Promise<Result> {
+  return checkedResult(result, name, await callOperation(connection, broker, name, request))
+}
 
 /** Without `topics`, a broker group reports those in which the consumer group has an offset there. */
 async function ask(connection: AdminConnection, broker: BrokerGroup, group: string, topics: readonly string[]) {
-  const { name, result } = adminOperations.getConsumerLags
-  const rows = checkedResult(result, name, await callOperation(connection, broker, name, { group, topics }))
+  const rows = await callTyped(connection, broker, adminOperations.getConsumerLags, { group, topics })
   return rows.map((row): Lag => ({ broker: broker.brokerName, ...row }))
 }
 
@@ -61,7 +72,7 @@ async function lagsIn(
     const reported = new Set(lags.map(({ topic }) => topic))
     const omitted = topics.filter((topic) => !reported.has(topic))
     while (omitted.length > 0)
-      lags.push(...(await ask(connection, broker, group, omitted.splice(0, TOPICS_PER_REQUEST))))
+      lags.push(...(await ask(connection, broker, group, omitted.splice(0, LISTED_TOPICS_MAX))))
     return lags
   })
   return (await Promise.all(completed)).flat()
@@ -126,4 +137,95 @@ export async function readTopic({ admin, connection }: ConsoleClient, topic: str
     lagAgeMs: oldestOf(all),
     omittedGroups: groups.length - covered.length,
   }
+}
+
+interface History {
+  readonly periodMs: number
+  readonly points: TrafficPoint[]
+}
+
+const total = (values: readonly (number | null)[]): number | null =>
+  values.includes(null) ? null : Math.round(100 * sum(values.map((value) => value ?? 0))) / 100
+
+const highest = (values: readonly (number | null)[]): number | null =>
+  values.includes(null) ? null : Math.max(0, ...values.map((value) => value ?? 0))
+
+/** Brokers sample at different moments, so this is the closest point, if the history covers `atMs`. */
+function pointAt({ points, periodMs }: History, atMs: number): TrafficPoint | undefined {
+  const distance = (point: TrafficPoint): number => Math.abs(point.atMs - atMs)
+  return points.filter((point) => distance(point) <= periodMs).sort((a, b) => distance(a) - distance(b))[0]
+}
+
+/** The sums over `brokers`, for the times that all of them have recorded. */
+async function recordedIn(
+  connection: AdminConnection,
+  brokers: readonly BrokerGroup[],
+  request: { readonly group?: string; readonly topics: readonly string[] },
+): Promise<History> {
+  const histories = await Promise.all(
+    brokers.map(async (broker): Promise<History> => {
+      const { periodMs, points } = await callTyped(connection, broker, trafficOperations.getTrafficHistory, request)
+      const nowMs = connection.options.clock.nowMs()
+      return {
+        periodMs,
+        points: points.map(({ agoMs, inPerSecond = null, outPerSecond = null, lag = null, lagAgeMs = null }) => ({
+          atMs: Math.round(nowMs - agoMs),
+          messagesInPerSecond: inPerSecond,
+          messagesOutPerSecond: outPerSecond,
+          lag,
+          lagAgeMs,
+        })),
+      }
+    }),
+  )
+  const { periodMs = 0, points: times = [] } = histories.toSorted((a, b) => a.periodMs - b.periodMs)[0] ?? {}
+  const points = times.flatMap(({ atMs }) => {
+    const parts = histories.flatMap((history) => pointAt(history, atMs) ?? [])
+    if (parts.length < histories.length) return []
+    return {
+      atMs,
+      messagesInPerSecond: total(parts.map((part) => part.messagesInPerSecond)),
+      messagesOutPerSecond: total(parts.map((part) => part.messagesOutPerSecond)),
+      lag: total(parts.map(({ lag }) => lag)),
+      lagAgeMs: highest(parts.map(({ lagAgeMs }) => lagAgeMs)),
+    }
+  })
+  return { periodMs, points }
+}
+
+export async function recordedOfGroup({ connection }: ConsoleClient, group: string): Promise<TrafficPoint[]> {
+  const parent = liteBindingOf(await new GroupSettings(connection).get(group))?.topic
+  const brokers = await connection.brokers()
+  const lags = await lagsIn(connection, brokers, group, parent === undefined ? [] : [parent])
+  const topics = [...new Set(lags.map(({ topic }) => topic))]
+  const involved = brokers.filter(({ brokerName }) => lags.some(({ broker }) => broker === brokerName))
+  const request = { group, topics: topics.length > LISTED_TOPICS_MAX ? [] : topics }
+  return (await recordedIn(connection, involved, request)).points
+}
+
+export async function recordedOfTopic({ connection }: ConsoleClient, topic: string): Promise<TrafficPoint[]> {
+  const [route, groups] = await Promise.all([connection.requireRoute(topic), topicConsumers(connection, topic)])
+  const [brokers, topics] = [[...route.brokers.values()], [topic]]
+  const { points } = await recordedIn(connection, brokers, { topics })
+  const reports = groups
+    .slice(0, GROUPS_MAX)
+    .map((group) =>
+      recordedIn(connection, brokers, { group, topics }).catch((error: unknown) =>
+        isDenied(error) ? [] : Promise.reject(error),
+      ),
+    )
+  const histories = (await Promise.all(reports)).flat()
+  return points.map(({ atMs, messagesInPerSecond }) => {
+    const all = histories.flatMap((history) => pointAt(history, atMs) ?? [])
+    const counted = all.filter(({ lag }) => lag !== null)
+    // A group that is newer than the point, or that the brokers do not record, must not hide the others.
+    const parts = counted.length > 0 ? counted : all
+    return {
+      atMs,
+      messagesInPerSecond,
+      messagesOutPerSecond: total(parts.map((part) => part.messagesOutPerSecond)),
+      lag: highest(parts.map(({ lag }) => lag)),
+      lagAgeMs: highest(parts.map(({ lagAgeMs }) => lagAgeMs)),
+    }
+  })
 }

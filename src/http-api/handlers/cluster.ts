@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
+import { brokerOptionSubjects, brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import { topicLimitOperations } from '../../broker/extensions/topic-limits/operations.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
@@ -7,10 +7,10 @@ import { setGroupMode } from '../../client/admin/group-modes.ts'
 import type { GroupChange } from '../../client/admin/brokers/member-admin.ts'
 import { Usage } from '../../client/admin/access/usage.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
-import type { Option } from '../../lib/options.ts'
+import { type Option, unitOf } from '../../lib/options.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
 import type { ParsedInput } from '../api/routes.ts'
-import { ProtocolConnection } from '../api/schemas.ts'
+import { ConfigEntry, ProtocolConnection } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
 import { detail, type Handlers, sum } from './context.ts'
 
@@ -112,11 +112,14 @@ export const clusterHandlers = {
 
   async getConfig({ broker }, { client }) {
     const config = await new BrokerStats(client.connection).config(broker)
-    const items = Array.from(config, ([key, value]) => {
-      const option = brokerOptions.get(key)
-      return { key, value, editable: option?.isLive === true, doc: option?.doc ?? null }
+    const described = ConfigEntry.shape.subject.options.flatMap((subject) => {
+      const keys =
+        subject === 'other'
+          ? [...config.keys()].filter((key) => !brokerOptions.has(key)).sort()
+          : Object.keys(brokerOptionSubjects[subject])
+      return keys.flatMap((key) => (config.has(key) ? configEntry(key, config.get(key) ?? '', subject) : []))
     })
-    return { items: items.sort((a, b) => (a.key < b.key ? -1 : 1)) }
+    return { items: described }
   },
 
   async updateConfig({ broker, settings }, { client }) {
@@ -124,6 +127,23 @@ export const clusterHandlers = {
     return {}
   },
 } satisfies Partial<Handlers>
+
+function configEntry(key: string, value: string, subject: ConfigEntry['subject']): ConfigEntry {
+  const option = brokerOptions.get(key)
+  const { defaultDoc = '' } = option ?? {}
+  const isFixed = option !== undefined && /^$|^not set$|^none$/.test(defaultDoc)
+  const fallback = isFixed ? option.toText(option.default) : null
+  return {
+    key,
+    value,
+    editable: option?.isLive === true,
+    doc: option?.doc ?? null,
+    subject,
+    unit: (option && unitOf(key, option)) ?? null,
+    default: fallback,
+    isChanged: fallback !== null && value !== fallback,
+  }
+}
 
 function changeOf({ change, id, peerAddress, by }: ParsedInput<'changeMembers'>): GroupChange {
   if (change === 'promote' || change === 'remove') return { change, id }

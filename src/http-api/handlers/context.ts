@@ -2,7 +2,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Output, ParsedInput, RouteName } from '../api/routes.ts'
 import { type ConsoleClient, within } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
-import { isDenied } from '../core/errors.ts'
+import { isDenied, lacksOperation } from '../core/errors.ts'
 import type { TrafficMonitor } from '../core/traffic-monitor.ts'
 
 export interface Context {
@@ -24,6 +24,25 @@ const DETAIL_TIMEOUT_MS = 700
 /** An optional detail of a page, which is left out if it is denied or a node does not respond quickly. */
 export function detail<T>({ clock }: Context, work: Promise<T>): Promise<T | undefined> {
   return within(clock, DETAIL_TIMEOUT_MS, work)
+}
+
+/** A summary is the content of a list, so it may take longer than a detail. */
+const SUMMARY_TIMEOUT_MS = 2_000
+
+/**
+ * The numbers of a page of a list, by name; none if a broker group does not respond. Brokers that cannot summarize a page, which are
+ * RocketMQ's and those below feature level 2, are asked about each name.
+ */
+export async function numbersOf<Numbers>(
+  context: Context,
+  names: readonly string[],
+  summary: Promise<ReadonlyMap<string, Numbers>>,
+  ofOne: (name: string) => Promise<Numbers>,
+): Promise<ReadonlyMap<string, Numbers | undefined>> {
+  const ofEach = async () =>
+    new Map(await Promise.all(names.map(async (name) => [name, await detail(context, ofOne(name))] as const)))
+  const numbers = summary.catch((error: unknown) => (lacksOperation(error) ? ofEach() : Promise.reject(error)))
+  return (await within(context.clock, SUMMARY_TIMEOUT_MS, numbers)) ?? new Map()
 }
 
 export { sum } from '../core/traffic.ts'

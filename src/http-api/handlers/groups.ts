@@ -13,8 +13,9 @@ import { dlqTopic, isRetryTopic, isSystemGroup } from '../../message/topic-name.
 import type { ParsedInput } from '../api/routes.ts'
 import type { GroupClients, OffsetReset } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
-import { lagAgeOf, liteLagOf, readGroup } from '../core/traffic.ts'
-import { type Context, detail, type Handlers, pageOfNames, sum } from './context.ts'
+import { type GroupNumbers, summarizeGroups } from '../core/summaries.ts'
+import { lagAgeOf, liteLagOf, readGroup, recordedOfGroup } from '../core/traffic.ts'
+import { type Context, detail, type Handlers, numbersOf, pageOfNames, sum } from './context.ts'
 import { messageViews } from './message-view.ts'
 import { readPage, readableRanges } from './topic-reader.ts'
 
@@ -41,32 +42,34 @@ export const groupHandlers = {
         parents.set(group, liteBindingOf(config)?.topic)
       },
     })
-    const items = names.map(async (group) => {
-      const [progress, members] = await Promise.all([
-        detail(context, progressOf(group, parents.get(group), context)),
-        detail(context, groupMembers(connection, group)),
+    const summary = summarizeGroups(connection, new Map(names.map((group) => [group, parents.get(group)])))
+    const numbers = await numbersOf(context, names, summary, async (group): Promise<GroupNumbers> => {
+      const [progress, members, deadLetters] = await Promise.all([
+        progressOf(group, parents.get(group), context),
+        groupMembers(connection, group),
+        deadLettersOf(group, context).catch(() => null),
       ])
-      return {
-        group,
-        isSystem: isSystem(group),
-        consumeEnable: isEnabled.get(group) === true,
-        topics: progress?.topics ?? [],
-        lag: progress?.lag ?? null,
-        lagAgeMs: progress === undefined ? null : await ageOf(group, progress, context),
-        clients: members?.length ?? null,
-      }
+      const { topics, lag } = progress
+      return { topics, lag, lagAgeMs: await ageOf(group, progress, context), clients: members.length, deadLetters }
+    })
+    const items = names.map(async (group) => {
+      const row = numbers.get(group) ?? { topics: [], lag: null, lagAgeMs: null, clients: null, deadLetters: null }
+      // Only the lite topics of a lite group tell how old its lag is.
+      const parent = (row.lag ?? 0) > 0 && row.lagAgeMs === null ? parents.get(group) : undefined
+      const lite = parent === undefined ? {} : await detail(context, liteLagOf(connection, group, parent))
+      return { group, isSystem: isSystem(group), consumeEnable: isEnabled.get(group) === true, ...row, ...lite }
     })
     return { items: await Promise.all(items), total }
   },
 
   async getGroup({ group }, context) {
-    const { admin, connection } = context.client
+    const { connection } = context.client
     const config = await new GroupSettings(connection).get(group)
     const { consumeEnable, consumeBroadcastEnable, consumeMessageOrderly, retryMaxTimes } = config
     const lite = liteBindingOf(config) ?? null
-    const [progress, dead = []] = await Promise.all([
+    const [progress, deadLetters = 0] = await Promise.all([
       progressOf(group, lite?.topic, context),
-      detail(context, admin.topicStats(dlqTopic(group))),
+      detail(context, deadLettersOf(group, context)),
     ])
     return {
       group,
@@ -80,12 +83,15 @@ export const groupHandlers = {
         queueId,
         ...offsets,
       })),
-      deadLetters: sum(dead.map(({ minOffset, maxOffset }) => maxOffset - minOffset)),
+      deadLetters,
     }
   },
 
   getGroupSeries: ({ group, sinceMs }, { client, traffic }) =>
-    traffic.view(client, `group ${group}`, sinceMs, () => readGroup(client, group)),
+    traffic.view(client, `group ${group}`, sinceMs, {
+      read: () => readGroup(client, group),
+      recorded: () => recordedOfGroup(client, group),
+    }),
 
   async listLiteTopics(query, { client: { connection } }) {
     const topic = liteBindingOf(await new GroupSettings(connection).get(query.group))?.topic
@@ -202,6 +208,11 @@ async function progressOf(group: string, parent: string | undefined, { client }:
   const rows = await client.admin.groupStats(group)
   const topics = [...new Set(rows.map(({ queue }) => queue.topic))].filter((topic) => !isRetryTopic(topic))
   return { rows, topics, lag: sum(rows.map(({ lag }) => lag)) }
+}
+
+async function deadLettersOf(group: string, { client }: Context): Promise<number> {
+  if ((await client.connection.route(dlqTopic(group))) === undefined) return 0
+  return sum((await client.admin.topicStats(dlqTopic(group))).map(({ minOffset, maxOffset }) => maxOffset - minOffset))
 }
 
 async function ageOf(group: string, progress: { lag: number; lagAgeMs?: number | null }, context: Context) {

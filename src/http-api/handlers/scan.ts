@@ -1,6 +1,6 @@
 /**
- * Searches a topic with an SQL92 filter. Each request does a bounded part of the scan, and the console keeps nothing in between, so a
- * requester cancels a scan by not continuing it.
+ * Searches a topic for text or with an SQL92 filter. Each request does a bounded part of the scan, and the console keeps nothing in
+ * between, so a requester cancels a scan by not continuing it.
  */
 import * as z from 'zod'
 import { missingGroups } from '../../client/admin/base/change-groups.ts'
@@ -13,7 +13,7 @@ import { evaluationUnits, isMatch } from '../../filter/sql-filter.ts'
 import { sleep } from '../../lib/clock.ts'
 import { pace, workMeter } from '../../lib/pacing.ts'
 import type { Output, ParsedInput } from '../api/routes.ts'
-import type { Message } from '../api/schemas.ts'
+import { fold, spellingsOf } from '../api/text-search.ts'
 import { consoleError } from '../core/errors.ts'
 import { type Converter, pacedDecompress } from '../../message/paced-compression.ts'
 import { type Context, sum } from './context.ts'
@@ -31,6 +31,10 @@ const BATCH = 256
 const STALL_MS = 100
 /** About as many bytes of a body as a filter examines in one unit of `workMeter`. */
 const BYTES_PER_UNIT = 128
+const NATIVE_SEARCH_MAX = 250
+/** In characters. Little precedes the match, so that it is visible in a narrow column. */
+const EXCERPT_BEFORE = 16
+const EXCERPT_AFTER = 1_200
 
 const count = z.int().min(0)
 /** `to` is fixed when the scan enters a queue, so that it ends even if producers are faster. */
@@ -40,11 +44,10 @@ type Place = Pick<z.infer<typeof Cursor>, 'queueId' | 'broker'>
 const comparePlaces = (a: Place, b: Place): number => a.queueId - b.queueId || compareText(a.broker, b.broker)
 
 export async function scanMessages(
-  { topic, filter: text, cursor: token, limit, ...times }: ParsedInput<'scanMessages'>,
+  { topic, text, filter, cursor: token, limit, ...times }: ParsedInput<'scanMessages'>,
   { client, clock, signal }: Context,
 ): Promise<Output<'scanMessages'>> {
-  const filter = parseFilter(text, true)
-  checkCost(text)
+  const matcher = matcherOf(text, filter)
   const cursor = token === undefined ? undefined : decodeToken('cursor', Cursor, token)
   const [{ isStatic }, all, unavailable] = await Promise.all([
     client.connection.requireRoute(topic),
@@ -66,7 +69,7 @@ export async function scanMessages(
     total += sum((await Promise.all(part)).map(({ from, to }) => Math.max(0, to - from)))
   }
 
-  const items: Message[] = []
+  const items: Output<'scanMessages'>['items'] = []
   const [view, spend, deadlineMs] = [messageViews(), workMeter(clock), clock.monotonicMs() + SLICE_MS]
   let [scanned, unreadable] = [cursor?.scanned ?? 0, 0]
   const converter = { clock, owner: '', isWanted: () => !signal.aborted }
@@ -111,16 +114,98 @@ export async function scanMessages(
         await sleep(clock, STALL_MS)
       } else if (messages.length === 0) advance(next)
       for (const message of messages) {
-        await spend(5 + evaluationUnits(filter, message.bytes - message.storedBodyBytes))
-        const verdict = message.queueOffset < to && (await examine(filter, message, converter))
+        await spend(5 + matcher.units(message.bytes - message.storedBodyBytes))
+        const verdict = message.queueOffset < to && (await matcher.examine(message, converter))
         if (verdict === undefined) unreadable++
-        else if (verdict) items.push(view(message))
+        else if (verdict !== false) items.push({ ...view(message), ...(verdict !== true && { excerpt: verdict }) })
         advance(message.queueOffset + 1)
         if (from === to || isOver()) break
       }
     }
   }
   return result()
+}
+
+interface Matcher {
+  /** The work for a message with `length` bytes besides its body. */
+  units(length: number): number
+  /** A string is a match, and its excerpt. Undefined if the verdict depends on a body that cannot be examined. */
+  examine(message: ReceivedMessage, converter: Converter): Promise<boolean | string | undefined>
+}
+
+function matcherOf(text: string | undefined, source: string | undefined): Matcher {
+  if (text !== undefined && source === undefined) {
+    const searches = spellingsOf(text).map(searchFor)
+    return {
+      units: (length) => (searches.length * length) / BYTES_PER_UNIT,
+      examine: (message, converter) => findText(searches, message, converter),
+    }
+  }
+  if (source === undefined || text !== undefined)
+    throw consoleError('CONSOLE_BAD_REQUEST', 'give either text or filter, but not both')
+  const filter = parseFilter(source, true)
+  checkCost(source)
+  return {
+    units: (length) => evaluationUnits(filter, length),
+    examine: (message, converter) => examine(filter, message, converter),
+  }
+}
+
+/** Returns the first position of its text, or -1. */
+type Search = (within: string) => number
+
+/** V8 searches for a long string in quadratic time, so that uses Knuth-Morris-Pratt. */
+function searchFor(text: string): Search {
+  if (text.length <= NATIVE_SEARCH_MAX) return (within) => within.indexOf(text)
+  const borders = new Int32Array(text.length)
+  const extend = (matched: number, code: number): number => {
+    let length = matched
+    while (length > 0 && text.charCodeAt(length) !== code) length = borders[length - 1] ?? 0
+    return length + Number(text.charCodeAt(length) === code)
+  }
+  for (let at = 1; at < text.length; at++) borders[at] = extend(borders[at - 1] ?? 0, text.charCodeAt(at))
+  return (within) => {
+    for (let at = 0, matched = 0; at < within.length; at++)
+      if ((matched = extend(matched, within.charCodeAt(at))) === text.length) return at + 1 - matched
+    return -1
+  }
+}
+
+function excerptOf(value: string, at: number): string {
+  const from = Math.max(0, at - EXCERPT_BEFORE)
+  // A slice would keep the whole body in memory. The copy also replaces half of a surrogate pair.
+  return (from > 0 ? '…' : '') + Buffer.from(value.slice(from, at + EXCERPT_AFTER)).toString()
+}
+
+async function findText(
+  searches: readonly Search[],
+  message: ReceivedMessage,
+  converter: Converter,
+): Promise<boolean | string | undefined> {
+  const body = await bodyOf(message, converter)
+  const folded = fold(body ?? '')
+  for (const search of searches) {
+    await pace(converter.clock, folded.length / BYTES_PER_UNIT)
+    const at = search(folded)
+    if (at >= 0) return excerptOf(body ?? '', at)
+  }
+  const positionIn = (value: string): number => Math.max(...searches.map((search) => search(fold(value))))
+  if ([message.tag ?? '', message.keys.join(' '), message.messageId].some((value) => positionIn(value) >= 0))
+    return true
+  for (const [name, value] of Object.entries(message.userProperties)) {
+    const property = `${name}=${value}`
+    const at = positionIn(property)
+    if (at >= 0) return excerptOf(property, at)
+  }
+  return body === undefined ? undefined : false
+}
+
+/** Undefined if the body is corrupt or too large. */
+async function bodyOf(message: ReceivedMessage, converter: Converter): Promise<string | undefined> {
+  const plain = await pacedDecompress(message.storedBody, message.sysFlag, BODY_BYTES_MAX, converter)
+  if (plain === undefined || plain.length > BODY_BYTES_MAX) return undefined
+  await pace(converter.clock, plain.length / BYTES_PER_UNIT)
+  return plain.toString()
 }
 
 function checkCost(text: string): void {
@@ -146,15 +231,12 @@ async function examine(
   })
   const verdict = isMatch(filter, withoutBody)
   if (!needed.body) return verdict
-  const plain = await pacedDecompress(message.storedBody, message.sysFlag, BODY_BYTES_MAX, converter)
-  if (plain === undefined || plain.length > BODY_BYTES_MAX) return undefined
-  const pause = (): Promise<void> | undefined => pace(converter.clock, plain.length / BYTES_PER_UNIT)
-  await pause()
-  const body = plain.toString()
+  const body = await bodyOf(message, converter)
+  if (body === undefined) return undefined
   // Each search may take 30 ms, so they do not share a turn.
   const found = new Map<string, boolean>()
   for (const search of filter.searches) {
-    await pause()
+    await pace(converter.clock, body.length / BYTES_PER_UNIT)
     if (!converter.isWanted()) return undefined
     found.set(search, body.includes(search))
   }

@@ -7,16 +7,24 @@ import { topicConsumers } from '../../client/admin/topics/topic-consumers.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { Topic } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
-import { lagAgeOf, readTopic } from '../core/traffic.ts'
-import { type Context, detail, type Handlers, pageOfNames, sum } from './context.ts'
+import { summarizeTopics, type TopicNumbers } from '../core/summaries.ts'
+import { lagAgeOf, readTopic, recordedOfTopic } from '../core/traffic.ts'
+import { type Context, detail, type Handlers, numbersOf, pageOfNames, sum } from './context.ts'
 import { moveProgress } from '../../client/admin/topics/static-topics.ts'
 import { missingGroups, missingTarget } from '../../client/admin/base/change-groups.ts'
-import type { TopicStorage } from '../../client/admin/topics/topic-limits.ts'
+import { type TopicStorage, topicStorage } from '../../client/admin/topics/topic-limits.ts'
 import { kindOfTopic } from '../../client/admin/topics/topic-kinds.ts'
 
 const GROUPS_WITH_LAG_MAX = 100
 const ROUTE_WAITS = 40
 const ROUTE_WAIT_MS = 50
+const UNKNOWN: TopicNumbers = {
+  queues: null,
+  messages: null,
+  lastMessageAtMs: null,
+  messagesInPerSecond: null,
+  messagesOutPerSecond: null,
+}
 
 export const topicHandlers = {
   async listTopics(input, context) {
@@ -27,11 +35,21 @@ export const topicHandlers = {
       isSystem: (topic) => kindOf(topic) !== 'user',
       verify: (topic) => admin.topicStats(topic),
     })
-    const items = names.map(async (topic) => {
-      const [queues, storage = []] = await Promise.all([
-        detail(context, admin.topicStats(topic)),
-        detail(context, admin.topicStorage(topic)),
-      ])
+    const ofOne = async (topic: string): Promise<TopicNumbers> => {
+      const queues = await admin.topicStats(topic)
+      return {
+        ...UNKNOWN,
+        queues: queues.length,
+        messages: sum(queues.map(({ minOffset, maxOffset }) => maxOffset - minOffset)),
+        lastMessageAtMs: Math.max(0, ...queues.map(({ lastUpdateMs }) => lastUpdateMs)) || null,
+      }
+    }
+    const numbers = await numbersOf(context, names, summarizeTopics(connection, names), ofOne)
+    // One topic that the user may not view would fail the request for all.
+    const viewable = names.filter((topic) => numbers.get(topic) !== undefined)
+    const stored = await detail(context, topicStorage(connection, await connection.brokers(), viewable))
+    const items = names.map((topic) => {
+      const storage = stored?.filter((one) => one.topic === topic) ?? []
       const [oldestMs, maxAgeMs] = [
         lowest(storage.map((one) => one.oldestMs)),
         lowest(storage.map((one) => one.maxAgeMs)),
@@ -43,12 +61,10 @@ export const topicHandlers = {
         isFull: storage.some(({ reachedLimit }) => reachedLimit !== undefined),
         topic,
         kind: kindOf(topic),
-        queues: queues?.length ?? null,
-        messages: queues === undefined ? null : sum(queues.map(({ minOffset, maxOffset }) => maxOffset - minOffset)),
-        lastMessageAtMs: Math.max(0, ...(queues ?? []).map(({ lastUpdateMs }) => lastUpdateMs)) || null,
+        ...(numbers.get(topic) ?? UNKNOWN),
       }
     })
-    return { items: await Promise.all(items), total }
+    return { items, total }
   },
 
   async getTopic({ topic }, context) {
@@ -87,7 +103,10 @@ export const topicHandlers = {
   },
 
   getTopicSeries: ({ topic, sinceMs }, { client, traffic }) =>
-    traffic.view(client, `topic ${topic}`, sinceMs, () => readTopic(client, topic)),
+    traffic.view(client, `topic ${topic}`, sinceMs, {
+      read: () => readTopic(client, topic),
+      recorded: () => recordedOfTopic(client, topic),
+    }),
 
   async createTopic(input, context) {
     const { topic, broker } = input

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { brokerOptionTable } from '../../../src/broker/foundation/config/options-table.ts'
 import { Admin, AdminConnection, Producer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
 import type { Input, Output } from '../../../src/http-api/api/routes.ts'
 import type { ClusterEvent } from '../../../src/http-api/api/schemas.ts'
@@ -121,6 +122,77 @@ test('scans bodies and properties with a filter, in steps', async () => {
   expect((await scan({ topic, filter: '$body > 4.5' })).found).toBe('56')
 })
 
+test('scans for plain text in bodies, keys, tags and properties', async () => {
+  const topic = 'text'
+  const long = `${'ab'.repeat(400)}c`
+  const messages = [
+    { body: '0 İ customer C-102' },
+    { body: '1', keys: ['c-1029'] },
+    { body: '2', properties: { customer: 'c-102' } },
+    { body: `3 ${JSON.stringify('say "hi"')} \\u8ba2\\u5355` },
+    { body: "4 订单 a.*b TAGS = 'odd'", tag: 'odd' },
+    { body: `5 ${'ab'.repeat(1_000)}c` },
+  ]
+  await api.call('createTopic', { topic, queues: 1 })
+  for (const message of messages) await api.call('sendMessage', { topic, ...message })
+  await applied(topic, messages.length)
+  const find = async (text: string) => (await api.call('scanMessages', { topic, text })).items
+  const expected = {
+    'c-102': '012',
+    'say "hi"': '3',
+    订单: '34',
+    '.*': '4',
+    "TAGS = 'odd'": '4',
+    '1 = 1': '',
+    [long]: '5',
+    [`a${long}`]: '',
+  }
+  for (const [text, found] of Object.entries(expected))
+    expect((await find(text)).map(({ body }) => body[0]).join(''), text).toBe(found)
+  expect((await find('c-102')).map(({ excerpt }) => excerpt)).toEqual([messages[0]?.body, undefined, 'customer=c-102'])
+  for (const input of [{}, { text: 'a', filter: 'TRUE' }])
+    expect(await api.status('scanMessages', { topic, ...input })).toBe(400)
+})
+
+test('describes every setting', async () => {
+  const { items } = await api.call('getConfig', { broker })
+  expect(items.map(({ key }) => key).sort()).toEqual(Object.keys(brokerOptionTable).sort())
+  const entry = { subject: 'durability', unit: 'bytes', default: '67108864', isChanged: false }
+  expect(items.find(({ key }) => key === 'maxUnflushedBytes')).toMatchObject(entry)
+  expect(items.find(({ key }) => key === 'enableMqtt')).toMatchObject({ isChanged: true, unit: null })
+  const measured = items.filter(
+    ({ value, doc }) => /^\d{4,}$/.test(value) && /millisecond|in bytes|interval/i.test(doc ?? ''),
+  )
+  expect(measured.filter(({ unit }) => unit === null)).toEqual([])
+})
+
+test('has the history of a group on the first request, also from before the leader was lost', async () => {
+  const own = opened(await startCluster({ nodes: 3 }))
+  const first = new Api(opened(await consoleOf(own.namesrv)))
+  const [topic, group] = ['history', 'late']
+  await first.call('createTopic', { topic, queues: 1 })
+  await first.call('createGroup', { group })
+  await first.call('resetOffsets', { group, topic, to: 'first' })
+  await first.call('sendMessage', { topic, body: 'x' })
+  const sentMs = Date.now()
+  // A rate takes two samples, and nodes that started together sample together.
+  await expect
+    .poll(async () => (await first.call('listTopics', { search: topic })).items[0]?.messagesInPerSecond, {
+      timeout: 90_000,
+      interval: 1_000,
+    })
+    .toEqual(expect.any(Number))
+  await until('every node has sampled the message', () => Date.now() > sentMs + 12_000)
+  const [old, lostMs] = [leaderOf(own), Date.now()]
+  await own.stop(old)
+  await until('another node leads', async () => (await first.status('getGroup', { group })) === 200)
+  for (const read of [() => first.call('getGroupSeries', { group }), () => first.call('getTopicSeries', { topic })]) {
+    await expect
+      .poll(async () => (await read()).points.filter(({ atMs }) => atMs < lostMs), { timeout: 60_000, interval: 500 })
+      .toContainEqual(expect.objectContaining({ lag: 1, lagAgeMs: expect.any(Number) }))
+  }
+})
+
 test('charts, scans and drains a topic in two broker groups', async () => {
   const two = opened(await startCluster({ nodes: 1, brokers: 2 }))
   let skewMs = 0
@@ -143,6 +215,12 @@ test('charts, scans and drains a topic in two broker groups', async () => {
   const behind = { lag: 4, lagAgeMs: positive }
   await expect.poll(latest, { timeout: 60_000 }).toMatchObject([behind, behind])
   await expect.poll(() => both.call('getGroup', { group }), { timeout: 60_000 }).toMatchObject(behind)
+  expect((await both.call('listGroups', { search: group })).items).toMatchObject([
+    { ...behind, topics: [topic], clients: 0, deadLetters: 0 },
+  ])
+  expect((await both.call('listTopics', { search: topic })).items).toMatchObject([
+    { queues: 2, messages: 4, bytes: positive },
+  ])
   await both.call('resetOffsets', { group, topic, to: 'last' })
   await expect.poll(latest, { timeout: 60_000 }).toMatchObject([{ lag: 0 }, { lag: 0, lagAgeMs: 0 }])
   for (const { points } of [await both.call('getTopicSeries', { topic }), await both.call('getGroupSeries', { group })])

@@ -257,6 +257,32 @@ describe('with a secured cluster', () => {
     expect(await new Api(web, basic('root', 'wrong')).status('getCluster', {})).toBe(401)
   })
 
+  test('lists the numbers of only the topics and groups that the user may view', async () => {
+    for (const [group, topic] of [
+      ['list-open', 'mine'],
+      ['list-other-topic', 'theirs'],
+      ['list-secret', 'mine'],
+    ] as const) {
+      await root.call('createGroup', { group })
+      await root.call('resetOffsets', { group, topic, to: 'first' })
+    }
+    const viewer = await user('viewer', {
+      'Cluster:DefaultCluster': ['Get'],
+      'Topic:mine': ['Get'],
+      'Group:list-o*': ['Get'],
+    })
+    const hidden = { topics: [], lag: null, clients: null }
+    await expect
+      .poll(async () => (await viewer.call('listGroups', { search: 'list-' })).items, { timeout: 60_000 })
+      .toMatchObject([{ topics: ['mine'], lag: 0, deadLetters: null }, hidden, hidden])
+    await expect
+      .poll(async () => (await viewer.call('listTopics', { search: 'i' })).items, { timeout: 60_000 })
+      .toMatchObject([
+        { topic: 'mine', queues: 4, bytes: 0 },
+        { topic: 'theirs', queues: null, bytes: null },
+      ])
+  })
+
   test("enforces the user's permissions, also on data that the console has cached", async () => {
     const app = await user('app', { 'Topic:mine': ['Pub', 'Get'] })
     await app.call('sendMessage', { topic: 'mine', body: 'x' })

@@ -25,6 +25,7 @@ export const grpcOptions = {
   }),
   grpcMaxInboundMessageSize: optional(integer(65_536, 2 ** 31 - 1), {
     defaultDoc: '4 × maxMessageSize, at least 4 MiB',
+    unit: 'bytes',
     doc: 'Maximum size of a SendMessage request in bytes.',
   }),
   grpcMaxBufferBytes: option(integer(MiB), {

@@ -39,11 +39,13 @@ export const limitOptions = {
     default: 900_000,
     scope: 'replicated',
     isLive: true,
+    unit: 'ms',
     doc: 'Interval between compactions, in milliseconds. Younger messages are not compacted, so a consumer that lags less than this receives every message.',
   }),
   maxOffsetMapSize: option(integer(100, 2 ** 31), {
     default: 32 * MiB,
     isLive: true,
+    unit: 'bytes',
     doc: 'Memory for the keys of one compaction pass, at 25 bytes per key. A queue with more new keys needs several passes. In RocketMQ the default is 100 MiB.',
   }),
 } as const

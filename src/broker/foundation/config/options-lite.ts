@@ -13,12 +13,14 @@ export const liteOptions = {
     default: 120_000,
     scope: 'replicated',
     isLive: true,
+    unit: 'ms',
     doc: 'Interval between the checks for idle lite topics, in milliseconds.',
   }),
   minLiteTTl: option(integer(0), {
     default: 900_000,
     scope: 'replicated',
     isLive: true,
+    unit: 'ms',
     doc: 'A lite topic never expires within this many milliseconds of its last message, whatever its lite.topic.expiration.',
   }),
 } as const

@@ -19,6 +19,7 @@ export const messageOptions = {
     default: 4 * MiB,
     scope: 'replicated',
     isLive: true,
+    unit: 'bytes',
     doc: 'Maximum size in bytes of a message body or a whole batch.',
   }),
   maxInFlightBytes: option(integer(64 * KiB), {
@@ -141,12 +142,14 @@ export const messageOptions = {
     default: 20,
     scope: 'replicated',
     isLive: true,
+    unit: 'percent',
     doc: 'Percentage of POP requests that check messages due for redelivery first. The others check them last.',
   }),
   popFromRetryProbabilityForPriority: option(integer(0, 100), {
     default: 0,
     scope: 'replicated',
     isLive: true,
+    unit: 'percent',
     doc: 'Replaces popFromRetryProbability for POP requests that follow the priorities of a PRIORITY topic.',
   }),
   priorityOrderAsc: option(boolean, {

@@ -21,11 +21,13 @@ export const slaveOptions = {
   haHousekeepingInterval: option(integer(1000), {
     default: 20_000,
     isLive: true,
+    unit: 'ms',
     doc: 'On a SYNC_MASTER, milliseconds without a response after which a slave counts as disconnected.',
   }),
   haMaxGapNotInSync: option(integer(1), {
     default: 256 * MiB,
     isLive: true,
+    unit: 'bytes',
     doc: 'On a SYNC_MASTER, the lag in bytes at which a slave is out of sync and sends stop waiting for it.',
   }),
   inSyncReplicas: option(integer(1, 15), {
@@ -35,6 +37,7 @@ export const slaveOptions = {
   slaveTimeout: option(integer(1), {
     default: 3000,
     isLive: true,
+    unit: 'ms',
     doc: 'On a SYNC_MASTER, milliseconds a send waits for slaves before returning FLUSH_SLAVE_TIMEOUT. Capped by proposalTimeoutMs.',
   }),
   slaveReadEnable: option(boolean, {

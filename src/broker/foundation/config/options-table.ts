@@ -95,10 +95,12 @@ const network = {
   }),
   channelExpiredTimeout: option(integer(1000), {
     default: 120_000,
+    unit: 'ms',
     doc: 'Milliseconds without a heartbeat after which a client is unregistered.',
   }),
   registerNameServerPeriod: option(integer(10_000, 60_000), {
     default: 30_000,
+    unit: 'ms',
     doc: 'Interval in milliseconds between periodic name server registrations.',
   }),
   registerBrokerTimeoutMills: option(integer(100), { default: 24_000, doc: 'Timeout for a name server registration.' }),
@@ -172,6 +174,7 @@ const store = {
   }),
   mappedFileSizeCommitLog: option(integer(64 * KiB, 4 * GiB), {
     default: GiB,
+    unit: 'bytes',
     doc: 'Size of a CommitLog segment in bytes. It may differ between nodes, because followers use the segment boundaries of the leader.',
   }),
   deleteWhen: option(hours, {
@@ -184,6 +187,7 @@ const store = {
     default: 72,
     scope: 'replicated',
     isLive: true,
+    unit: 'hours',
     doc: 'Hours to retain a segment after its last write.',
   }),
   diskMaxUsedSpaceRatio: option(integer(10, 95), {
@@ -217,11 +221,7 @@ const store = {
   }),
 } as const
 
-export const brokerOptionTable = {
-  ...identity,
-  ...network,
-  ...group,
-  ...slaveOptions,
+const transport = {
   ...clientPortOptions,
   'tls.enable': option(boolean, {
     default: false,
@@ -231,14 +231,9 @@ export const brokerOptionTable = {
     default: '',
     doc: 'Semicolon-separated keys that UPDATE_BROKER_CONFIG must not change.',
   }),
-  ...durability,
-  ...store,
-  ...messageOptions,
-  ...timedOptions,
-  ...liteOptions,
-  ...tierOptions,
-  ...limitOptions,
-  ...metricsOptions,
+} as const
+
+const proxy = {
   enableProxy: option(boolean, {
     default: false,
     doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',
@@ -249,7 +244,41 @@ export const brokerOptionTable = {
     doc: 'With enableProxy, a port for remoting clients that use this node as their proxy.',
   }),
   ...remotingProxyOptions,
+} as const
+
+export const brokerOptionTable = {
+  ...identity,
+  ...network,
+  ...group,
+  ...slaveOptions,
+  ...transport,
+  ...durability,
+  ...store,
+  ...messageOptions,
+  ...timedOptions,
+  ...liteOptions,
+  ...tierOptions,
+  ...limitOptions,
+  ...metricsOptions,
+  ...proxy,
   ...mqttOptions,
   ...amqpOptions,
   ...accessOptions,
+} as const
+
+/** The same options by subject, in the order in which the console shows them. */
+export const brokerOptionSubjects = {
+  durability,
+  storage: { ...store, ...tierOptions },
+  messages: { ...messageOptions, ...liteOptions },
+  timers: timedOptions,
+  limits: limitOptions,
+  security: { ...accessOptions, ...transport },
+  network: { ...identity, ...network },
+  raft: group,
+  slaves: slaveOptions,
+  proxy,
+  mqtt: mqttOptions,
+  amqp: amqpOptions,
+  metrics: metricsOptions,
 } as const

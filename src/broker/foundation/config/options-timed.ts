@@ -50,12 +50,14 @@ export const timedOptions = {
     default: 6000,
     scope: 'replicated',
     isLive: true,
+    unit: 'ms',
     doc: 'Age in milliseconds at which an unresolved half message is first checked with its producer.',
   }),
   transactionCheckInterval: option(integer(100), {
     default: 30_000,
     scope: 'replicated',
     isLive: true,
+    unit: 'ms',
     doc: 'Interval in milliseconds between transaction status checks.',
   }),
   transactionCheckMax: option(integer(1, 1000), {

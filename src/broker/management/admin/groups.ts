@@ -7,7 +7,6 @@ import type { MessageStore } from '../../../store/index.ts'
 import { onGroup, onSubscription } from '../../foundation/api/permissions.ts'
 import type { GroupProgress } from '../../foundation/api/shapes.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
-import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
@@ -23,12 +22,12 @@ import { type GroupForbidden, forbiddenCommands } from '../../foundation/metadat
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { checkQueueCount, consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
-import { oldestMsOf } from '../metrics/consumer-lag.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { type DependentsDeps, dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import { consumedTopics, lagsOf, queueCountOf } from './group-lags.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
@@ -131,34 +130,22 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     async getGroupProgress({ group, topic, topics: listed }, context) {
       await leadership.reportBarrier()
-      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group, topic)
+      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(deps, group, topic)
       const required = names.flatMap((name) => onSubscription({ topic: name, group }, 'Get'))
       deps.authorizer.require(adminOperations.getGroupProgress, context, required)
-      const queues = queueCountOf(names)
+      const queues = queueCountOf(deps, names)
       checkQueueCountOfReport(queues)
       return admitListing(deps.clock, queues * QUEUE_UNITS, () => progressOf(group, names, workMeter(deps.clock)))
     },
 
     async getConsumerLags({ group, topics: listed }, context) {
       await leadership.readBarrier()
-      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group)
+      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(deps, group)
       const required = names.flatMap((topic) => onSubscription({ topic, group }, 'Get'))
       deps.authorizer.require(adminOperations.getConsumerLags, context, required)
-      const queues = queueCountOf(names)
+      const queues = queueCountOf(deps, names)
       checkQueueCountOfReport(queues)
-      return admitListing(deps.clock, queues * QUEUE_UNITS, async () => {
-        const spend = workMeter(deps.clock)
-        const lags = []
-        for (const topic of names.filter((name) => consumableTopic(topics, name) !== undefined)) {
-          const backlog = await progress.lagOf({ topic, group })
-          const { messages, isLocated } = backlog
-          const sinceMs = isLocated ? await oldestMsOf(store, topic, backlog) : undefined
-          const ageMs = sinceMs === undefined ? undefined : Math.max(0, deps.clock.nowMs() - sinceMs)
-          lags.push({ topic, stored: storedIn(topic), messages, ageMs: messages === 0 ? 0 : ageMs })
-          await spend(queueCountOf([topic]) * QUEUE_UNITS)
-        }
-        return lags
-      })
+      return admitListing(deps.clock, queues * QUEUE_UNITS, () => lagsOf(deps, group, names, workMeter(deps.clock)))
     },
 
     async listGroupProgress({ orderedOnly }) {
@@ -170,10 +157,10 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       const spend = workMeter(deps.clock)
       for (const { groupName } of Array.from(groups.all())) {
         if (byGroup.length % GROUPS_PER_TURN === GROUPS_PER_TURN - 1) await nextTurn(deps.clock)
-        const names = consumedTopics(groupName).filter(
+        const names = consumedTopics(deps, groupName).filter(
           (name) => orderedOnly !== true || topics.get(name)?.order === true,
         )
-        checkQueueCountOfReport((queues += queueCountOf(names)))
+        checkQueueCountOfReport((queues += queueCountOf(deps, names)))
         const byTopic: GroupProgress[] = []
         for (const name of names) byTopic.push(await progressOf(groupName, [name], spend))
         for (const [, queue] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {
@@ -194,26 +181,6 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     const config = await autoCreate.group(group, owner)
     if (config === undefined) throw noSuchGroup(group)
     return config
-  }
-
-  /** `only`, or the topics with committed offsets and their POP retries; restricted to current subscriptions if the group is online. */
-  function consumedTopics(group: string, only = ''): string[] {
-    const names = only.trim() === '' ? offsets.topicsOfGroup(group) : [only]
-    const subscriptions = clients.consumerGroup(group)?.subscriptions
-    const isOnline = subscriptions !== undefined && subscriptions.size > 0
-    const consumed = isOnline ? names.filter((name) => subscriptions.has(name)) : names
-    if (only.trim() !== '') return consumed
-    return [...new Set([...consumed, ...consumed.flatMap((topic) => progress.retryTopicsOf({ topic, group }))])]
-  }
-
-  function queueCountOf(names: readonly string[]): number {
-    return names.reduce((sum, name) => sum + (consumableTopic(topics, name)?.readQueueNums ?? 0), 0)
-  }
-
-  /** All messages that the queues of the topic have ever had. */
-  function storedIn(topic: string): number {
-    const queueIds = isLightQueue(topic) ? [0] : store.queueIds(topic)
-    return sumOf(queueIds, (id) => (deps.isQueueClosed(topic, id) ? 0 : (store.queueBounds(topic, id)?.max ?? 0)))
   }
 
   async function progressOf(

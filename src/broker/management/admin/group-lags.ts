@@ -1,0 +1,65 @@
+/** The topics of a consumer group, and its lag in each of them. */
+import type { Clock } from '../../../lib/clock.ts'
+import type { workMeter } from '../../../lib/pacing.ts'
+import { isLightQueue } from '../../../message/logical-queues.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import { oldestMsOf } from '../metrics/consumer-lag.ts'
+import { QUEUE_UNITS } from './listing.ts'
+
+export interface GroupLagDeps {
+  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'retryTopicsOf'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly offsets: Pick<ConsumerOffsets, 'topicsOfGroup'>
+  readonly clients: Pick<Clients, 'consumerGroup'>
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'timeOfQueueOffset'>
+  readonly isQueueClosed: IsQueueClosed
+  readonly clock: Pick<Clock, 'nowMs'>
+}
+
+/** `only`, or the topics with committed offsets and their POP retries; restricted to current subscriptions if the group is online. */
+export function consumedTopics({ offsets, clients, progress }: GroupLagDeps, group: string, only = ''): string[] {
+  const names = only.trim() === '' ? offsets.topicsOfGroup(group) : [only]
+  const subscriptions = clients.consumerGroup(group)?.subscriptions
+  const isOnline = subscriptions !== undefined && subscriptions.size > 0
+  const consumed = isOnline ? names.filter((name) => subscriptions.has(name)) : names
+  if (only.trim() !== '') return consumed
+  return [...new Set([...consumed, ...consumed.flatMap((topic) => progress.retryTopicsOf({ topic, group }))])]
+}
+
+export function queueCountOf({ topics }: GroupLagDeps, names: readonly string[]): number {
+  return names.reduce((sum, name) => sum + (consumableTopic(topics, name)?.readQueueNums ?? 0), 0)
+}
+
+/** All messages that the queues of the topic have ever had. */
+export function storedIn(
+  { store, isQueueClosed }: Pick<GroupLagDeps, 'store' | 'isQueueClosed'>,
+  topic: string,
+): number {
+  const queueIds = isLightQueue(topic) ? [0] : store.queueIds(topic)
+  return sumOf(queueIds, (id) => (isQueueClosed(topic, id) ? 0 : (store.queueBounds(topic, id)?.max ?? 0)))
+}
+
+/** The result of `getConsumerLags`. */
+export async function lagsOf(
+  deps: GroupLagDeps,
+  group: string,
+  names: readonly string[],
+  spend: ReturnType<typeof workMeter>,
+) {
+  const lags = []
+  for (const topic of names.filter((name) => consumableTopic(deps.topics, name) !== undefined)) {
+    const backlog = await deps.progress.lagOf({ topic, group })
+    const { messages, isLocated } = backlog
+    const sinceMs = isLocated ? await oldestMsOf(deps.store, topic, backlog) : undefined
+    const ageMs = sinceMs === undefined ? undefined : Math.max(0, deps.clock.nowMs() - sinceMs)
+    lags.push({ topic, stored: storedIn(deps, topic), messages, ageMs: messages === 0 ? 0 : ageMs })
+    await spend(queueCountOf(deps, [topic]) * QUEUE_UNITS)
+  }
+  return lags
+}
