@@ -86,7 +86,7 @@ export type { BatchOptions, ProducerOptions } from './producer/producer-options.
 export type { OutgoingMessage } from './producer/outgoing-message.ts'
 export { Producer } from './producer/producer.ts'
 export type { SendCallback } from './producer/producer.ts'
-export type { RunBatchesOptions, RunOptions, SendOptions } from './core/call-options.ts'
+export type { RetryOptions, RunBatchesOptions, RunOptions, SendOptions } from './core/call-options.ts'
 export type { RecallRequest } from './producer/recall.ts'
 export type { ReplyMessage, RequestOptions } from './producer/requests.ts'
 export type { SendResult } from './producer/send-request.ts'

@@ -272,6 +272,8 @@ export class FakeCluster {
         return { code: 0, header: { offset: queue?.length ?? 0 } }
       },
     ],
+    // The only operation that consumers call counts failed deliveries.
+    [RaftmqCode.CALL_OPERATION, (call) => (text(call, 'operation') === 'countFailedDelivery' ? { code: 0, body: Buffer.from('1') } : { code: 3 })],
     [RequestCode.GET_MIN_OFFSET, () => ({ code: 0, header: { offset: 0 } })],
     [
       RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,

@@ -7,6 +7,9 @@
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Delivery, SendBack } from '../core/feed.ts'
+import { INT32_MAX } from '../core/validation.ts'
+import type { CountFailure } from './failure-count.ts'
+import { QueueDelivery } from './queue-feed.ts'
 import type { Context } from './message-context.ts'
 import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
 
@@ -19,6 +22,8 @@ export interface FailureHandlingDeps {
   readonly maxReconsumeTimes: number
   readonly log: Log
   readonly sendBack: SendBack
+  /** For pulled messages. Brokers count the deliveries of popped ones by themselves. */
+  readonly countFailure?: CountFailure
 }
 
 /** Delay before locally retrying a message that could not be sent back. */
@@ -43,6 +48,33 @@ export class FailureHandling {
     if (context.verdict === 'rollback') return pauseMs
     const isExhausted = context.delayLevel < 0 || context.deliveries >= maxReconsumeTimes
     return isExhausted ? this.#sendBack(delivery, TO_DEAD_LETTERS, pauseMs) : pauseMs
+  }
+
+  /**
+   * Handles the message at which a `for await` loop has ended. An iterator cannot tell an exception from `break`, so the message keeps
+   * its place until it has used up its retries. Returns whether it was sent back. Never rejects.
+   */
+  async handleLoopExit(delivery: Delivery): Promise<boolean> {
+    const delayLevel = await this.#levelAfterLoopExit(delivery)
+    return delayLevel !== undefined && (await this.#sendBack(delivery, delayLevel, 0)) === undefined
+  }
+
+  /** Rejects if the broker request fails. */
+  deadLetter(delivery: Delivery): Promise<void> {
+    return delivery.sendBack(this.#deps.sendBack, TO_DEAD_LETTERS)
+  }
+
+  /** The delay level with which to send the message back, or undefined to keep it. */
+  async #levelAfterLoopExit(delivery: Delivery): Promise<number | undefined> {
+    const { ordered, model, maxReconsumeTimes, countFailure } = this.#deps
+    const { message, deliveries } = delivery
+    if (message.isBodyCorrupt || deliveries >= maxReconsumeTimes) return TO_DEAD_LETTERS
+    if (maxReconsumeTimes === INT32_MAX || countFailure === undefined || !(delivery instanceof QueueDelivery))
+      return undefined
+    const failures = await countFailure(message)
+    // A stock broker counts only the retries that go through its retry topic.
+    if (failures === undefined) return !ordered && model === 'cluster' ? 0 : undefined
+    return message.reconsumeTimes + failures > maxReconsumeTimes ? TO_DEAD_LETTERS : undefined
   }
 
   async #sendBack(delivery: Delivery, delayLevel: number, pauseMs: number): Promise<RetryDelayMs> {

@@ -9,6 +9,7 @@ import { formatErrorForLog, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { isPromiseLike } from '../../lib/promise-like.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import type { RetryOptions } from '../core/call-options.ts'
 import { channels, type ReceiveEvent } from '../core/diagnostics.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { Delivery, Feed } from '../core/feed.ts'
@@ -25,7 +26,7 @@ export interface DispatcherDeps {
   readonly options: DispatcherOptions
   readonly clock: Clock
   readonly log: Log
-  readonly failures: Pick<FailureHandling, 'handle'>
+  readonly failures: Pick<FailureHandling, 'handle' | 'handleLoopExit' | 'deadLetter'>
 }
 
 export interface DispatcherOptions {
@@ -109,19 +110,41 @@ export class HandlerScheduler {
     })
   }
 
-  /**
-   * Called when a loop exits with `delivery` unsettled. Redelivers it, unless its corrupt body would break the next
-   * loop too.
-   */
-  async abandoned(delivery: Delivery): Promise<void> {
-    if (!delivery.message.isBodyCorrupt) return delivery.release()
-    const retryDelayMs = await this.#deps.failures.handle(
-      delivery,
-      new Context(this.#contextSettings, delivery.deliveries, delivery),
-    )
-    if (retryDelayMs === undefined) delivery.settle()
-    else delivery.release()
-    this.offer(delivery.feed)
+  /** Called when a loop exits with `delivery` unsettled. Returns whether it was sent back; otherwise it is redelivered. */
+  async abandoned(delivery: Delivery): Promise<boolean> {
+    // A loop that ends after `close()` has not failed.
+    const isSentBack = !this.#isStopped && (await this.#deps.failures.handleLoopExit(delivery))
+    this.#finishIterated(delivery, isSentBack ? undefined : 0)
+    return isSentBack
+  }
+
+  /** Treats an iterated message like one whose handler has failed. Does not wait for the pause of a local retry. */
+  async retry(delivery: Delivery, { delayLevel, retryPauseMs }: RetryOptions): Promise<void> {
+    const context = new Context(this.#contextSettings, delivery.deliveries, delivery)
+    if (delayLevel !== undefined) context.delayLevel = delayLevel
+    if (retryPauseMs !== undefined) context.retryPauseMs = retryPauseMs
+    this.#finishIterated(delivery, await this.#deps.failures.handle(delivery, context))
+  }
+
+  /** Dead-letters an iterated message. If the request fails, rejects and redelivers it. */
+  async deadLetter(delivery: Delivery): Promise<void> {
+    let retryDelayMs: RetryDelayMs = this.#deps.options.retryPauseMs
+    try {
+      await this.#deps.failures.deadLetter(delivery)
+      retryDelayMs = undefined
+    } finally {
+      this.#finishIterated(delivery, retryDelayMs)
+    }
+  }
+
+  #finishIterated(delivery: Delivery, retryDelayMs: RetryDelayMs): void {
+    const finish = (): void => {
+      if (retryDelayMs === undefined) delivery.settle()
+      else delivery.release()
+      this.offer(delivery.feed)
+    }
+    if (retryDelayMs === undefined || retryDelayMs === 0) finish()
+    else sleep(this.#deps.clock, retryDelayMs, this.#stopping.signal).then(finish, finish)
   }
 
   /** Resolves a pending `next()` with undefined. */

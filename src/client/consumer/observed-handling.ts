@@ -86,6 +86,11 @@ export class ObservedHandling {
     this.#ended(message, clientErrors.create('CLIENT_ABORTED', 'the message was released for redelivery'))
   }
 
+  /** Ends instrumentation for a message that the application has passed to `method`, for a retry or as a dead letter. */
+  refused(message: ReceivedMessage, method: string): void {
+    if (!this.#isDisabled) this.#ended(message, new Error(`the message was passed to ${method}()`))
+  }
+
   /** Calls `run` with the message's span active, if it has one. */
   withSpan<T>(message: ReceivedMessage, run: () => T): T {
     const span = this.#inFlight.get(message)?.span

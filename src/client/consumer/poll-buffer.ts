@@ -1,5 +1,6 @@
 /** Tracks the messages that a pull consumer has returned but not yet settled, and its pending poll. */
 import type { Clock } from '../../lib/clock.ts'
+import { clientErrors } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ObservedHandling } from './observed-handling.ts'
@@ -7,13 +8,13 @@ import type { QueueDelivery, QueueFeed } from './queue-feed.ts'
 
 export interface PollBufferDeps {
   readonly feeds: () => readonly QueueFeed[]
-  readonly observed: Pick<ObservedHandling, 'taken' | 'done' | 'released'>
+  readonly observed: Pick<ObservedHandling, 'taken' | 'done' | 'released' | 'refused'>
   readonly clock: Clock
 }
 
 export class PollBuffer {
   readonly #feeds: () => readonly QueueFeed[]
-  readonly #observed: Pick<ObservedHandling, 'taken' | 'done' | 'released'>
+  readonly #observed: Pick<ObservedHandling, 'taken' | 'done' | 'released' | 'refused'>
   readonly #clock: Clock
   /** Time of the last `take`. */
   #takenMs = 0
@@ -58,6 +59,19 @@ export class PollBuffer {
       delivery.feed.lastConsumeMs = nowMs
       delivery.settle()
     }
+  }
+
+  /**
+   * Hands over a returned message that the application has passed to `method`. The caller must settle or release it.
+   * @throws `CLIENT_STATE`
+   */
+  refuse(message: ReceivedMessage, method: string): QueueDelivery {
+    const delivery = this.#inFlight.find((one) => one.message === message)
+    if (delivery === undefined)
+      throw clientErrors.create('CLIENT_STATE', `${method}() takes a message of the last poll, once and before commit()`)
+    this.#inFlight = this.#inFlight.filter((one) => one !== delivery)
+    this.#observed.refused(message, method)
+    return delivery
   }
 
   /** Releases the returned messages of a queue without consuming them; used before a seek. */

@@ -3,7 +3,7 @@ import { oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { isRetryTopic, retryTopic } from '../../message/topic-name.ts'
 import type { Route } from '../../remoting/route.ts'
 import { brokerRequestRoutes } from '../core/broker-request-handlers.ts'
-import { runBatchesOptions, signalOf, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
+import { runBatchesOptions, signalOf, type RetryOptions, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
@@ -101,7 +101,7 @@ export abstract class PoppingConsumer extends MonitoredClient implements AsyncIt
     this.#observed = new ObservedHandling(this.#options)
     const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
     this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
-    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed)
+    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () => this.#feeds.whenSettled())
   }
 
   /** The ID that identifies this client to brokers. */
@@ -159,13 +159,33 @@ export abstract class PoppingConsumer extends MonitoredClient implements AsyncIt
   }
 
   /**
-   * Yields one message at a time. Requesting the next message acknowledges the previous one; exiting the loop releases
-   * it for redelivery. `close()` does not wait for the loop body.
+   * Yields one message at a time. Requesting the next message acknowledges the previous one, unless it was passed to
+   * {@link retry} or {@link deadLetter}. Exiting the loop releases it for redelivery and counts as one of its
+   * `maxReconsumeTimes` retries. `close()` does not wait for the loop body.
    */
   [Symbol.asyncIterator](): AsyncIterator<ReceivedMessage, undefined> {
     this.#checkOpen()
     this.#checkSubscribed()
     return this.#outlet.iterate(() => this.#start())
+  }
+
+  /**
+   * Fails the current message of a `for await` loop, as a handler does by throwing: it is redelivered after a delay, or dead-lettered
+   * after `maxReconsumeTimes` retries. The loop continues.
+   * @throws `CLIENT_STATE` for any other message; `CLIENT_OPTION`, `CLIENT_CLOSED`
+   */
+  async retry(message: ReceivedMessage, options?: RetryOptions): Promise<void> {
+    this.#checkOpen()
+    await this.#outlet.retry(message, options)
+  }
+
+  /**
+   * Moves the current message of a `for await` loop to the group's dead-letter topic.
+   * @throws `CLIENT_STATE` for any other message; `CLIENT_CLOSED`; a request error, after which the message is redelivered.
+   */
+  async deadLetter(message: ReceivedMessage): Promise<void> {
+    this.#checkOpen()
+    await this.#outlet.deadLetter(message)
   }
 
   /**

@@ -1,6 +1,7 @@
 /** Pull consumer (RocketMQ DefaultLitePullConsumer). */
 import { isDate } from 'node:util/types'
 import { integer } from '../../lib/value-types.ts'
+import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
 import { maxOffset, minOffset, searchOffset } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
@@ -28,6 +29,7 @@ import {
   type PullConsumerOptions,
   type ResolvedPullOptions,
 } from './pull-options.ts'
+import { sendBackVia } from './send-back.ts'
 
 const PULL = 'CONSUME_ACTIVELY'
 /** Timeout of each poll made by the async iterator. */
@@ -226,6 +228,31 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     } finally {
       this.#polled.releaseAll()
     }
+  }
+
+  /**
+   * Makes the next poll or iteration return a message of the last one again. There is no delay and no limit.
+   * @throws `CLIENT_STATE` for any other message; `CLIENT_CLOSED`
+   */
+  async retry(message: ReceivedMessage): Promise<void> {
+    this.#checkOpen()
+    this.#polled.refuse(message, 'retry').release()
+  }
+
+  /**
+   * Moves a message of the last poll or iteration to the group's dead-letter topic. A broadcast consumer has none, and skips it.
+   * @throws `CLIENT_STATE` for any other message; `CLIENT_CLOSED`; a request error, after which the message is returned again.
+   */
+  async deadLetter(message: ReceivedMessage): Promise<void> {
+    this.#checkOpen()
+    const delivery = this.#polled.refuse(message, 'deadLetter')
+    try {
+      await delivery.sendBack(sendBackVia(this.#core, { ...this.#options, maxReconsumeTimes: 0 }), TO_DEAD_LETTERS)
+    } catch (error) {
+      delivery.release()
+      throw error
+    }
+    delivery.settle()
   }
 
   /** Calls `run` with the OpenTelemetry span of a polled message active. The span ends when the message is settled. */

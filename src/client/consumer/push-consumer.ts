@@ -1,7 +1,7 @@
 /** Push consumer (RocketMQ DefaultMQPushConsumer). */
 import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import { runBatchesOptions, signalOf, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
+import { runBatchesOptions, signalOf, type RetryOptions, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { MonitoredClient } from '../core/health.ts'
@@ -21,6 +21,7 @@ import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { resolveConsumerOptions, type PushConsumerOptions, type ResolvedConsumerOptions } from './consumer-options.ts'
 import { consumerRequests } from './consumer-requests.ts'
 import { HandlerScheduler } from './handler-scheduler.ts'
+import { countFailureVia } from './failure-count.ts'
 import { FailureHandling } from './failure-handling.ts'
 import { sendBackVia } from './send-back.ts'
 import { Membership } from './membership.ts'
@@ -110,9 +111,9 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
       },
     })
     this.#observed = new ObservedHandling(this.#options)
-    const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
+    const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options), countFailure: countFailureVia(core, this.#options) })
     this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
-    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed)
+    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () => Promise.all([this.#membership.commit(), this.#popped?.whenSettled()]))
   }
 
   /** The ID that identifies this client to brokers. */
@@ -192,8 +193,9 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
   }
 
   /**
-   * Yields one message at a time. Requesting the next message marks the previous one as consumed. Exiting the loop or
-   * calling `close()` releases it for redelivery; `close()` does not wait for the loop body.
+   * Yields one message at a time. Requesting the next message marks the previous one as consumed, unless it was passed
+   * to {@link retry} or {@link deadLetter}. Exiting the loop releases it for redelivery and counts as one of its
+   * `maxReconsumeTimes` retries. `close()` releases it without counting, and does not wait for the loop body.
    */
   [Symbol.asyncIterator](): AsyncIterator<ReceivedMessage, undefined> {
     this.#checkOpen()
@@ -201,6 +203,25 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
     return this.#outlet.iterate(async () => {
       if (this.#state === 'new') await this.start()
     })
+  }
+
+  /**
+   * Fails the current message of a `for await` loop, as a handler does by throwing: it is redelivered after a delay, or dead-lettered
+   * after `maxReconsumeTimes` retries. The loop continues.
+   * @throws `CLIENT_STATE` for any other message; `CLIENT_OPTION`, `CLIENT_CLOSED`
+   */
+  async retry(message: ReceivedMessage, options?: RetryOptions): Promise<void> {
+    this.#checkOpen()
+    await this.#outlet.retry(message, options)
+  }
+
+  /**
+   * Moves the current message of a `for await` loop to the group's dead-letter topic. A broadcast consumer has none, and skips it.
+   * @throws `CLIENT_STATE` for any other message; `CLIENT_CLOSED`; a request error, after which the message is redelivered.
+   */
+  async deadLetter(message: ReceivedMessage): Promise<void> {
+    this.#checkOpen()
+    await this.#outlet.deadLetter(message)
   }
 
   /**

@@ -2,7 +2,7 @@
 import { hasMissedCodec } from '../../message/compression.ts'
 import { GetConsumerListByGroupResponseBody } from '../../remoting/bodies/client.ts'
 import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
-import { PullFlag, RequestCode, ResponseCode, responseCodeName } from '../../remoting/codes.ts'
+import { PullFlag, RaftmqCode, RequestCode, ResponseCode, responseCodeName } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
 import { OffsetResponseHeader } from '../../remoting/headers/offset.ts'
@@ -77,6 +77,13 @@ export const clusterInfoRequest: Request = {
   code: RequestCode.GET_BROKER_CLUSTER_INFO,
   header: { raftmqNodeAddrs: true },
 }
+
+/** Calls a public operation of a RaftMQ broker by name. The response's body is its result, as JSON. */
+export const operationRequest = (operation: string, request: object): Request => ({
+  code: RaftmqCode.CALL_OPERATION,
+  header: { operation },
+  body: Buffer.from(JSON.stringify(request)),
+})
 
 /** Returns the topic's route, or undefined if the topic does not exist. */
 export async function queryRoute(

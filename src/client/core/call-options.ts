@@ -2,7 +2,7 @@
 import * as z from 'zod/mini'
 import { integer } from '../../lib/value-types.ts'
 import { withoutListenerLimit } from './signals.ts'
-import { abortSignal, parseOptions, withDefault, type Fields } from './validation.ts'
+import { abortSignal, INT32_MAX, parseOptions, withDefault, type Fields } from './validation.ts'
 
 /** Options of a producer's `send`, `sendBatch` and `close`. */
 export interface SendOptions {
@@ -20,6 +20,24 @@ export interface RunOptions {
 export interface RunBatchesOptions extends RunOptions {
   /** Maximum messages per call of the handler, 1 to 65,536. A batch never waits for more messages. Default 256. */
   readonly maxMessages?: number | undefined
+}
+
+/** Options of a consumer's `retry`. They correspond to the members of `MessageContext`. */
+export interface RetryOptions {
+  /** RocketMQ delay level of the redelivery. Default 0: the delay grows with each retry. Ordered and broadcast modes ignore it. */
+  readonly delayLevel?: number | undefined
+  /** Ordered and broadcast modes only: delay before the redelivery, 10 to 30,000 ms. Default: the consumer's `retryPauseMs`. */
+  readonly retryPauseMs?: number | undefined
+}
+
+const retrySchema = z.strictObject({
+  delayLevel: z.optional(integer(0, INT32_MAX)),
+  retryPauseMs: z.optional(integer(10, 30_000)),
+} satisfies Fields<RetryOptions>)
+
+/** @throws `CLIENT_OPTION` */
+export function retryOptions(options: RetryOptions = {}): RetryOptions {
+  return parseOptions(retrySchema, options, 'retry')
 }
 
 const batchesSchema = z.strictObject({

@@ -7,7 +7,7 @@ import type { PushConsumerOptions } from '../../../src/client/consumer/consumer-
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { compressBody } from '../../../src/message/compression.ts'
-import { RequestCode } from '../../../src/remoting/codes.ts'
+import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
@@ -294,6 +294,29 @@ describe('iteration', () => {
       if (bodies.length === 5) break
     }
     expect(bodies).toEqual(['0', '1', '2', '2', '3'])
+  })
+
+  test('sends the last message back and commits when the loop exits, if the broker cannot count failures', async () => {
+    const fake = await clusterWithTopic()
+    fake.fault = ({ code }) => (code === RaftmqCode.CALL_OPERATION ? { code: 3 } : undefined)
+    fake.put('T', 0, 'poison')
+    for await (const _ of consumerOf(fake).subscribe('T')) break
+    expect(fake.sentBack).toMatchObject([{ delayLevel: 0 }])
+    expect(fake.committed('G', 'T', 0)).toBe(1)
+  })
+
+  test('rejects and redelivers if a message cannot be dead-lettered', async () => {
+    const fake = await clusterWithTopic()
+    fake.fault = ({ code }) => (code === RequestCode.CONSUMER_SEND_MSG_BACK ? { code: 16 } : undefined)
+    fake.put('T', 0, 'poison')
+    const consumer = consumerOf(fake, { retryPauseMs: 10 }).subscribe('T')
+    let deliveries = 0
+    for await (const message of consumer) {
+      await expect(consumer.deadLetter(message)).rejects.toMatchObject({ code: 'CLIENT_REJECTED' })
+      if (++deliveries === 2) break
+    }
+    await consumer.commit()
+    expect(fake.committed('G', 'T', 0) ?? 0).toBe(0)
   })
 
   test('ends when the consumer is closed', async () => {

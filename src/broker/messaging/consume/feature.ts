@@ -11,6 +11,7 @@ import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-q
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
 import { DeletedQueues } from './deleted-queues.ts'
 import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
+import { type FailedDeliveriesDeps, failedDeliveryHandlers } from './failed-deliveries.ts'
 import { FollowerResets, type FollowerResetsDeps } from './follower-resets.ts'
 import { LockLeases, type LockLeasesDeps, type QueueLockDeps, queueLockHandlers } from './locks.ts'
 import { MissingTopics } from './missing-topics.ts'
@@ -101,11 +102,12 @@ export const consumeFeature = defineFeature({
     deletedQueues: new DeletedQueues(deps),
   }),
   services: consumeServices,
-  handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps) => ({
+  handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps & FailedDeliveriesDeps) => ({
     ...pullHandlers(deps),
     ...offsetHandlers(deps),
     ...queueLockHandlers(deps),
     ...assignmentHandlers(deps),
+    ...failedDeliveryHandlers(deps),
   }),
   budgets: {
     offsets: {

@@ -42,6 +42,22 @@ export const consumeOperations = defineOperations({
     permissions: onNamed('Sub'),
     records: ({ slices }) => slices,
   }),
+  /** Records that a consumer has failed to process a pulled message, and returns how often this leader has been told so. */
+  countFailedDelivery: operation({
+    request: shape({
+      ...groupQueueFields,
+      queueOffset: isInteger,
+      /** Tells the message from another at the same position of a recreated topic. */
+      storeTimestampMs: isInteger,
+      /** Identifies a member of a broadcast group. */
+      member: maybe(field.shortText),
+    }),
+    result: isInteger,
+    runsOn: 'leader',
+    isPublic: true,
+    isUnsafeToRetry: true,
+    permissions: onNamed('Sub'),
+  }),
   /** Without a committed offset, suggests where to start unless `committedOnly`; otherwise fails with `BROKER_NOT_FOUND`. */
   getConsumerOffset: operation({
     request: shape({ ...groupQueueFields, committedOnly: maybe(isBoolean) }),

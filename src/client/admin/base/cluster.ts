@@ -1,7 +1,7 @@
 /** The cluster-wide metadata of RaftMQ broker groups (docs/operations/scaling.md). */
 import { arrayOf, type Guard, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
-import { RaftmqCode, ResponseCode } from '../../../remoting/codes.ts'
-import { type InvokeOptions, type Request, succeeded } from '../../core/broker-client.ts'
+import { ResponseCode } from '../../../remoting/codes.ts'
+import { type InvokeOptions, operationRequest, succeeded } from '../../core/broker-client.ts'
 import { clientErrors, responseCodeOf } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
@@ -67,12 +67,6 @@ export type NodeView = Guarded<typeof NodeView>
 /** A node responds from memory, so a longer wait only delays the report of one that hangs. */
 const DESCRIBE_TIMEOUT_MS = 1_500
 
-const callOf = (operation: string, request: object): Request => ({
-  code: RaftmqCode.CALL_OPERATION,
-  header: { operation },
-  body: Buffer.from(JSON.stringify(request)),
-})
-
 /** Calls a public operation on the leader of `group`, and returns its JSON result. */
 export async function callOperation(
   connection: AdminConnection,
@@ -81,7 +75,7 @@ export async function callOperation(
   request: object,
   options?: InvokeOptions,
 ): Promise<unknown> {
-  return JSON.parse((await connection.leader(group, callOf(operation, request), options)).body.toString())
+  return JSON.parse((await connection.leader(group, operationRequest(operation, request), options)).body.toString())
 }
 
 /** @throws `CLIENT_PROTOCOL` */
@@ -100,7 +94,7 @@ export async function askAnyNode<Result>(
 ): Promise<Result> {
   const timeoutMs = Math.min(connection.options.requestTimeoutMs, DESCRIBE_TIMEOUT_MS)
   const ask = async (address: string): Promise<Result> => {
-    const { body } = succeeded(await connection.invoke(address, callOf(operation, request), { timeoutMs }))
+    const { body } = succeeded(await connection.invoke(address, operationRequest(operation, request), { timeoutMs }))
     return checkedResult(guard, operation, JSON.parse(body.toString()))
   }
   const [first = '', ...others] = addressesOf(group)
