@@ -1,4 +1,4 @@
-// Sends and receives typed JSON payloads, validated on receipt.
+// Sends and receives typed JSON payloads, validated on both sides. A Standard Schema can replace `json(payment)`.
 // npm start; node examples/typed.mjs [namesrv]
 import process from 'node:process'
 import { json, Producer, PushConsumer, TypedTopic } from '@raftmq/client'

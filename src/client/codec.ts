@@ -1,35 +1,76 @@
 /** Codecs convert between payload values and message bodies. */
-import { errorMessage } from '../lib/errors.ts'
+import { errorCode, errorMessage } from '../lib/errors.ts'
+import { isPromiseLike } from '../lib/promise-like.ts'
 import { clientErrors } from './core/errors.ts'
 
-/** Converts between payload values and message bodies. See {@link json} and {@link text}. */
-export interface Codec<Value> {
+/** A {@link Codec} whose `decode` may be asynchronous, and may return another type than `encode` takes. */
+export interface AsyncCodec<Value, Input = Value> {
   /** MIME type, sent as the message property `content-type`. */
   readonly contentType: string
+  /** Whether `decode` validates. If so, a sender decodes each body first, so that it sends nothing that consumers would refuse. */
+  readonly validates?: boolean | undefined
   /** Serializes a value. Errors propagate to the caller of `TypedTopic.message`. */
-  encode(value: Value): Uint8Array | string
+  encode(value: Input): Uint8Array | string
+  /**
+   * Deserializes a body. Thrown errors are wrapped in `CLIENT_PAYLOAD`. A rejection with another code than that means that the
+   * body could not be examined, so a consumer retries the message.
+   */
+  decode(body: Buffer): Value | Promise<Value>
+}
+
+/** Converts between payload values and message bodies. See {@link json} and {@link text}. */
+export interface Codec<Value> extends AsyncCodec<Value> {
   /** Deserializes a body. Errors are wrapped in `CLIENT_PAYLOAD`. */
   decode(body: Buffer): Value
 }
 
+/** What the client uses of a [Standard Schema](https://standardschema.dev), such as one of Zod, Valibot or ArkType. */
+export interface StandardSchema<Input = unknown, Output = Input> {
+  readonly '~standard': {
+    readonly version: 1
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined
+  }
+}
+
+/** The result of a {@link StandardSchema}'s validation. */
+export type SchemaResult<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | {
+      readonly issues: readonly {
+        readonly message: string
+        readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
+      }[]
+    }
+
+const ISSUES_SHOWN = 5
+
 /**
- * Creates a JSON codec. The optional `check` validates each parsed body and returns the typed value, or throws.
+ * Creates a JSON codec. It validates with a Standard Schema, or with a function that returns the typed value or throws. The body is
+ * the JSON of the schema's input, and consumers receive the schema's output.
  *
  * ```ts
- * const codec = json((value) => Order.parse(value))
+ * const codec = json(z.object({ id: z.number() }))
  * ```
  */
 export function json(): Codec<unknown>
+export function json<Input, Output>(schema: StandardSchema<Input, Output>): AsyncCodec<Output, Input>
 export function json<Value>(check: (value: unknown) => Value): Codec<Value>
-export function json(check: (value: unknown) => unknown = (value) => value): Codec<unknown> {
+export function json(validator?: StandardSchema | ((value: unknown) => unknown)): Codec<unknown> {
+  // Some schemas are functions too.
+  const check = isStandardSchema(validator) ? checkOf(validator) : validator
   return {
     contentType: 'application/json',
+    validates: check !== undefined,
     encode(value) {
       const serialized: string | undefined = JSON.stringify(value)
       if (serialized !== undefined) return serialized
       throw clientErrors.create('CLIENT_PAYLOAD', `cannot serialize ${typeof value} as JSON`)
     },
-    decode: (body) => check(JSON.parse(body.toString())),
+    decode(body) {
+      const value: unknown = JSON.parse(body.toString())
+      return check === undefined ? value : check(value)
+    },
   }
 }
 
@@ -40,6 +81,56 @@ export const text: Codec<string> = {
   decode: (body) => body.toString(),
 }
 
-export function payloadError(context: string, cause: unknown): Error {
-  return clientErrors.create('CLIENT_PAYLOAD', `${context}: ${errorMessage(cause)}`, cause)
+function isStandardSchema(value: unknown): value is StandardSchema {
+  return '~standard' in Object(value)
+}
+
+function checkOf(schema: StandardSchema): (value: unknown) => unknown {
+  return (value) => {
+    const result = schema['~standard'].validate(value)
+    return isPromiseLike(result) ? result.then(outputOf) : outputOf(result)
+  }
+}
+
+function outputOf(result: SchemaResult<unknown>): unknown {
+  if (result.issues === undefined) return result.value
+  const lines = result.issues.slice(0, ISSUES_SHOWN).map(({ message, path = [] }) => {
+    const keys = Array.from(path, (segment) => String(typeof segment === 'object' ? segment.key : segment))
+    return keys.length === 0 ? message : `${keys.join('.')}: ${message}`
+  })
+  throw clientErrors.create('CLIENT_PAYLOAD', lines.join('; '), result.issues)
+}
+
+/**
+ * Runs `decode`, and reports an invalid body as `CLIENT_PAYLOAD`, with `context()` at the start of the message. The result is a
+ * promise only if that of `decode` is.
+ */
+export function decoding<Value>(decode: () => Value | Promise<Value>, context: () => string): Value | Promise<Value> {
+  const invalid = (error: unknown): Error => {
+    // The issues of a schema stay the direct cause.
+    const cause = error instanceof Error && errorCode(error) === 'CLIENT_PAYLOAD' ? (error.cause ?? error) : error
+    return clientErrors.create('CLIENT_PAYLOAD', `${context()}: ${errorMessage(error)}`, cause)
+  }
+  try {
+    const value = decode()
+    if (!isPromiseLike(value)) return value
+    return Promise.resolve(value).catch((error: unknown) => {
+      throw errorCode(error) === 'CLIENT_PAYLOAD' ? invalid(error) : error
+    })
+  } catch (error) {
+    throw invalid(error)
+  }
+}
+
+/**
+ * Validates a body that is about to be sent, if the codec validates. It examines the body instead of the value, because encoding can
+ * change a value: JSON turns a `Date` into a string, and `NaN` into `null`.
+ * @throws `CLIENT_PAYLOAD`
+ */
+export function checkBody(codec: AsyncCodec<unknown, never>, body: Uint8Array | string, topic: string): unknown {
+  if (codec.validates !== true) return undefined
+  return decoding(
+    () => codec.decode(Buffer.from(body)),
+    () => `invalid payload for topic ${topic}`,
+  )
 }

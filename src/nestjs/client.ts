@@ -16,7 +16,7 @@ import { resolveProducerOptions } from '../client/producer/producer-options.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { connectProducer, nestLog, NOT_CONNECTED, type RaftmqEvents } from './connection.ts'
-import { codecSchema, decodeReply, encodePayload, sequenceOf } from './payload.ts'
+import { checkEvent, codecSchema, decodeReply, encodePayload, sequenceOf } from './payload.ts'
 import { topicOf } from './topics.ts'
 
 /** Options of {@link RaftmqClient}: those of `Producer`, and the following. `log` defaults to Nest's logger. */
@@ -24,7 +24,7 @@ export interface RaftmqClientOptions extends ProducerOptions {
   /** How long `send()` waits for its last reply, 1 to 3,600,000 ms. Default 30,000. */
   readonly replyTimeoutMs?: number | undefined
   /** Converts payloads and replies. Default: text for strings, raw bytes for byte arrays and JSON for other values. */
-  readonly codec?: Codec<unknown> | undefined
+  readonly codec?: AsyncCodec<unknown> | undefined
 }
 
 /** The message fields of a {@link RaftmqRecord}, such as `tag`, `shardingKey` and `delayMs`. */
@@ -51,7 +51,7 @@ export class RaftmqRecord<Data = unknown> {
 export class RaftmqClient extends ClientProxy<RaftmqEvents> {
   readonly #options: ProducerOptions & { readonly log: Log }
   readonly #replyTimeoutMs: number
-  readonly #codec: Codec<unknown> | undefined
+  readonly #codec: AsyncCodec<unknown> | undefined
   /** Unfinished `emit()` calls. They never reject. */
   readonly #emits = new Set<Promise<unknown>>()
   readonly #healthChanges = new Subject<void>()
@@ -123,8 +123,11 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
   }
 
   protected async dispatchEvent<T>(packet: ReadPacket): Promise<T> {
+    const { message } = this.#messageOf(packet)
+    // A request is not validated, because the codec also has to accept its reply.
+    await checkEvent(message, this.#codec)
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- Nest's signature
-    return confirmed(await this.#openProducer().send(this.#messageOf(packet).message)) as T
+    return confirmed(await this.#openProducer().send(message)) as T
   }
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {
@@ -136,15 +139,21 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
   async #request(packet: ReadPacket, callback: (packet: WritePacket) => void, signal: AbortSignal): Promise<void> {
     const { message, timeoutMs } = this.#messageOf(packet)
     let expected = 0
+    let delivered: Promise<void> = Promise.resolve()
     const until = (reply: ReplyMessage): boolean => {
       // A redelivered request repeats its stream from the start.
       if (sequenceOf(reply) !== expected) return false
       expected += 1
       const decoded = decodeReply(reply, this.#codec)
-      callback(decoded)
+      // An asynchronous codec may finish a later reply first.
+      const settled = Promise.resolve(decoded.response).then(
+        (response: unknown) => ({ ...decoded, response }),
+        (err: unknown) => ({ err }),
+      )
+      delivered = delivered.then(() => settled).then(callback)
       return decoded.isDisposed === true
     }
-    await this.#openProducer().request(message, { timeoutMs, signal, until })
+    await this.#openProducer().request(message, { timeoutMs, signal, until }).finally(() => delivered)
   }
 
   #messageOf({ pattern, data, metadata }: ReadPacket<unknown>): { message: OutgoingMessage; timeoutMs: number } {

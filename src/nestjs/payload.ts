@@ -3,7 +3,8 @@ import { isUtf8 } from 'node:buffer'
 import { isNativeError, isUint8Array } from 'node:util/types'
 import type { WritePacket } from '@nestjs/microservices'
 import * as z from 'zod/mini'
-import { json, payloadError, text, type Codec } from '../client/codec.ts'
+import { decoding, json, text, type AsyncCodec } from '../client/codec.ts'
+import type { OutgoingMessage } from '../client/index.ts'
 
 const CONTENT_TYPE = 'content-type'
 const BYTES = 'application/octet-stream'
@@ -19,7 +20,7 @@ const anyJson = json()
 /** Checked up front: a broken codec would otherwise dead-letter every event. */
 export const codecSchema = z.optional(
   z.custom((codec) => {
-    const { contentType, encode, decode }: Partial<Record<keyof Codec<unknown>, unknown>> = Object(codec)
+    const { contentType, encode, decode }: Partial<Record<keyof AsyncCodec<unknown>, unknown>> = Object(codec)
     return typeof contentType === 'string' && typeof encode === 'function' && typeof decode === 'function'
   }, 'an object with contentType, encode and decode'),
 )
@@ -35,24 +36,27 @@ interface Incoming {
 }
 
 /** Without a codec, strings are sent as text, byte arrays unchanged and other values as JSON. */
-export function encodePayload(value: unknown, codec: Codec<unknown> | undefined): Encoded {
+export function encodePayload(value: unknown, codec: AsyncCodec<unknown> | undefined): Encoded {
   if (value === undefined) return { body: 'null', properties: { [PLACEHOLDER]: 'undefined' } }
   const [contentType, body] = serialize(value, codec)
   if (body.length > 0) return { body, properties: { [CONTENT_TYPE]: contentType } }
   return { body: 'null', properties: { [CONTENT_TYPE]: contentType, [PLACEHOLDER]: 'empty' } }
 }
 
-function serialize(value: unknown, codec: Codec<unknown> | undefined): [string, Uint8Array | string] {
+function serialize(value: unknown, codec: AsyncCodec<unknown> | undefined): [string, Uint8Array | string] {
   if (codec !== undefined) return [codec.contentType, codec.encode(value)]
   if (typeof value === 'string') return [text.contentType, value]
   return isUint8Array(value) ? [BYTES, value] : [anyJson.contentType, anyJson.encode(value)]
 }
 
-/** @throws `CLIENT_PAYLOAD` */
-export function decodePayload(message: Incoming, codec: Codec<unknown> | undefined): unknown {
+/**
+ * Returns a promise if the codec does.
+ * @throws `CLIENT_PAYLOAD`
+ */
+export function decodePayload(message: Incoming, codec: AsyncCodec<unknown> | undefined): unknown {
   const placeholder = message.properties.get(PLACEHOLDER)
   if (placeholder === 'undefined') return undefined
-  try {
+  const decode = (): unknown => {
     const body = placeholder === 'empty' ? Buffer.alloc(0) : message.body
     if (codec !== undefined) return codec.decode(body)
     const contentType = message.properties.get(CONTENT_TYPE)
@@ -60,9 +64,17 @@ export function decodePayload(message: Incoming, codec: Codec<unknown> | undefin
     if (/^[^;]*[/+]json\b/i.test(contentType)) return anyJson.decode(body)
     // The body may be a view into a whole pull response.
     return /^text\//i.test(contentType) ? body.toString() : Buffer.from(body)
-  } catch (error) {
-    throw payloadError('failed to decode the payload', error)
   }
+  return decoding(decode, () => 'failed to decode the payload')
+}
+
+/**
+ * Validates an event as its handlers will, if the codec validates.
+ * @throws `CLIENT_PAYLOAD`
+ */
+export async function checkEvent({ body, properties = {} }: Pick<OutgoingMessage, 'body' | 'properties'>, codec: AsyncCodec<unknown> | undefined): Promise<void> {
+  if (codec?.validates !== true) return
+  await decodePayload({ body: Buffer.from(body), properties: new Map(Object.entries(properties)) }, codec)
 }
 
 /** Stock producers declare no content type. Like Nest's Kafka transport, parse only JSON objects and arrays. */
@@ -77,7 +89,7 @@ function guessPayload(body: Buffer): unknown {
 }
 
 /** Errors are always JSON, because a codec describes only successful results. */
-export function encodeReply(packet: WritePacket, sequence: number, codec: Codec<unknown> | undefined): Encoded {
+export function encodeReply(packet: WritePacket, sequence: number, codec: AsyncCodec<unknown> | undefined): Encoded {
   const isError = 'err' in packet
   const error: unknown = isNativeError(packet.err) ? errorReply(packet.err.message) : packet.err
   const { body, properties } = isError ? encodePayload(error, anyJson) : encodePayload(packet.response, codec)
@@ -85,8 +97,11 @@ export function encodeReply(packet: WritePacket, sequence: number, codec: Codec<
   return { body, properties: { [REPLY_KIND]: kind, [REPLY_SEQUENCE]: String(sequence), ...properties } }
 }
 
-/** @throws `CLIENT_PAYLOAD` */
-export function decodeReply(reply: Incoming, codec: Codec<unknown> | undefined): WritePacket {
+/**
+ * `response` is a promise if the codec returns one.
+ * @throws `CLIENT_PAYLOAD`
+ */
+export function decodeReply(reply: Incoming, codec: AsyncCodec<unknown> | undefined): WritePacket {
   const kind = reply.properties.get(REPLY_KIND)
   // Nest would take a falsy error for success.
   if (kind === 'error') return { err: decodePayload(reply, anyJson) || errorReply(), isDisposed: true }

@@ -28,7 +28,7 @@ export const RAFTMQ_TRANSPORT: symbol = Symbol.for('raftmq')
 /** Options of {@link RaftmqServer}: those of `PushConsumer`, and a codec. `log` defaults to Nest's logger. */
 export interface RaftmqServerOptions extends PushConsumerOptions {
   /** Converts payloads and replies. Default: by content type; text, JSON or raw bytes. */
-  readonly codec?: Codec<unknown> | undefined
+  readonly codec?: AsyncCodec<unknown> | undefined
 }
 
 /** The longest timeout of `Producer.request`. Also applies to a request without a valid TTL. */
@@ -49,7 +49,7 @@ const WORST_FIRST = ['closed', 'unhealthy', 'starting', 'healthy'] as const
 export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements CustomTransportStrategy {
   override transportId: symbol = RAFTMQ_TRANSPORT
   readonly #options: PushConsumerOptions
-  readonly #codec: Codec<unknown> | undefined
+  readonly #codec: AsyncCodec<unknown> | undefined
   readonly #clock: Clock
   readonly #log: Log
   readonly #declarations: Declaration[] = []
@@ -182,9 +182,10 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
     let payload: unknown
     try {
       payload = decodePayload(context.getMessage(), codec)
+      if (payload instanceof Promise) payload = await payload
     } catch (error) {
       // A retry cannot succeed, and would block an ordered queue forever.
-      context.getDelivery().delayLevel = TO_DEAD_LETTERS
+      if (errorCode(error) === 'CLIENT_PAYLOAD') context.getDelivery().delayLevel = TO_DEAD_LETTERS
       throw error
     }
     const result: unknown = await callback(payload, context)

@@ -4,7 +4,7 @@ import type { MessageHandler } from '@nestjs/microservices'
 import * as z from 'zod/mini'
 import { boolean, string } from '../lib/value-types.ts'
 import { optionError, parseOptions, unchecked, unknownName, type Fields } from '../client/core/validation.ts'
-import { tag, type Codec, type Filter, type PushConsumerOptions } from '../client/index.ts'
+import { tag, type AsyncCodec, type Filter, type PushConsumerOptions } from '../client/index.ts'
 import type { Log } from '../lib/log.ts'
 import { codecSchema } from './payload.ts'
 import { topicOf } from './topics.ts'
@@ -50,7 +50,7 @@ export interface RaftmqHandlerOptions
   /** Receives only messages whose properties match this SQL92 expression. Cannot be combined with `tags`. */
   readonly sql?: string | undefined
   /** Converts payloads and replies. Default: the server's. */
-  readonly codec?: Codec<unknown> | undefined
+  readonly codec?: AsyncCodec<unknown> | undefined
 }
 
 const schema = z.object({
@@ -81,7 +81,7 @@ export interface Handler {
   /** Undefined matches every message. */
   readonly tags: readonly string[] | undefined
   readonly sql: string | undefined
-  readonly codec: Codec<unknown> | undefined
+  readonly codec: AsyncCodec<unknown> | undefined
 }
 
 export interface Group {

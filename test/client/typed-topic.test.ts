@@ -1,4 +1,6 @@
-import { describe, expect, test } from 'vitest'
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import { describe, expect, expectTypeOf, test } from 'vitest'
+import * as z from 'zod'
 import { json, Producer, PushConsumer, text, TypedTopic } from '../../src/client/index.ts'
 import type { Codec, ReceivedMessage } from '../../src/client/index.ts'
 import { FakeCluster } from '../support/fake-broker.ts'
@@ -71,6 +73,59 @@ describe('TypedTopic', () => {
     await until('three dead letters', () => (fake.topics.get('%DLQ%G')?.queues[0] ?? []).length === 3)
     expect(seen).toEqual([])
     expect(fake.sentBack.map(({ delayLevel }) => delayLevel)).toEqual([-1, -1, -1])
+  })
+
+  test('refuses to encode what a consumer would refuse', () => {
+    const invalid = expect.objectContaining({ code: 'CLIENT_PAYLOAD' })
+    expect(() => new TypedTopic('T', json(order)).message({ id: Number.NaN })).toThrow(invalid)
+    expect(() => new TypedTopic('T', z.date()).message(new Date())).toThrow(invalid)
+    expect(() => new TypedTopic('T', json(z.object({ ids: z.array(z.int()) }))).message({ ids: [1, 1.5] })).toThrow(
+      expect.objectContaining({
+        message: expect.stringMatching(/^invalid payload for topic T: ids\.1: /),
+        cause: [expect.objectContaining({ path: ['ids', 1] })],
+      }),
+    )
+  })
+
+  test('sends the input of a schema, and delivers its output', async () => {
+    const { fake, producer, consumer } = await started()
+    const lengths = new TypedTopic('T', z.string().transform((word) => word.length))
+    expectTypeOf(lengths).toEqualTypeOf<TypedTopic<number, string>>()
+    await producer.send(lengths.message('four'))
+    expect(fake.bodies('T')).toEqual(['"four"'])
+    for await (const message of consumer.subscribe('T')) {
+      expect(lengths.valueOf(message)).toBe(4)
+      break
+    }
+  })
+
+  test('awaits an asynchronous schema, and retries a message that it could not examine', async () => {
+    const { fake, producer, consumer } = await started()
+    let isDown = false
+    const standard: StandardSchemaV1.Props<string, string[]> = {
+      version: 1,
+      vendor: 'test',
+      async validate(value) {
+        if (isDown && value === 'known') {
+          isDown = false
+          throw new Error('the database is down')
+        }
+        return value === 'known' ? { value: [value] } : { issues: [{ message: 'unknown', path: [{ key: 'name' }] }] }
+      },
+    }
+    // Like an ArkType schema, it is also a function.
+    const schema = Object.assign(() => 'not a check', { '~standard': standard })
+    const names = new TypedTopic('T', json(schema))
+    expect(() => names.message('other')).toThrow('use messageAsync()')
+    await expect(names.messageAsync('other')).rejects.toThrow('invalid payload for topic T: name: unknown')
+    await producer.send(await names.messageAsync('known'))
+    fake.put('T', 0, '"other"')
+    isDown = true
+    const seen: string[][] = []
+    await consumer.subscribe('T').run(names.handler((value) => seen.push(value)))
+    await until('the retry and the dead letter', () => seen.length === 1 && fake.sentBack.length === 2)
+    expect(seen).toEqual([['known']])
+    expect(fake.bodies('%DLQ%G')).toEqual(['"other"'])
   })
 
   test('supports custom codecs and reports encoding errors', () => {

@@ -29,10 +29,12 @@ import {
 } from 'rxjs'
 import type { Observable } from 'rxjs'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import * as z from 'zod'
 import {
   Admin,
   AdminConnection,
   GroupSettings,
+  json,
   Producer,
   PullConsumer,
   type Log,
@@ -123,6 +125,34 @@ test('reports a missing topic in its health until the topic is created', async (
   expect(client.health.status).toBe('healthy')
   await app.close()
   expect(seen).toEqual(['unhealthy CLIENT_NO_ROUTE', 'healthy', 'closed'])
+})
+
+test('validates events on both sides, and replies, with an asynchronous schema', async () => {
+  const codec = json(z.string().refine((word) => Promise.resolve(word !== 'bad')).transform((word) => word.length))
+  const seen: unknown[] = []
+  @Controller()
+  class Handlers {
+    @EventPattern<string>('Words', { codec })
+    word(length: unknown): void {
+      seen.push(length)
+    }
+    @MessagePattern('Echo', { codec: json() })
+    echo(word: unknown): unknown {
+      return word
+    }
+  }
+  await createTopics('Words', 'Echo')
+  await serve({ controllers: [Handlers] }, { group: 'words' })
+  const typed = new RaftmqClient({ namesrv: cluster.namesrv, codec, replyTimeoutMs: 60_000, ...patientSends })
+  onTestFinished(() => typed.close())
+  await expect(lastValueFrom(typed.emit('Words', 'bad'))).rejects.toMatchObject({ code: 'CLIENT_PAYLOAD' })
+  await lastValueFrom(typed.emit('Words', 'good'))
+  await emit('Words', '"bad"')
+  expect(await firstDeadLetter('words')).toBe('"bad"')
+  await until('the event', () => seen.length > 0)
+  expect(seen).toEqual([4])
+  expect(await lastValueFrom(typed.send('Echo', 'three'))).toBe(5)
+  await expect(lastValueFrom(typed.send('Echo', 'bad'))).rejects.toMatchObject({ code: 'CLIENT_PAYLOAD' })
 })
 
 test('a lite handler takes keys in parallel, each in order, and retries a failure in place', async () => {

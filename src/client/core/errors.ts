@@ -58,7 +58,7 @@ export const clientErrors = defineErrors({
   CLIENT_PROTOCOL: { retriable: false, doc: 'The server sent a malformed response.' },
   CLIENT_PAYLOAD: {
     retriable: false,
-    doc: 'A codec failed to encode or decode a payload. `cause` holds the codec’s error.',
+    doc: 'A payload is invalid, or a codec failed to encode or decode it. `cause` holds the schema’s issues or the codec’s error.',
   },
   CLIENT_QUEUE_LOST: {
     retriable: true,
