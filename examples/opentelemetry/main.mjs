@@ -1,7 +1,13 @@
-// Propagates an OpenTelemetry trace from a producer to its consumers.
+// Propagates an OpenTelemetry trace from a producer to its consumers, and collects the client's metrics.
 // npm start; then, in this directory: npm install && npm start [namesrv]
 import process from 'node:process'
-import { SpanKind, trace } from '@opentelemetry/api'
+import { metrics, SpanKind, trace } from '@opentelemetry/api'
+import {
+  AggregationTemporality,
+  InMemoryMetricExporter,
+  MeterProvider,
+  PeriodicExportingMetricReader,
+} from '@opentelemetry/sdk-metrics'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
 import { Producer, PullConsumer, PushConsumer } from '@raftmq/client'
 
@@ -10,6 +16,11 @@ const exporter = new InMemorySpanExporter()
 const provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })
 provider.register()
 const tracer = trace.getTracer('example')
+
+// Register the meter provider before the clients start.
+const metricExporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE)
+const meters = new MeterProvider({ readers: [new PeriodicExportingMetricReader({ exporter: metricExporter })] })
+metrics.setGlobalMeterProvider(meters)
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExampleTracedOrders'
@@ -51,3 +62,9 @@ for (const { name, kind, parentSpanContext: parent } of spans) {
   )
 }
 console.log(`traces: ${new Set(spans.map((span) => span.spanContext().traceId)).size}`)
+
+await meters.forceFlush()
+for (const { descriptor, dataPoints } of metricExporter.getMetrics().at(-1).scopeMetrics[0].metrics) {
+  console.log(`${descriptor.name}: ${dataPoints.reduce((sum, { value }) => sum + (value.count ?? value), 0)}`)
+}
+await meters.shutdown()

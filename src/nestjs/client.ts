@@ -5,7 +5,7 @@ import { checkArgument } from '../client/core/validation.ts'
 import { clientErrors, confirmed } from '../client/index.ts'
 import type {
   ClientHealth,
-  Codec,
+  AsyncCodec,
   OutgoingMessage,
   Producer,
   ProducerOptions,
@@ -153,7 +153,11 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
       delivered = delivered.then(() => settled).then(callback)
       return decoded.isDisposed === true
     }
-    await this.#openProducer().request(message, { timeoutMs, signal, until }).finally(() => delivered)
+    try {
+      await this.#openProducer().request(message, { timeoutMs, signal, until })
+    } finally {
+      await delivered
+    }
   }
 
   #messageOf({ pattern, data, metadata }: ReadPacket<unknown>): { message: OutgoingMessage; timeoutMs: number } {

@@ -72,7 +72,10 @@ export function decodePayload(message: Incoming, codec: AsyncCodec<unknown> | un
  * Validates an event as its handlers will, if the codec validates.
  * @throws `CLIENT_PAYLOAD`
  */
-export async function checkEvent({ body, properties = {} }: Pick<OutgoingMessage, 'body' | 'properties'>, codec: AsyncCodec<unknown> | undefined): Promise<void> {
+export async function checkEvent(
+  { body, properties = {} }: Pick<OutgoingMessage, 'body' | 'properties'>,
+  codec: AsyncCodec<unknown> | undefined,
+): Promise<void> {
   if (codec?.validates !== true) return
   await decodePayload({ body: Buffer.from(body), properties: new Map(Object.entries(properties)) }, codec)
 }

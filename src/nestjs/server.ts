@@ -6,7 +6,7 @@ import { checkArgument } from '../client/core/validation.ts'
 import { clientErrors, LiteConsumer, PushConsumer } from '../client/index.ts'
 import type {
   ClientHealth,
-  Codec,
+  AsyncCodec,
   MessageContext,
   Producer,
   PushConsumerOptions,

@@ -89,7 +89,10 @@ describe('TypedTopic', () => {
 
   test('sends the input of a schema, and delivers its output', async () => {
     const { fake, producer, consumer } = await started()
-    const lengths = new TypedTopic('T', z.string().transform((word) => word.length))
+    const lengths = new TypedTopic(
+      'T',
+      z.string().transform((word) => word.length),
+    )
     expectTypeOf(lengths).toEqualTypeOf<TypedTopic<number, string>>()
     await producer.send(lengths.message('four'))
     expect(fake.bodies('T')).toEqual(['"four"'])

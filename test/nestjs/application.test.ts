@@ -128,7 +128,12 @@ test('reports a missing topic in its health until the topic is created', async (
 })
 
 test('validates events on both sides, and replies, with an asynchronous schema', async () => {
-  const codec = json(z.string().refine((word) => Promise.resolve(word !== 'bad')).transform((word) => word.length))
+  const codec = json(
+    z
+      .string()
+      .refine((word) => Promise.resolve(word !== 'bad'))
+      .transform((word) => word.length),
+  )
   const seen: unknown[] = []
   @Controller()
   class Handlers {

@@ -210,6 +210,10 @@ describe('the OpenTelemetry example, with the server package installed', () => {
     `audit (internal) in process ${topic}`,
     `process ${topic} (consumer) in send ${topic}`,
     'traces: 1',
+    'messaging.client.sent.messages: 1',
+    'messaging.client.consumed.messages: 2',
+    'messaging.client.operation.duration: 1',
+    'messaging.process.duration: 2',
   ]
   let project: Project
   beforeAll(async () => {

@@ -273,7 +273,10 @@ export class FakeCluster {
       },
     ],
     // The only operation that consumers call counts failed deliveries.
-    [RaftmqCode.CALL_OPERATION, (call) => (text(call, 'operation') === 'countFailedDelivery' ? { code: 0, body: Buffer.from('1') } : { code: 3 })],
+    [
+      RaftmqCode.CALL_OPERATION,
+      (call) => (text(call, 'operation') === 'countFailedDelivery' ? { code: 0, body: Buffer.from('1') } : { code: 3 }),
+    ],
     [RequestCode.GET_MIN_OFFSET, () => ({ code: 0, header: { offset: 0 } })],
     [
       RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,

@@ -7,13 +7,12 @@ import { clientErrors } from '../core/errors.ts'
 import { MessageTrace, type Handled } from '../core/message-trace.ts'
 import type { ClientOptions, ResolvedClientOptions } from '../core/options.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { loadTelemetry, type OpenTelemetry, type ProcessSpan, type Telemetry } from '../core/telemetry.ts'
+import { loadTelemetry, type ProcessSpan, type Telemetry, type TelemetryClient } from '../core/telemetry.ts'
 import { Producer } from '../producer/producer.ts'
 
 export type ObservedOptions = ResolvedClientOptions & {
   readonly group: string
   readonly trace: boolean
-  readonly openTelemetry?: OpenTelemetry | false | undefined
 }
 
 type Handler<Context> = (message: ReceivedMessage, context: Context) => unknown
@@ -24,6 +23,7 @@ interface Instrumentation {
 }
 
 export class ObservedHandling {
+  readonly #client: TelemetryClient
   readonly #options: ObservedOptions
   readonly #trace: HandlerTrace | undefined
   /** Instrumentation of polled and iterated messages that are still in flight. */
@@ -31,7 +31,8 @@ export class ObservedHandling {
   #telemetry: Telemetry | undefined
   #started: Promise<void> | undefined
 
-  constructor(options: ObservedOptions) {
+  constructor(client: TelemetryClient, options: ObservedOptions) {
+    this.#client = client
     this.#options = { ...options, group: options.namespace.unwrap(options.group) }
     this.#trace = options.trace ? new HandlerTrace(this.#options) : undefined
   }
@@ -102,7 +103,7 @@ export class ObservedHandling {
   }
 
   async #start(): Promise<void> {
-    this.#telemetry = await loadTelemetry(this.#options.openTelemetry)
+    this.#telemetry = await loadTelemetry(this.#client)
     await this.#trace?.start()
   }
 

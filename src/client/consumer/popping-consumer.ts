@@ -3,7 +3,13 @@ import { oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { isRetryTopic, retryTopic } from '../../message/topic-name.ts'
 import type { Route } from '../../remoting/route.ts'
 import { brokerRequestRoutes } from '../core/broker-request-handlers.ts'
-import { runBatchesOptions, signalOf, type RetryOptions, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
+import {
+  runBatchesOptions,
+  signalOf,
+  type RetryOptions,
+  type RunBatchesOptions,
+  type RunOptions,
+} from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
@@ -98,7 +104,7 @@ export abstract class PoppingConsumer extends MonitoredClient implements AsyncIt
       isPaused: () => this.#isPaused,
       onMessages: (feed) => this.#scheduler.offer(feed),
     })
-    this.#observed = new ObservedHandling(this.#options)
+    this.#observed = new ObservedHandling(core, this.#options)
     const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
     this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
     this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () => this.#feeds.whenSettled())

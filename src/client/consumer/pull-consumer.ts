@@ -92,7 +92,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     this.#core = core
     this.monitor(core.health)
     this.#offsets = offsetStoreOf(core, this.#options)
-    this.#observed = new ObservedHandling(this.#options)
+    this.#observed = new ObservedHandling(core, this.#options)
     this.#polled = new PollBuffer({
       feeds: () => this.#membership.feeds,
       observed: this.#observed,

@@ -1,7 +1,13 @@
 /** Push consumer (RocketMQ DefaultMQPushConsumer). */
 import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import { runBatchesOptions, signalOf, type RetryOptions, type RunBatchesOptions, type RunOptions } from '../core/call-options.ts'
+import {
+  runBatchesOptions,
+  signalOf,
+  type RetryOptions,
+  type RunBatchesOptions,
+  type RunOptions,
+} from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { MonitoredClient } from '../core/health.ts'
@@ -110,10 +116,16 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
         onLost: (feed, reason) => this.#scheduler.abortHandlers(feed, reason),
       },
     })
-    this.#observed = new ObservedHandling(this.#options)
-    const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options), countFailure: countFailureVia(core, this.#options) })
+    this.#observed = new ObservedHandling(core, this.#options)
+    const failures = new FailureHandling({
+      ...this.#options,
+      sendBack: sendBackVia(core, this.#options),
+      countFailure: countFailureVia(core, this.#options),
+    })
     this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
-    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () => Promise.all([this.#membership.commit(), this.#popped?.whenSettled()]))
+    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () =>
+      Promise.all([this.#membership.commit(), this.#popped?.whenSettled()]),
+    )
   }
 
   /** The ID that identifies this client to brokers. */

@@ -10,6 +10,8 @@ const SEPARATOR = '%'
 const LEGAL = /^[\w-]{1,64}$/
 
 export class Namespace {
+  /** Empty without a namespace. */
+  readonly name: string
   readonly #prefix: string
 
   /**
@@ -23,6 +25,7 @@ export class Namespace {
         `namespace must be 1 to 64 letters, digits, underscores or hyphens, got ${JSON.stringify(name)}`,
       )
     }
+    this.name = name ?? ''
     this.#prefix = name === undefined ? '' : name + SEPARATOR
   }
 

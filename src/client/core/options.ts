@@ -12,7 +12,7 @@ import { credentialsOf } from './credentials.ts'
 import { clientErrors } from './errors.ts'
 import { machineIdentity, type Identity } from './identity.ts'
 import { Namespace } from './namespace.ts'
-import { isOpenTelemetry, type OpenTelemetry } from './telemetry.ts'
+import { isOpenTelemetry, type OpenTelemetry } from './open-telemetry.ts'
 import { callable, parseOptions, unchecked, withDefault, type Fields } from './validation.ts'
 
 /**
@@ -64,8 +64,8 @@ export interface ClientOptions {
   /** Address and PID used in generated IDs, for tests and simulation. Default: those of this process. */
   readonly identity?: Identity | undefined
   /**
-   * The `@opentelemetry/api` module, used to create spans and propagate trace context in messages. False disables
-   * tracing. Default: the installed package, if an SDK is registered before the client starts.
+   * The `@opentelemetry/api` module, used to create spans, record metrics and propagate trace context in messages. False
+   * disables them. Default: the installed package, if an SDK is registered before the client starts.
    */
   readonly openTelemetry?: OpenTelemetry | false | undefined
 }

@@ -1,37 +1,27 @@
 /**
- * Optional OpenTelemetry integration. Sends and handlers create spans, and the application's propagator carries trace
- * context in message properties. Inactive unless the peer dependency `@opentelemetry/api` is available.
+ * Optional OpenTelemetry integration, by the semantic conventions for messaging and for RocketMQ. Sends and handlers create spans and
+ * record metrics, and the application's propagator carries trace context in message properties. Inactive unless the peer dependency
+ * `@opentelemetry/api` is available.
  */
 import { toError } from '../../lib/errors.ts'
+import type { ClientCore } from './client-core.ts'
+import { isClientError } from './errors.ts'
+import type { MessageQueue } from './message-queue.ts'
+import { isOpenTelemetry, type OpenTelemetry, type TelemetrySpan } from './open-telemetry.ts'
 import type { ReceivedMessage } from './received-message.ts'
 
-/** The subset of `@opentelemetry/api` that the client uses. */
-export interface OpenTelemetry {
-  readonly context: { active(): unknown; with<T>(context: unknown, run: () => T): T }
-  readonly propagation: {
-    inject(context: unknown, carrier: Record<string, string>): void
-    extract(context: unknown, carrier: Record<string, string>): unknown
-  }
-  readonly trace: {
-    getTracer(name: string): { startSpan(name: string, options: object, context: unknown): TelemetrySpan }
-    setSpan(context: unknown, span: TelemetrySpan): unknown
-  }
-  readonly SpanKind: { readonly PRODUCER: number; readonly CONSUMER: number; readonly CLIENT: number }
-  readonly SpanStatusCode: { readonly ERROR: number }
-}
-
-/** The subset of OpenTelemetry's `Span` that the client uses. */
-export interface TelemetrySpan {
-  setAttribute(name: string, value: string | number): unknown
-  setStatus(status: { readonly code: number; readonly message?: string }): unknown
-  recordException(error: Error): unknown
-  end(): void
-}
-
-export interface SpanTarget {
+/** The fields of an outgoing message that its span shows. */
+export interface SentMessage {
   readonly topic: string
-  readonly group: string
-  readonly bodyBytes: number
+  readonly body: Uint8Array | string
+  readonly tag?: string | undefined
+  readonly shardingKey?: string | undefined
+}
+
+export interface StoredAt {
+  readonly messageId: string
+  readonly queue: MessageQueue
+  readonly queueOffset: number
 }
 
 /** Operations that settle a stored message. */
@@ -40,7 +30,7 @@ export type Settlement = 'commit' | 'rollback' | 'recall'
 /** The span of a send, with the properties that propagate its context. */
 export interface SendSpan {
   readonly properties: Readonly<Record<string, string>>
-  end(error: Error | undefined, messageId: string | undefined): void
+  end(error: unknown, stored: StoredAt | undefined): void
 }
 
 /** The span of a message being processed. */
@@ -49,6 +39,16 @@ export interface ProcessSpan {
   withSpan<T>(run: () => T): T
   /** Ends the span. `error` is the thrown value, or undefined on success. */
   end(error: unknown): void
+}
+
+type Attributes = Record<string, string | number>
+
+/** An operation in progress. */
+interface Started {
+  readonly span: TelemetrySpan
+  readonly startMs: number
+  /** The attributes with few distinct values, which its metrics have too. */
+  readonly bounded: Attributes
 }
 
 const PACKAGE = '@opentelemetry/api'
@@ -66,38 +66,87 @@ const PROPAGATED_PROPERTIES = [
   'x-b3-spanid',
   'x-b3-sampled',
 ]
+const DESTINATION = 'messaging.destination.name'
+/** The metrics of further topics have no destination. Names can come from an application's users. */
+const METRIC_TOPICS_MAX = 100
+/** The conventions' histogram buckets, in seconds. */
+const DURATION = {
+  unit: 's',
+  advice: { explicitBucketBoundaries: [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10] },
+}
+const MESSAGES = { unit: '{message}' }
+
+export type TelemetryClient = Pick<ClientCore, 'options' | 'clientId' | 'routes'>
 
 /**
- * Uses the given API, or by default the installed package if an SDK is registered. False disables telemetry. Never
- * rejects.
+ * Uses the API in the client's options, or by default the installed package if an SDK is registered. Never rejects.
  */
-export async function loadTelemetry(input: OpenTelemetry | false | undefined): Promise<Telemetry | undefined> {
+export async function loadTelemetry(client: TelemetryClient): Promise<Telemetry | undefined> {
+  const input = client.options.openTelemetry
   // The package is often installed only as a transitive dependency, and even no-op spans halve the throughput.
   if (input === false || (input === undefined && !(GLOBAL_REGISTRY in globalThis))) return undefined
   // Without the magic comment, webpack replaces this dynamic import with one that always fails.
   const api: unknown = input ?? (await import(/* webpackIgnore: true */ PACKAGE).catch(() => undefined))
-  return isOpenTelemetry(api) ? new Telemetry(api) : undefined
+  return isOpenTelemetry(api) ? new Telemetry(api, client) : undefined
+}
+
+function instrumentsOf({ metrics }: OpenTelemetry) {
+  const meter = metrics?.getMeter(NAME)
+  return (
+    meter && {
+      sent: meter.createCounter('messaging.client.sent.messages', {
+        description: 'Messages that the producer attempted to send.',
+        ...MESSAGES,
+      }),
+      consumed: meter.createCounter('messaging.client.consumed.messages', {
+        description: 'Messages that were delivered to the application.',
+        ...MESSAGES,
+      }),
+      operation: meter.createHistogram('messaging.client.operation.duration', {
+        description: 'Duration of a send or a settlement.',
+        ...DURATION,
+      }),
+      process: meter.createHistogram('messaging.process.duration', {
+        description: 'Duration of processing a message.',
+        ...DURATION,
+      }),
+    }
+  )
 }
 
 export class Telemetry {
   readonly #api: OpenTelemetry
+  readonly #client: TelemetryClient
+  readonly #instruments: ReturnType<typeof instrumentsOf>
+  readonly #metricTopics = new Set<string>()
 
-  constructor(api: OpenTelemetry) {
+  constructor(api: OpenTelemetry, client: TelemetryClient) {
     this.#api = api
+    this.#client = client
+    this.#instruments = instrumentsOf(api)
   }
 
   /** Starts a send span as a child of the active context. */
-  sending(target: SpanTarget): SendSpan {
+  sending(message: SentMessage): SendSpan {
     const { context, propagation, trace, SpanKind } = this.#api
-    const span = this.#span('send', 'send', target, SpanKind.PRODUCER, context.active())
+    const details = messageAttributes(message, Buffer.byteLength(message.body))
+    const started = this.#start(['send', 'send', SpanKind.PRODUCER], message.topic, context.active(), {}, details)
+    const { span, bounded } = started
     const carrier: Record<string, string> = {}
     propagation.inject(trace.setSpan(context.active(), span), carrier)
     return {
       // Propagators write an empty `tracestate` if the incoming one is invalid, but properties must not be empty.
       properties: Object.fromEntries(Object.entries(carrier).filter(([, value]) => value !== '')),
-      end: (error, messageId) => {
-        if (messageId !== undefined) span.setAttribute('messaging.message.id', messageId)
-        this.#end(span, error)
+      end: (error, stored) => {
+        if (stored !== undefined) {
+          const { routes, options } = this.#client
+          const server = serverAttributes(routes.leader(routes.groupOf(options.namespace.wrapQueue(stored.queue))))
+          Object.assign(bounded, server)
+          for (const [name, value] of Object.entries({ ...server, ...positionAttributes(stored) }))
+            span.setAttribute(name, value)
+        }
+        this.#end(started, error, 'operation')
+        this.#instruments?.sent.add(1, bounded)
       },
     }
   }
@@ -105,57 +154,119 @@ export class Telemetry {
   /** Starts a process span as a child of the message's send span. */
   handling(message: ReceivedMessage, group: string): ProcessSpan {
     const { context, propagation, trace, SpanKind } = this.#api
+    const { routes, options } = this.#client
     const sent = propagation.extract(context.active(), carrierOf(message))
-    const target = { topic: message.topic, group, bodyBytes: message.storedBodyBytes }
-    const span = this.#span('process', 'process', target, SpanKind.CONSUMER, sent)
-    span.setAttribute('messaging.message.id', message.messageId)
-    const spanContext = trace.setSpan(sent, span)
-    return { withSpan: (run) => context.with(spanContext, run), end: (error) => this.#end(span, error) }
+    const { topic, storedTopic, brokerName, queueId, queueOffset, messageId } = message
+    const queue = { topic: storedTopic, brokerName, queueId }
+    const bounded = {
+      'messaging.consumer.group.name': group,
+      ...serverAttributes(routes.reader(routes.groupOf(queue))),
+    }
+    // A retry is in a queue of another topic, which must not pass for one of its destination.
+    const retryTopic = options.namespace.unwrap(storedTopic) === topic ? undefined : storedTopic
+    const details = {
+      ...messageAttributes(message, message.storedBodyBytes),
+      ...positionAttributes({ messageId, queue, queueOffset }, retryTopic),
+    }
+    const started = this.#start(['process', 'process', SpanKind.CONSUMER], topic, sent, bounded, details)
+    this.#instruments?.consumed.add(1, { ...started.bounded })
+    const spanContext = trace.setSpan(sent, started.span)
+    return { withSpan: (run) => context.with(spanContext, run), end: (error) => this.#end(started, error, 'process') }
   }
 
   /** Runs a settlement request in a child span of the active context. */
   async settling(
     operation: Settlement,
-    target: Omit<SpanTarget, 'bodyBytes'>,
+    { topic, brokerName = '' }: { readonly topic: string; readonly brokerName?: string },
     request: () => Promise<void>,
   ): Promise<void> {
     const { context, SpanKind } = this.#api
-    const span = this.#span(operation, 'settle', target, SpanKind.CLIENT, context.active())
+    const server = serverAttributes(this.#client.routes.leader(brokerName))
+    const started = this.#start([operation, 'settle', SpanKind.CLIENT], topic, context.active(), server, {})
     try {
       await request()
     } catch (error) {
-      this.#end(span, error)
+      this.#end(started, error, 'operation')
       throw error
     }
-    this.#end(span, undefined)
+    this.#end(started, undefined, 'operation')
   }
 
-  /** Follows OpenTelemetry's semantic conventions for messaging. */
-  #span(
-    operation: 'send' | 'process' | Settlement,
-    type: 'send' | 'process' | 'settle',
-    target: Omit<SpanTarget, 'bodyBytes'> & Partial<SpanTarget>,
-    kind: number,
+  /** `shared` attributes belong to the span and its metrics, and `details` only to the span. */
+  #start(
+    [name, type, kind]: readonly [
+      name: 'send' | 'process' | Settlement,
+      type: 'send' | 'process' | 'settle',
+      kind: number,
+    ],
+    topic: string,
     parent: unknown,
-  ): TelemetrySpan {
-    const attributes = {
+    shared: Attributes,
+    details: Attributes,
+  ): Started {
+    const { clientId, options } = this.#client
+    const bounded: Attributes = {
       'messaging.system': 'rocketmq',
-      'messaging.operation.name': operation,
+      'messaging.operation.name': name,
       'messaging.operation.type': type,
-      'messaging.destination.name': target.topic,
-      'messaging.consumer.group.name': target.group,
-      ...(target.bodyBytes !== undefined && { 'messaging.message.body.size': target.bodyBytes }),
+      ...shared,
     }
-    return this.#api.trace.getTracer(NAME).startSpan(`${operation} ${target.topic}`, { kind, attributes }, parent)
+    if (this.#metricTopics.size < METRIC_TOPICS_MAX) this.#metricTopics.add(topic)
+    if (this.#metricTopics.has(topic)) bounded[DESTINATION] = topic
+    const attributes = {
+      [DESTINATION]: topic,
+      'messaging.client.id': clientId,
+      'messaging.rocketmq.namespace': options.namespace.name,
+      ...bounded,
+      ...details,
+    }
+    const span = this.#api.trace.getTracer(NAME).startSpan(`${name} ${topic}`, { kind, attributes }, parent)
+    return { span, bounded, startMs: options.clock.monotonicMs() }
   }
 
-  #end(span: TelemetrySpan, error: unknown): void {
+  #end({ span, bounded, startMs }: Started, error: unknown, histogram: 'operation' | 'process'): void {
     if (error !== undefined) {
       const thrown = toError(error)
+      // Unlike a message, a name or an arbitrary code, a class cannot be made from data.
+      const type = isClientError(thrown) ? thrown.code : thrown.constructor.name || '_OTHER'
+      bounded['error.type'] = type
+      span.setAttribute('error.type', type)
       span.recordException(thrown)
       span.setStatus({ code: this.#api.SpanStatusCode.ERROR, message: thrown.message })
     }
     span.end()
+    this.#instruments?.[histogram].record((this.#client.options.clock.monotonicMs() - startMs) / 1_000, bounded)
+  }
+}
+
+function messageAttributes(
+  { tag, shardingKey }: Pick<SentMessage, 'tag' | 'shardingKey'>,
+  bodyBytes: number,
+): Attributes {
+  return {
+    'messaging.message.body.size': bodyBytes,
+    ...(tag !== undefined && { 'messaging.rocketmq.message.tag': tag }),
+    ...(shardingKey !== undefined && { 'messaging.rocketmq.message.group': shardingKey }),
+  }
+}
+
+/** The conventions have no attribute for RocketMQ's offset. The name is that of OpenTelemetry's Java instrumentation. */
+function positionAttributes({ messageId, queue, queueOffset }: StoredAt, retryTopic?: string): Attributes {
+  const partition = `${queue.brokerName}:${queue.queueId}`
+  return {
+    'messaging.message.id': messageId,
+    'messaging.destination.partition.id': retryTopic === undefined ? partition : `${retryTopic}:${partition}`,
+    'messaging.rocketmq.queue_offset': queueOffset,
+  }
+}
+
+function serverAttributes(address: string | undefined): Attributes {
+  if (address === undefined) return {}
+  const colon = address.lastIndexOf(':')
+  const host = address.slice(0, colon)
+  return {
+    'server.address': host.startsWith('[') ? host.slice(1, -1) : host,
+    'server.port': Number(address.slice(colon + 1)),
   }
 }
 
@@ -166,12 +277,4 @@ function carrierOf(message: ReceivedMessage): Record<string, string> {
     if (value !== undefined) carrier[name] = value
   }
   return carrier
-}
-
-export function isOpenTelemetry(value: unknown): value is OpenTelemetry {
-  return (
-    typeof value === 'object' &&
-    value !== null &&
-    ['context', 'propagation', 'trace', 'SpanKind', 'SpanStatusCode'].every((name) => name in value)
-  )
 }

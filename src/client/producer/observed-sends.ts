@@ -1,28 +1,21 @@
 /** Instruments sends with RocketMQ message traces and OpenTelemetry spans. */
-import type { Namespace } from '../core/namespace.ts'
-import { loadTelemetry, type OpenTelemetry, type Settlement, type Telemetry } from '../core/telemetry.ts'
+import { loadTelemetry, type Settlement, type Telemetry, type TelemetryClient } from '../core/telemetry.ts'
 import type { OutgoingMessage } from './outgoing-message.ts'
 import type { SendDone, SendResult } from './send-request.ts'
 import type { TracedSend } from './traced-send.ts'
 
 export interface ObservedSendsDeps {
-  readonly group: string
   readonly traced: TracedSend | undefined
   readonly telemetry: Telemetry | undefined
 }
 
 /** Returns undefined if both kinds of instrumentation are disabled. */
 export async function observedSends(
-  options: {
-    readonly group: string
-    readonly namespace: Namespace
-    readonly openTelemetry?: OpenTelemetry | false | undefined
-  },
+  client: TelemetryClient,
   traced: TracedSend | undefined,
 ): Promise<ObservedSends | undefined> {
-  const telemetry = await loadTelemetry(options.openTelemetry)
-  const group = options.namespace.unwrap(options.group)
-  return (traced ?? telemetry) === undefined ? undefined : new ObservedSends({ group, traced, telemetry })
+  const telemetry = await loadTelemetry(client)
+  return (traced ?? telemetry) === undefined ? undefined : new ObservedSends({ traced, telemetry })
 }
 
 export class ObservedSends {
@@ -36,15 +29,14 @@ export class ObservedSends {
    * Returns the message with trace context added, and a callback that ends the instrumentation before calling `done`.
    */
   begin(message: OutgoingMessage, done: SendDone): { readonly message: OutgoingMessage; readonly done: SendDone } {
-    const { group, traced, telemetry } = this.#deps
+    const { traced, telemetry } = this.#deps
     const tracedDone = traced?.wrap(message, done) ?? done
     if (telemetry === undefined) return { message, done: tracedDone }
-    const { topic, body, properties } = message
-    const span = telemetry.sending({ topic, group, bodyBytes: Buffer.byteLength(body) })
+    const span = telemetry.sending(message)
     return {
-      message: { ...message, properties: { ...properties, ...span.properties } },
+      message: { ...message, properties: { ...message.properties, ...span.properties } },
       done: (error, result) => {
-        span.end(error, result?.messageId)
+        span.end(error, result)
         tracedDone(error, result)
       },
     }
@@ -62,9 +54,23 @@ export class ObservedSends {
     }
   }
 
+  /** Runs a one-way send, in a span if OpenTelemetry is enabled. `send` resolves with whether it wrote the message. */
+  async oneway(message: OutgoingMessage, send: (message: OutgoingMessage) => Promise<boolean>): Promise<boolean> {
+    const span = this.#deps.telemetry?.sending(message)
+    if (span === undefined) return send(message)
+    try {
+      const isWritten = await send({ ...message, properties: { ...message.properties, ...span.properties } })
+      span.end(isWritten ? undefined : new Error('the message could not be written'), undefined)
+      return isWritten
+    } catch (error) {
+      span.end(error, undefined)
+      throw error
+    }
+  }
+
   /** Runs a settlement request, in a span if OpenTelemetry is enabled. */
   settle(operation: Settlement, topic: string, request: () => Promise<void>): Promise<void> {
-    const { group, telemetry } = this.#deps
-    return telemetry === undefined ? request() : telemetry.settling(operation, { topic, group }, request)
+    const { telemetry } = this.#deps
+    return telemetry === undefined ? request() : telemetry.settling(operation, { topic }, request)
   }
 }

@@ -134,7 +134,7 @@ export class Producer extends MonitoredClient {
     if (this.#state !== 'new') throw clientErrors.create('CLIENT_STATE', `the producer is ${this.#state}`)
     this.#state = 'started'
     this.#core.start()
-    this.#observed = await observedSends(this.#options, this.#traced)
+    this.#observed = await observedSends(this.#core, this.#traced)
   }
 
   /**
@@ -230,9 +230,12 @@ export class Producer extends MonitoredClient {
     this.#checkStarted()
     checkMessage(message)
     checkTopicName(message.topic)
-    const prepared = prepareMessage(message, this.#newMessageId(), this.#options)
-    this.#batcher?.flushBefore(message)
-    return this.#sender.sendOneway(this.#request(message, prepared))
+    const send = (observed: OutgoingMessage): Promise<boolean> => {
+      const prepared = prepareMessage(observed, this.#newMessageId(), this.#options)
+      this.#batcher?.flushBefore(observed)
+      return this.#sender.sendOneway(this.#request(observed, prepared))
+    }
+    return this.#observed?.oneway(message, send) ?? send(message)
   }
 
   /**

@@ -142,7 +142,7 @@ export class TransactionProducer extends MonitoredClient {
    */
   async start(): Promise<void> {
     await this.#producer.start()
-    this.#telemetry = await loadTelemetry(this.#options.openTelemetry)
+    this.#telemetry = this.#core && (await loadTelemetry(this.#core))
   }
 
   /**
@@ -279,7 +279,6 @@ export class TransactionProducer extends MonitoredClient {
         { timeoutMs: END_TIMEOUT_MS },
       )
     }
-    const { group } = this.#options
-    await (this.#telemetry?.settling(state, { topic: half.topic, group }, request) ?? request())
+    await (this.#telemetry?.settling(state, half, request) ?? request())
   }
 }

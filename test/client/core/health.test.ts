@@ -44,6 +44,8 @@ async function started(create: Create, fake: FakeCluster): Promise<Client> {
 /** Holds pops, which the fake broker would refuse. */
 const holdPops: FakeCluster['fault'] = ({ code }) => (code === RequestCode.POP_MESSAGE ? 'silence' : undefined)
 
+const isRead = (code: number): boolean => code === RequestCode.PULL_MESSAGE || code === RequestCode.POP_MESSAGE
+
 const reaches = (client: Client, status: string, code?: string): Promise<true> =>
   until(`${status} ${code}`, () => client.health.status === status && client.health.problems[0]?.code === code)
 
@@ -98,7 +100,6 @@ describe.each(consumers)('%s', (_name, create) => {
 
   test('reports a broker that accepts its heartbeats and refuses to deliver', async () => {
     const fake = await clusterWithTopic()
-    const isRead = (code: number): boolean => code === RequestCode.PULL_MESSAGE || code === RequestCode.POP_MESSAGE
     fake.fault = ({ code }) => (isRead(code) ? denied : undefined)
     const client = await started(create, fake)
     await reaches(client, 'unhealthy', 'CLIENT_REJECTED')

@@ -2,6 +2,8 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Producer, PullConsumer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
 import type { OpenTelemetry } from '../../../src/client/index.ts'
+import { ClientCore } from '../../../src/client/core/client-core.ts'
+import { resolveClientOptions } from '../../../src/client/core/options.ts'
 import { loadTelemetry } from '../../../src/client/core/telemetry.ts'
 import { startCluster } from '../../../src/index.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
@@ -16,6 +18,7 @@ interface Span {
   readonly traceId: string
   readonly spanId: string
   readonly parentId: string | undefined
+  readonly attributes: Record<string, unknown>
   error: string | undefined
   isEnded: boolean
 }
@@ -54,12 +57,13 @@ function telemetry(): { api: OpenTelemetry; spans: Span[]; active: () => Span | 
             traceId: of?.traceId ?? `${n}`.padStart(32, '0'),
             spanId: `${n}`.padStart(16, '0'),
             parentId: of?.spanId,
+            attributes: { ...Reflect.get(options, 'attributes') },
             error: undefined,
             isEnded: false,
           }
           spans.push(span)
           return Object.assign(span, {
-            setAttribute: () => undefined,
+            setAttribute: (key: string, value: unknown) => (span.attributes[key] = value),
             setStatus: () => undefined,
             recordException: (error: Error) => (span.error = error.message),
             end: () => (span.isEnded = true),
@@ -72,6 +76,15 @@ function telemetry(): { api: OpenTelemetry; spans: Span[]; active: () => Span | 
     SpanStatusCode: { ERROR: 2 },
   }
   return { api, spans, active: () => spanOf(store.getStore()) }
+}
+
+function recordedMetrics(): { metrics: NonNullable<OpenTelemetry['metrics']>; points: [string, object][] } {
+  const points: [string, object][] = []
+  const instrument = (name: string) => {
+    const record = (_value: number, attributes: object): void => void points.push([name, attributes])
+    return { add: record, record }
+  }
+  return { metrics: { getMeter: () => ({ createCounter: instrument, createHistogram: instrument }) }, points }
 }
 
 async function started(
@@ -105,6 +118,58 @@ describe('OpenTelemetry', () => {
       { name: 'send T', kind: 3, parentId: undefined, isEnded: true, error: undefined },
       { name: 'process T', kind: 4, parentId: spans[0]?.spanId, traceId: spans[0]?.traceId },
     ])
+  })
+
+  test('follows the messaging conventions in spans and metrics', async () => {
+    const { api, spans } = telemetry()
+    const { metrics, points } = recordedMetrics()
+    const { fake, producer, consumer } = await started({ ...api, metrics })
+    await producer.send({ topic: 'T', body: 'first' })
+    await consumer.subscribe('T').run((_message, { deliveries }) => {
+      if (deliveries === 0) throw new RangeError('failed')
+    })
+    await until('the retry', () => points.length === 6)
+    const { messageId } = await producer.send({ topic: 'T', body: 'second', tag: 'a' })
+    await until('the second message', () => points.length === 12)
+
+    const server = { 'server.address': '127.0.0.1', 'server.port': fake.leader?.server.port }
+    const of = (operation: string): object => ({
+      'messaging.system': 'rocketmq',
+      'messaging.operation.name': operation,
+      'messaging.operation.type': operation,
+      'messaging.destination.name': 'T',
+      ...server,
+    })
+    const [send, process] = [of('send'), { ...of('process'), 'messaging.consumer.group.name': 'G' }]
+    expect(points.slice(0, 6)).toEqual([
+      ['messaging.client.operation.duration', send],
+      ['messaging.client.sent.messages', send],
+      ['messaging.client.consumed.messages', process],
+      ['messaging.process.duration', { ...process, 'error.type': 'RangeError' }],
+      ['messaging.client.consumed.messages', process],
+      ['messaging.process.duration', process],
+    ])
+    const details = {
+      'messaging.destination.partition.id': 'broker-a:0',
+      'messaging.rocketmq.queue_offset': 1,
+      'messaging.message.id': messageId,
+      'messaging.message.body.size': 6,
+      'messaging.rocketmq.message.tag': 'a',
+      'messaging.rocketmq.namespace': '',
+    }
+    expect(spans[3]?.attributes).toEqual({ ...send, ...details, 'messaging.client.id': producer.clientId })
+    expect(spans[5]?.attributes).toEqual({ ...process, ...details, 'messaging.client.id': consumer.clientId })
+  })
+
+  test('names a bounded number of topics in its metrics, and counts failed and one-way sends', async () => {
+    const { metrics, points } = recordedMetrics()
+    const { producer } = await started({ ...telemetry().api, metrics })
+    await producer.sendOneway({ topic: 'T', body: 'x' })
+    for (let n = 0; n < 200; n++) await producer.send({ topic: `invalid ${n}`, body: 'x' }).catch(() => undefined)
+    const sent = points.filter(([name]) => name === 'messaging.client.sent.messages').map(([, labels]) => labels)
+    expect(sent).toHaveLength(201)
+    expect(sent.at(-1)).toMatchObject({ 'error.type': 'CLIENT_MESSAGE_ILLEGAL' })
+    expect(new Set(sent.map((labels) => JSON.stringify(labels))).size).toBe(101)
   })
 
   test('gives each message of a batch its own span, which records its own outcome', async () => {
@@ -284,9 +349,10 @@ describe('OpenTelemetry', () => {
 })
 
 test('an installed API package is used only if an SDK is registered', async () => {
-  expect(await loadTelemetry(undefined)).toBeUndefined()
+  const core = opened(new ClientCore({ options: resolveClientOptions({ namesrv: '127.0.0.1:1' }) }))
+  expect(await loadTelemetry(core)).toBeUndefined()
   const registry = Symbol.for('opentelemetry.js.api.1')
   onTestFinished(() => void Reflect.deleteProperty(globalThis, registry))
   Reflect.set(globalThis, registry, {})
-  expect(await loadTelemetry(undefined)).toBeDefined()
+  expect(await loadTelemetry(core)).toBeDefined()
 })

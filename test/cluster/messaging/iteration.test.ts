@@ -24,7 +24,10 @@ const kinds: [string, Create][] = [
   ['pop', (name) => new PopConsumer({ ...limited(name), from, concurrency: 1, pollMs: 100 }).subscribe(name)],
   [
     'orderedPop',
-    (name) => new PopConsumer({ ...limited(name), from, ordered: true, popBatch: 1, retryPauseMs: 10, pollMs: 100 }).subscribe(name),
+    (name) =>
+      new PopConsumer({ ...limited(name), from, ordered: true, popBatch: 1, retryPauseMs: 10, pollMs: 100 }).subscribe(
+        name,
+      ),
   ],
   ['lite', (name) => new LiteConsumer({ ...limited(name), topic: name, pollMs: 100 })],
 ]
