@@ -90,6 +90,22 @@ test('a message is found by key and by ID, with its trace, and has its own URL',
   await expect(row(page, 'order-7')).toHaveCount(1)
 })
 
+test('the drawer of a message shows what each group has done with it', async ({ page }) => {
+  const status = page.getByRole('dialog').getByRole('region', { name: 'Delivery status' })
+  await page.goto('/topics/orders/search?key=order-7')
+  await row(page, 'order-7').getByRole('link').click()
+  await expect(status.getByRole('link', { name: 'shipping: Consumed' })).toBeVisible()
+  await expect(status.getByRole('link', { name: 'analytics: Waiting' })).toBeVisible()
+  await page.screenshot({ path: '/tmp/journey-1.png' })
+  await page.goto('/groups/billing/dead-letters')
+  await row(page, 'payment-1').getByRole('link').first().click()
+  await expect(status.getByRole('link', { name: 'billing: Dead-lettered' })).toBeVisible()
+  await page.screenshot({ path: '/tmp/journey-2.png' })
+  await page.goto('/messages/scheduled')
+  await row(page, 'reminder-1').getByRole('link').first().click()
+  await expect(status).toContainText('Scheduled for')
+})
+
 test('a scan finds messages by content, and can be stopped and continued', async ({ page }) => {
   await page.goto('/topics/orders/search')
   await page.getByLabel('Search by').selectOption('filter')

@@ -50,6 +50,7 @@ const guides = [
     Proxy: '/docs/operations/proxy',
     'RocketMQ scripts': '/docs/operations/rocketmq-scripts',
     'Containers and Kubernetes': '/docs/operations/containers',
+    'Where is my message?': '/docs/operations/message-status',
     'Web console': '/docs/operations/console',
     'HTTP API': '/docs/operations/http-api',
     Security: '/docs/operations/security',

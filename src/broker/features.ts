@@ -86,6 +86,7 @@ import { type UpgradeDeps, upgradeFeature } from './foundation/upgrade/feature.t
 import { topicLimitFeature } from './extensions/topic-limits/feature.ts'
 import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
 import { temporaryModeFeature } from './management/temporary-mode/feature.ts'
+import { messageStatusFeature } from './management/message-status/feature.ts'
 
 /** Each feature may use the tables and services of those before it. */
 export const features = [
@@ -126,6 +127,7 @@ export const features = [
   healthFeature,
   adminFeature,
   trafficFeature,
+  messageStatusFeature,
   staticTopicFeature,
   definitionFeature,
   mirrorFeature,

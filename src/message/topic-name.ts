@@ -22,6 +22,10 @@ export const MEMBER_TOPIC_PREFIX = 'rmq_sys_SYNC_BROKER_MEMBER_'
 export const SYSTEM_GROUP_PREFIX = 'CID_RMQ_SYS_'
 /** Tools read messages as this group, which commits no offsets. */
 export const TOOLS_GROUP = 'TOOLS_CONSUMER'
+/** Its offsets record the progress of `raftmq dlq resend`. The broker may delete what it has passed, so it stops at a skipped letter. */
+export const RESEND_GROUP = 'raftmq_dlq'
+/** Records the progress beyond a skipped letter. The offsets of a system group make nothing count as consumed. */
+export const RESEND_HELD_GROUP = `${SYSTEM_GROUP_PREFIX}${RESEND_GROUP}`
 /** RocketMQ keeps its progress in the half message topics as the offsets of this group. */
 export const TRANSACTION_GROUP = 'CID_RMQ_SYS_TRANS'
 

@@ -170,6 +170,10 @@ const serviceRequests: readonly (readonly [method: string, meta?: unknown, ...pa
   ],
   ['clients.report', { kind: 'closed', connectionId: 1 }],
   ['clock', false],
+  [
+    'deliveries',
+    { term: 0, resetIndex: 0, positions: [{ topic: 'Plain', group: 'resumed', queueId: 0, queueOffset: 0 }] },
+  ],
   ['disk'],
   ['entries', { first: 1e6, last: 1e6 }],
   ['logStart'],

@@ -1,10 +1,11 @@
-import { Badge, Drawer, Group, Stack, Text } from '@mantine/core'
+import { Drawer, Group, Stack, Text } from '@mantine/core'
 import { Link } from 'react-router'
 import { useApi, type Message, type TraceEvent } from '../api.ts'
 import { count, duration, NONE, preciseTime, visible } from '../format.ts'
 import { t } from '../i18n/index.ts'
-import { groupPath, parsePosition, topicPath, useUrlState } from '../url-state.ts'
+import { parsePosition, topicPath, useUrlState } from '../url-state.ts'
 import { MessageBody } from './message-body.tsx'
+import { MessageStatusSection } from './message-status.tsx'
 import { CopyIcon, Facts } from './page.tsx'
 import { Loaded } from './states.tsx'
 
@@ -52,6 +53,7 @@ function MessageDetails({ position }: { readonly position: NonNullable<ReturnTyp
               [t('Retries'), count(message.reconsumeTimes)],
             ]}
           />
+          <MessageStatusSection message={message} />
           <MessageBody message={message} />
           <Properties title={t('Properties')} values={message.properties} />
           <MessageTrace message={message} />
@@ -98,14 +100,8 @@ function MessageTrace({ message }: { readonly message: Message }) {
     <section aria-label={t('Trace')}>
       <h3>{t('Trace')}</h3>
       <Loaded query={query}>
-        {({ events, groups }) => (
+        {({ events }) => (
           <Stack gap="sm">
-            {groups.map(({ group, consumed }) => (
-              <Group key={group} gap="xs">
-                <Badge color={consumed ? 'teal' : 'yellow'}>{consumed ? t('Consumed') : t('Not consumed yet')}</Badge>
-                <Link to={groupPath(group)}>{group}</Link>
-              </Group>
-            ))}
             {events.length === 0 ? (
               <Text size="sm" c="dimmed">
                 {t('No trace events. Clients report them only if tracing is enabled.')}

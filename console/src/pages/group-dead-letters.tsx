@@ -34,7 +34,14 @@ export function DeadLetters({ group, total }: { readonly group: string; readonly
                   {
                     header: t('State'),
                     kind: 'nowrap',
-                    cell: ({ isResent }) => isResent && <Badge color="teal">{t('Resent')}</Badge>,
+                    cell: ({ isResent, isHeld }) =>
+                      isHeld ? (
+                        <Badge color="yellow" title={t('A resend has skipped it or an earlier dead letter')}>
+                          {t('Resent or skipped')}
+                        </Badge>
+                      ) : (
+                        isResent && <Badge color="teal">{t('Resent')}</Badge>
+                      ),
                   },
                   {
                     header: t('Actions'),

@@ -6,7 +6,7 @@ import { boolean, string } from '../../lib/value-types.ts'
 import { liteQueueName } from '../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
-import { dlqTopic, isSendForbidden, retryTopic, SYSTEM_GROUP_PREFIX } from '../../message/topic-name.ts'
+import { dlqTopic, isSendForbidden, RESEND_GROUP, RESEND_HELD_GROUP, retryTopic } from '../../message/topic-name.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import { clientErrors, confirmed } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
@@ -21,6 +21,8 @@ import { GroupSettings } from './consumer-groups/group-settings.ts'
 import { liteBindingOf } from './consumer-groups/lite-groups.ts'
 import { Messages } from './messages/messages.ts'
 import { withProgress } from './base/apply-to-each.ts'
+
+export { RESEND_GROUP }
 
 /** A message that exhausted its retries. */
 export interface DeadLetter {
@@ -75,18 +77,13 @@ const resendSchema = z.strictObject({
 const isSendResult = shape({ status: isString })
 const isDenial = shape({ responseCode: literal(ResponseCode.NO_PERMISSION) })
 
-/** Consumer group whose offsets record resend progress. The broker may delete what it has passed, so it stops at a skipped letter. */
-export const RESEND_GROUP = 'raftmq_dlq'
-/** Records the progress beyond a skipped letter. The offsets of a system group make nothing count as consumed. */
-const HELD_GROUP = `${SYSTEM_GROUP_PREFIX}${RESEND_GROUP}`
-
 /** The queueOffsets of the first letter that is not consumed, and of the first that no resend has processed. */
 export async function resendProgress(
   offsets: GroupOffsets,
   queue: MessageQueue,
 ): Promise<{ readonly consumed: number; readonly processed: number }> {
   const consumed = (await offsets.committed(RESEND_GROUP, queue)) ?? 0
-  const held = await offsets.committed(HELD_GROUP, queue).catch((error: unknown) => {
+  const held = await offsets.committed(RESEND_HELD_GROUP, queue).catch((error: unknown) => {
     // The permission is needed only to get past a skipped letter.
     if (error instanceof Error && isDenial(error.cause)) return undefined
     throw error
@@ -177,8 +174,11 @@ export class DeadLetters {
     const commit = async (message: ReceivedMessage): Promise<void> => {
       const queue = queueOf(message)
       const isHeld = !discardSkipped && heldQueues.has(queueKey(queue))
-      if (isHeld) await (createdHeldGroup ??= new Admin(this.#connection).createGroup(HELD_GROUP))
-      await this.#offsets.commit(isHeld ? HELD_GROUP : RESEND_GROUP, { queue, queueOffset: message.queueOffset + 1 })
+      if (isHeld) await (createdHeldGroup ??= new Admin(this.#connection).createGroup(RESEND_HELD_GROUP))
+      await this.#offsets.commit(isHeld ? RESEND_HELD_GROUP : RESEND_GROUP, {
+        queue,
+        queueOffset: message.queueOffset + 1,
+      })
     }
     try {
       for await (const letter of this.list()) {

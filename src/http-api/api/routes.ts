@@ -5,6 +5,7 @@
  * string of a GET or DELETE, and the JSON body of any other method.
  */
 import * as z from 'zod'
+import { STATUS_MESSAGES_MAX } from '../../lib/message-states.ts'
 import { ChaosFault, ChaosLoad, ChaosState } from './chaos.ts'
 import * as s from './schemas.ts'
 
@@ -402,6 +403,12 @@ const messages = {
     s.Message,
   ),
   getTrace: route(['GET', '/topics/:topic/messages/:id/trace'], 'Trace a message', { topic, id: name }, s.Trace),
+  getMessageStatus: route(
+    ['GET', '/topics/:topic/messages/:id/status'],
+    'Show where the messages with an ID or key are, and what each consumer group has done with them',
+    { topic, id: name, group: group.optional(), limit: z.int().min(1).max(STATUS_MESSAGES_MAX).default(5) },
+    s.MessageStatuses,
+  ),
   listScheduled: route(
     ['GET', '/messages/scheduled'],
     'List messages that wait for their delivery time, earliest first',

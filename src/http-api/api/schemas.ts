@@ -3,6 +3,7 @@
  * imports this directory too, so it must not depend on Node.js.
  */
 import * as z from 'zod'
+import { GROUP_REASONS, GROUP_STATES, MESSAGE_STAGES } from '../../lib/message-states.ts'
 import { MIRROR_PHASES } from '../../lib/mirrors.ts'
 import { QUOTA_LIMIT_MAX, QUOTA_TYPES } from '../../lib/quota.ts'
 
@@ -538,11 +539,46 @@ export type TraceEvent = z.infer<typeof TraceEvent>
 
 export const Trace = z.object({
   events: z.array(TraceEvent).describe('Reported only by clients that have tracing enabled.'),
-  groups: z
-    .array(z.object({ group: text, consumed: flag }))
-    .describe("Whether each consumer group's committed offset has passed the message."),
 })
 export type Trace = z.infer<typeof Trace>
+
+export const GroupMessageStatus = z.object({
+  group: text,
+  state: z.enum(GROUP_STATES),
+  reason: z.enum(GROUP_REASONS).nullable(),
+  attempt: number
+    .nullable()
+    .describe('Counts deliveries from 1: the next one if it is retrying, and otherwise the latest.'),
+  client: text.nullable().describe('A client ID, or the address of a connection that has none.'),
+  nextAtMs: number.nullable().describe('When it is delivered again, unless it is acknowledged.'),
+  ahead: number.nullable().describe('How many messages of its queue the group has to read first.'),
+  copiedAtMs: number.nullable().describe('When the retry or dead letter that the state describes was stored.'),
+})
+export type GroupMessageStatus = z.infer<typeof GroupMessageStatus>
+
+export const MessageStatus = z.object({
+  messageId: text,
+  topic: text,
+  broker: text,
+  queueId: number,
+  queueOffset: number.nullable().describe('Null until it has reached its topic.'),
+  stage: z.enum(MESSAGE_STAGES),
+  storedAtMs: number,
+  dueAtMs: number.nullable(),
+  isTransactional: flag,
+  checks: number.nullable().describe('How often the producer was asked for the outcome of the transaction.'),
+  groups: z.array(GroupMessageStatus),
+  omittedGroups: number.describe('How many more groups read the topic. Name one to see it.'),
+})
+export type MessageStatus = z.infer<typeof MessageStatus>
+
+export const MessageStatuses = z.object({
+  items: z.array(MessageStatus).describe('Newest first.'),
+  hasMore: flag.describe('Older messages match too.'),
+  isCutShort: flag.describe('A broker has given up its search, so messages may be missing.'),
+  stale: z.array(text).describe('The broker groups for which a node other than the leader has answered.'),
+  unavailable: z.array(text).describe('The broker groups that have not answered.'),
+})
 
 export const ScheduledMessage = z.object({ message: Message, deliverAtMs: number })
 export type ScheduledMessage = z.infer<typeof ScheduledMessage>
@@ -550,7 +586,13 @@ export type ScheduledMessage = z.infer<typeof ScheduledMessage>
 export const OpenTransaction = z.object({ message: Message, producerGroup: text, checks: number })
 export type OpenTransaction = z.infer<typeof OpenTransaction>
 
-export const DeadLetter = z.object({ message: Message, isResent: flag })
+export const DeadLetter = z.object({
+  message: Message,
+  isResent: flag,
+  isHeld: flag.describe(
+    'A resend has skipped it or an earlier dead letter of its queue, so it may not have been resent.',
+  ),
+})
 export type DeadLetter = z.infer<typeof DeadLetter>
 
 export const UserType = z.enum(['Normal', 'Super'])

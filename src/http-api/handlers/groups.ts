@@ -180,8 +180,8 @@ export const groupHandlers = {
     if ((await client.connection.route(topic)) === undefined) return { items: [], cursor: null }
     const ranges = await readableRanges(client, topic)
     const offsets = new GroupOffsets(client.connection)
-    const resentTo = new Map<string, number>()
-    for (const { queue } of ranges) resentTo.set(queueKey(queue), (await resendProgress(offsets, queue)).processed)
+    const progress = new Map<string, Awaited<ReturnType<typeof resendProgress>>>()
+    for (const { queue } of ranges) progress.set(queueKey(queue), await resendProgress(offsets, queue))
     const view = messageViews()
     const page = await readPage(client, ranges, { cursor, limit }, (message) => ({
       ...view(message),
@@ -189,7 +189,9 @@ export const groupHandlers = {
     }))
     const items = page.items.map((message) => {
       const key = queueKey({ topic, brokerName: message.broker, queueId: message.queueId })
-      return { message, isResent: message.queueOffset < (resentTo.get(key) ?? 0) }
+      const { consumed = 0, processed = 0 } = progress.get(key) ?? {}
+      const isResent = message.queueOffset < consumed
+      return { message, isResent, isHeld: !isResent && message.queueOffset < processed }
     })
     return { items, cursor: page.cursor }
   },

@@ -1,11 +1,10 @@
 import * as z from 'zod'
 import { leaderAddress } from '../../client/admin/base/connection.ts'
-import { GroupOffsets } from '../../client/admin/consumer-groups/group-offsets.ts'
 import { GroupSettings } from '../../client/admin/consumer-groups/group-settings.ts'
+import { messageStatus, originOf } from '../../client/admin/messages/message-status.ts'
 import { traceOf } from '../../client/admin/messages/message-traces.ts'
 import { Messages } from '../../client/admin/messages/messages.ts'
 import { pendingMessages } from '../../client/admin/messages/pending-messages.ts'
-import { topicConsumers } from '../../client/admin/topics/topic-consumers.ts'
 import { sendBack } from '../../client/core/broker-client.ts'
 import { clientErrors, confirmed } from '../../client/core/errors.ts'
 import { checkGroupName } from '../../client/core/names.ts'
@@ -13,8 +12,9 @@ import { subscriptionOf } from '../../client/core/subscription.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
 import { acknowledge, pop, type Popped } from '../../client/pop/pop-requests.ts'
 import { KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
+import { isDlqTopic, isRetryTopic } from '../../message/topic-name.ts'
 import { consoleError, isDenied } from '../core/errors.ts'
-import { type Context, detail, type Handlers } from './context.ts'
+import { type Context, type Handlers } from './context.ts'
 import { messageViews, WHOLE_BODY_BYTES, wholeMessage } from './message-view.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
 import { readableRanges, readPage, readTail, storedBetween } from './topic-reader.ts'
@@ -25,7 +25,6 @@ const position = z.int().min(0)
 const Receipt = z.tuple([z.string(), z.string(), z.string(), z.string(), position, position, z.string()])
 /** With several broker groups, a receive waits this long at one before it tries the next. */
 const POLL_SLICE_MS = 250
-const TRACKED_GROUPS_MAX = 100
 /** Senders may not set these: `TRAN_MSG`, for example, would store a half message that nobody commits. */
 const RESERVED_PROPERTIES: ReadonlySet<string> = new Set(
   Object.values(PropertyName).filter(
@@ -151,16 +150,6 @@ export const messageHandlers = {
     const events = await traceOf(connection, message?.messageId ?? id).catch((error: unknown) =>
       isDenied(error) ? [] : Promise.reject(error),
     )
-    const groups = message?.storedTopic === topic ? await topicConsumers(connection, topic) : []
-    const progress = groups.slice(0, TRACKED_GROUPS_MAX).map(async (group) => {
-      const { brokerName = '', queueId = 0, queueOffset = 0 } = message ?? {}
-      const committed = new GroupOffsets(connection).committed(group, { topic, brokerName, queueId })
-      const consumed = await detail(
-        context,
-        committed.then((offset = 0) => offset > queueOffset),
-      )
-      return consumed === undefined ? [] : [{ group, consumed }]
-    })
     return {
       events: events.map(({ type, atMs, group, isSuccess = null, costMs = null }) => ({
         type,
@@ -169,8 +158,31 @@ export const messageHandlers = {
         isSuccess,
         costMs,
       })),
-      groups: (await Promise.all(progress)).flat(),
     }
+  },
+
+  async getMessageStatus({ topic, id, group, limit }, { client: { connection } }) {
+    // A retry or a dead letter stands for its original.
+    const copy = isRetryTopic(topic) || isDlqTopic(topic) ? await new Messages(connection).byId(id, topic) : undefined
+    const query = { key: id, topic: copy === undefined ? topic : originOf(copy), group, maxCount: limit }
+    const { messages, stale, unavailable, ...limits } = await messageStatus(connection, query)
+    const items = messages.map(({ groups, ...message }) => ({
+      ...message,
+      queueOffset: message.queueOffset ?? null,
+      dueAtMs: message.dueAtMs ?? null,
+      checks: message.checks ?? null,
+      groups: groups.map((status) => ({
+        group: status.group,
+        state: status.state,
+        reason: status.reason ?? null,
+        attempt: status.attempt ?? null,
+        client: status.client ?? null,
+        nextAtMs: status.nextAtMs ?? null,
+        ahead: status.ahead ?? null,
+        copiedAtMs: status.copiedAtMs ?? null,
+      })),
+    }))
+    return { items, stale: [...stale], unavailable: [...unavailable], ...limits }
   },
 
   async listScheduled(query, { client }) {

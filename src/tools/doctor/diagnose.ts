@@ -14,6 +14,7 @@ import { certificates } from './certificates.ts'
 import type { Observation, ObservedNode } from './observe.ts'
 import { UsageReport } from '../../remoting/bodies/usage.ts'
 import { retention } from './retention.ts'
+import { stuckGroups } from './stuck-groups.ts'
 import { tierFindings } from './tier.ts'
 
 export interface Finding {
@@ -65,6 +66,7 @@ const checks: Readonly<Record<string, Check>> = {
   'fsync latency': needsNodes(fsyncLatency),
   'disk space': needsNodes(diskSpace),
   retention: needsNodes(retention),
+  'consumer groups': needsNodes(stuckGroups),
   'tiered storage': needsNodes(({ nodes, nowMs }) => tierFindings(nodes, nowMs)),
   'memory budgets': needsNodes(memoryBudgets),
   'background tasks': needsNodes(backgroundTasks),

@@ -15,7 +15,9 @@ import type { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
 import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
+import { isUnsupported, STUCK_AFTER_MS, stuckQueues } from '../../client/admin/messages/message-status.ts'
 import type { ObservedRetention } from './retention.ts'
+import type { ObservedStuckQueues } from './stuck-groups.ts'
 
 interface ObservedServer {
   readonly address: string
@@ -53,6 +55,7 @@ export interface Observation {
   readonly problems: readonly HealthProblem[]
   readonly moves: readonly MoveProgress[]
   readonly retention?: readonly ObservedRetention[]
+  readonly stuck?: readonly ObservedStuckQueues[]
   readonly mirrors?: MirrorListing['mirrors'] | undefined
 }
 
@@ -106,9 +109,12 @@ export async function observe(given: Options): Promise<Observation> {
         clusterHealth(connection, leaderlessIn(nodes)),
         ...clusters.map((cluster) => moveProgress(connection, cluster).catch(() => [])),
       ])
-      const retention = await observeRetention(connection, nodes)
+      const [retention, stuck] = await Promise.all([
+        observeRetention(connection, nodes),
+        observeStuck(connection, nodes),
+      ])
       const listing = await new MirrorAdmin(connection).list().catch(() => undefined)
-      return { nowMs, namesrvs, nodes, problems, retention, mirrors: listing?.mirrors, moves: moves.flat() }
+      return { nowMs, namesrvs, nodes, problems, retention, stuck, mirrors: listing?.mirrors, moves: moves.flat() }
     } finally {
       admin.close()
     }
@@ -119,8 +125,23 @@ export async function observe(given: Options): Promise<Observation> {
 }
 
 /** Only the leaders of RaftMQ groups that have reported their status are asked. Other checks report the rest. */
+const leadersOf = (nodes: readonly BrokerNode[]): BrokerNode[] =>
+  nodes.filter(({ brokerId, runtime }) => brokerId === 0 && runtime?.has('raftmq.nodeId') === true)
+
+function observeStuck(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedStuckQueues[]> {
+  const reportOf = async (broker: string): Promise<ObservedStuckQueues['report']> =>
+    stuckQueues(connection, await connection.brokerOf(broker), { minMs: STUCK_AFTER_MS })
+  const reasonOf = (error: unknown): string =>
+    isUnsupported(error) ? 'that needs feature level 2' : errorMessage(error)
+  return Promise.all(
+    leadersOf(nodes).map(async ({ brokerName: broker }) => ({
+      broker,
+      report: await reportOf(broker).catch(reasonOf),
+    })),
+  )
+}
+
 function observeRetention(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedRetention[]> {
-  const leaders = nodes.filter(({ brokerId, runtime }) => brokerId === 0 && runtime?.has('raftmq.nodeId') === true)
   const reportOf = async (broker: string): Promise<RetentionReport> => {
     const result = await callOperation(
       connection,
@@ -132,7 +153,10 @@ function observeRetention(connection: AdminConnection, nodes: readonly BrokerNod
     return checkedResult(RetentionReport, 'getRetentionReport', result)
   }
   return Promise.all(
-    leaders.map(async ({ brokerName: broker }) => ({ broker, report: await reportOf(broker).catch(errorMessage) })),
+    leadersOf(nodes).map(async ({ brokerName: broker }) => ({
+      broker,
+      report: await reportOf(broker).catch(errorMessage),
+    })),
   )
 }
 

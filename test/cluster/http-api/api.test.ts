@@ -1,6 +1,13 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { brokerOptionTable } from '../../../src/broker/foundation/config/options-table.ts'
-import { Admin, AdminConnection, Producer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
+import {
+  Admin,
+  AdminConnection,
+  Producer,
+  PushConsumer,
+  TransactionProducer,
+  DeadLetters,
+} from '../../../src/client/index.ts'
 import type { Input, Output } from '../../../src/http-api/api/routes.ts'
 import type { ClusterEvent } from '../../../src/http-api/api/schemas.ts'
 import type { RunningConsole } from '../../../src/http-api/index.ts'
@@ -11,6 +18,7 @@ import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { leaderOf } from '../support/cluster-state.ts'
 import { Api, consoleOf } from './harness.ts'
+import { clientErrors } from '../../../src/client/core/errors.ts'
 
 const broker = 'broker-a'
 let cluster: Cluster
@@ -81,7 +89,8 @@ test('searches, pages, tails and traces messages', async () => {
   expect([bodies(first), bodies(second), second.cursor]).toEqual(['0123', '456', null])
   const [fromMs, toMs] = [first.items[2]?.storedAtMs, second.items[0]?.storedAtMs]
   expect(bodies(await api.call('searchMessages', { topic, fromMs, toMs }))).toBe('234')
-  expect(await api.call('getTrace', { topic, id })).toEqual({ events: [], groups: [] })
+  expect(await api.call('getTrace', { topic, id })).toEqual({ events: [] })
+  expect((await api.call('getMessageStatus', { topic, id })).items).toMatchObject([{ stage: 'stored', groups: [] }])
 
   const tail = await api.call('tailMessages', { topic, limit: 2 })
   expect(bodies(tail)).toBe('56')
@@ -414,6 +423,25 @@ test('lists and resends dead letters', async () => {
   expect(await api.call('resendDeadLetters', { group })).toEqual({ resent: 1 })
   await until('it is delivered again', () => deliveries >= 2, 60_000)
   await until('it is marked', async () => (await api.call('listDeadLetters', { group })).items[0]?.isResent)
+})
+
+test('does not mark a dead letter as resent that a resend has skipped', async () => {
+  const [topic, group, { namesrv }] = ['vanishing', 'holders', cluster]
+  await fill(topic, 1)
+  const consumer = new PushConsumer({ namesrv, group, from: 'first', maxReconsumeTimes: 0 }).subscribe(topic)
+  await consumer.run(() => Promise.reject(new Error('failed')))
+  const { message } = await until('it is dead', async () => (await api.call('listDeadLetters', { group })).items[0])
+  await consumer.close()
+  const status = async () => {
+    const { items } = await api.call('getMessageStatus', { topic: message.storedTopic, id: message.messageId })
+    return items[0]?.groups[0]
+  }
+  expect(await status()).toMatchObject({ group, state: 'deadLettered', reason: null })
+  using connection = new AdminConnection({ namesrv })
+  const invalid = clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'too large')
+  await expect(new DeadLetters(connection, group).resend(() => Promise.reject(invalid))).rejects.toThrow('1 skipped')
+  expect((await api.call('listDeadLetters', { group })).items).toMatchObject([{ isResent: false, isHeld: true }])
+  expect(await status()).toMatchObject({ state: 'deadLettered', reason: 'held' })
 })
 
 test('changes the configuration, mode and leader', async () => {

@@ -11,6 +11,7 @@ import { register as clean } from '../../../src/cli/commands/cluster/clean.ts'
 import { register as cluster } from '../../../src/cli/commands/cluster/cluster.ts'
 import { register as doctor } from '../../../src/cli/commands/cluster/doctor.ts'
 import { register as consumerGroup } from '../../../src/cli/commands/messages/group.ts'
+import { register as message } from '../../../src/cli/commands/messages/message.ts'
 import { register as metadata } from '../../../src/cli/commands/recovery/metadata.ts'
 import { register as mirror } from '../../../src/cli/commands/recovery/mirror.ts'
 import { register as quota } from '../../../src/cli/commands/access/quota.ts'
@@ -52,6 +53,7 @@ const commands = runWith([
   doctor,
   status,
   consumerGroup,
+  message,
   metadata,
   mirror,
   quota,

@@ -59,7 +59,10 @@ export const liteFeature = defineFeature({
     })
     const deps = { ...given, liteProposer }
     const liteProgress = new LiteProgress(deps)
-    deps.progress.register({ countOf: (binding) => liteProgress.lagOf(binding) })
+    deps.progress.register({
+      countOf: (binding) => liteProgress.lagOf(binding),
+      stateOf: (queue, message) => liteProgress.stateOf(queue, message),
+    })
     const recipients = new PopRecipients(deps, {
       index: deps.liteKeys.holds,
       confirm: ({ holder }) => liteProposer.propose(liteChanges.confirm(holder)),

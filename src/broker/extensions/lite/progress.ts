@@ -6,18 +6,19 @@
 import { Lease } from '../../../lib/buffer-pool.ts'
 import type { Log } from '../../../lib/log.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import { liteQueueName } from '../../../message/logical-queues.ts'
-import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
+import { listingsIn, liteQueueName } from '../../../message/logical-queues.ts'
+import { recordQueueOffset, splitRecords, type StoredMessage } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { MessageState } from '../../foundation/progress/consumer-kind.ts'
+import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { LiteCursors } from './cursors.ts'
 import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
-import { keyOfId, type LiteKeys, liteChanges, prefixOf } from './keys.ts'
+import { ACKED, failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf, unblocksAtMs } from './keys.ts'
 import { keyIn, type ScanDeps } from './scan.ts'
 import type { LiteSubscriptions } from './subscriptions.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
@@ -152,6 +153,30 @@ export class LiteProgress {
     const known = this.#counts.get(prefixOf(binding))
     if (known === undefined || known.untilMs < clock.monotonicMs()) return this.count(binding)
     return Promise.resolve(known.lag + Math.max(0, this.#storedIn(topic) - known.stored))
+  }
+
+  /** See `ConsumerKind.stateOf`. Nothing is kept about a key that has been consumed, so that cannot be told from one that was skipped. */
+  stateOf(queue: GroupQueue, { properties, queueOffset: inParent }: StoredMessage): MessageState | undefined {
+    const { liteKeys, liteCursors, offsets, groups, clock } = this.#deps
+    const { topic, group, queueId } = queue
+    if (boundTopicOf(groups.get(group)) !== topic) return undefined
+    const prefix = liteQueueName(topic, '')
+    const listing = listingsIn(topic, properties, 0, properties.length).find(({ name }) => name.startsWith(prefix))
+    if (listing === undefined) return { state: 'filtered' }
+    const [key, { queueOffset }] = [listing.name.slice(prefix.length), listing]
+    const row = liteKeys.get(prefixOf(queue) + key)
+    const visibleMs = row?.flight?.visibleMs[row.flight.offsets.indexOf(queueOffset)]
+    if (visibleMs === ACKED) return { state: 'consumed' }
+    const isFirst = row?.next === queueOffset
+    if (row !== undefined && visibleMs !== undefined && unblocksAtMs(row) > clock.nowMs())
+      return { state: 'inFlight', attempt: isFirst ? row.failures + 1 : undefined, nextAtMs: unblocksAtMs(row) }
+    if (isFirst && failuresOf(row) > 0) return { state: 'retrying', attempt: failuresOf(row) + 1 }
+    const passed: MessageState = { state: 'unknown', reason: 'passed' }
+    const next = isWildcard(groups.get(group)) ? row?.next : liteKeys.offsetOf(queue, key)
+    if (next !== undefined) return queueOffset < next ? passed : { state: 'waiting', ahead: queueOffset - next }
+    if (!isWildcard(groups.get(group))) return { state: 'waiting', reason: 'noOffset' }
+    const scanned = liteCursors.get(queue)?.next[queueId] ?? offsets.get(topic, group, queueId) ?? 0
+    return inParent < scanned ? passed : { state: 'waiting' }
   }
 
   #storedIn(topic: string): number {

@@ -19,6 +19,7 @@ export function registryBudgets(ledger: Ledger, options: { readonly maxHeldPulls
     }),
     statistics: budget('statistics', 1 / 6, 'delete unused topics and groups'),
     pullOffsets: budget('pullOffsets', 1 / 12, 'delete unused topics and groups'),
+    deliveries: budget('deliveries', 1 / 6, 'delete unused topics and groups'),
     offsetResets: budget('offsetResets', 1 / 12, 'stop the consumers of deleted topics'),
     stalePositions: budget('stalePositions', 1 / 24, 'delete fewer topics that have consumers'),
     grpcClients: budget('grpcClients', 1 / 4, 'close unused gRPC clients'),

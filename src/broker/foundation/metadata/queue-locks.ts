@@ -94,6 +94,11 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     return this.#leases.get(keyOf(group, queue))
   }
 
+  /** The client that holds the lock, unless its lease has expired. */
+  holderOf(group: string, queue: LockedQueue): string | undefined {
+    return this.#liveHolder(keyOf(group, queue))
+  }
+
   isHeldBy(group: string, clientId: string, queue: LockedQueue): boolean {
     const key = keyOf(group, queue)
     return this.#liveHolder(key) === clientId && !this.#acquiring.has(key)

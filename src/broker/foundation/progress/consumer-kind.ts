@@ -2,12 +2,16 @@
  * A way of consuming whose progress the committed offsets do not describe completely. Its feature passes it to
  * `ConsumerProgress.register`. Without any, a group has consumed exactly the messages before its committed offsets.
  */
+import type { StoredMessage } from '../../../message/record.ts'
+import type { GroupStatus } from '../../../message/status.ts'
 import type { GroupQueue } from '../metadata/consumer-offsets.ts'
 
 export interface TopicGroup {
   readonly topic: string
   readonly group: string
 }
+
+export type MessageState = Omit<GroupStatus, 'group' | 'copiedAtMs'>
 
 /** Messages before a group's position that it has yet to acknowledge. */
 export interface Unacknowledged {
@@ -43,4 +47,6 @@ export interface ConsumerKind {
   unacknowledgedOf?(queue: GroupQueue): Unacknowledged | undefined
   /** For a group that consumes out of order: at most how many messages of the topic it has not consumed. */
   countOf?(reader: TopicGroup): Promise<number> | undefined
+  /** For a group that consumes out of order: what it has done with a message of the queue, leaving dead letters aside. */
+  stateOf?(queue: GroupQueue, message: StoredMessage): MessageState | undefined
 }

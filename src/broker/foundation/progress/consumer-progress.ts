@@ -5,7 +5,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { isLightQueue, isLmq } from '../../../message/logical-queues.ts'
-import { recordOffset } from '../../../message/record.ts'
+import { recordOffset, type StoredMessage } from '../../../message/record.ts'
 import { isDlqTopic, isSystemGroup, isSystemTopic, replyTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../common/budgets.ts'
@@ -16,7 +16,7 @@ import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.t
 import { keyParts } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
-import type { ConsumerKind, TopicGroup } from './consumer-kind.ts'
+import type { ConsumerKind, MessageState, TopicGroup } from './consumer-kind.ts'
 import type { Span, SubscriptionMatches } from './subscription-matches.ts'
 
 export interface ConsumerProgressDeps {
@@ -154,6 +154,21 @@ export class ConsumerProgress {
     const reported = this.#ask((kind) => kind.reportedNextOf?.(queue)) ?? committed
     // A consumer that has gone back needs those messages again.
     return basis === 'replicated' ? Math.min(committed, reported) : reported
+  }
+
+  /** Whether the group's position is not its committed offset. */
+  hasOwnPosition(queue: GroupQueue): boolean {
+    return this.#ask((kind) => kind.nextOf?.(queue, true)) !== undefined
+  }
+
+  /** What the group has done with a message; undefined if its offsets and POP checkpoints tell. */
+  stateOf(queue: GroupQueue, message: StoredMessage): MessageState | undefined {
+    const own = this.#ask((kind) => kind.stateOf?.(queue, message))
+    if (own !== undefined || !this.hasOwnPosition(queue)) return own
+    const { queueOffset } = message
+    if (queueOffset >= this.nextOf(queue, 'replicated')) return { state: 'waiting' }
+    const isOpen = this.#unacknowledged(queue, queueOffset, queueOffset + 1).messages > 0
+    return { state: 'unknown', reason: isOpen ? 'uncommitted' : 'passed' }
   }
 
   /** The visible messages of the queues that are served here. Empty queues are left out. */

@@ -10,6 +10,7 @@ import { onTopic } from '../../foundation/api/permissions.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo, type Command, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
+import type { Deliveries } from '../../messaging/consume/deliveries.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import {
   type OffsetResetNotifierDeps,
@@ -43,6 +44,7 @@ export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly delayOffsets: DelayOffsets
   readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
   readonly pullOffsets: Pick<PullOffsets, 'forget'>
+  readonly deliveries: Pick<Deliveries, 'interrupt'>
   readonly resets: Pick<PullResets, 'set' | 'forget'>
   readonly requestModes: Pick<RequestModes, 'get'>
   readonly polls: Pick<LongPolls, 'wakeAll'>
@@ -93,6 +95,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         await commit(topic, group, targets, ownerOf(context))
         notifyOffsetReset(deps, request, targets)
       } else if (clients.consumers(group).length > 0) {
+        for (const queueId of targets.keys()) deps.deliveries.interrupt({ topic, group, queueId })
         notifyOffsetReset(deps, request, targets)
       } else {
         throw brokerError(

@@ -9,6 +9,7 @@ import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
+import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
 import { DeletedQueues } from './deleted-queues.ts'
 import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
 import { type FailedDeliveriesDeps, failedDeliveryHandlers } from './failed-deliveries.ts'
@@ -35,6 +36,7 @@ type ConsumeDeps = Pick<BasicDeps, 'listen'> &
   RecreatedTopicNotifierDeps &
   OffsetInheritanceDeps &
   LockLeasesDeps &
+  DeliveriesDeps &
   Omit<StalePositionsDeps, 'commits' | 'pullOffsets'> &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'options'> &
@@ -45,7 +47,7 @@ type ConsumeDeps = Pick<BasicDeps, 'listen'> &
     readonly polls: Pick<LongPolls, 'wake'>
     readonly clients: Pick<Clients, 'onGroupChanged'>
     readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
-    readonly budgets: Pick<RegistryBudgets, 'offsetResets' | 'pullOffsets' | 'stalePositions'>
+    readonly budgets: Pick<RegistryBudgets, 'deliveries' | 'offsetResets' | 'pullOffsets' | 'stalePositions'>
     readonly leadership: Pick<Leadership, 'term'>
     readonly replica: { status(): { readonly electedUncleanly: boolean } }
     readonly options: { readonly stableAddress?: unknown }
@@ -83,6 +85,7 @@ function consumeServices(deps: ConsumeDeps) {
     commits,
     inheritance,
     pullOffsets,
+    deliveries: listen(new Deliveries(deps, budgets.deliveries)),
     stalePositions: listen(new StalePositions({ ...deps, commits, pullOffsets }, budgets.stalePositions)),
     lockLeases: listen(new LockLeases(deps)),
     missingTopics: new MissingTopics(resets, budgets.offsetResets),

@@ -18,8 +18,11 @@ const scopesOf = ({ topic, group }: GroupQueue): string[] => [`${topic}@`, `@${g
 export class GroupQueueMap<Row extends GroupQueue> {
   readonly #rows: BudgetedMap<Row>
   readonly #keysByScope = new SetMap()
+  readonly #extraBytes: (row: Row) => number
 
-  constructor(budget: Budget) {
+  /** `extraBytes` is the memory of a row beyond a few numbers. Set a row again when that grows. */
+  constructor(budget: Budget, extraBytes: (row: Row) => number = () => 0) {
+    this.#extraBytes = extraBytes
     this.#rows = new BudgetedMap(budget, (key, row, isAdded) => {
       for (const scope of scopesOf(row)) this.#keysByScope[isAdded ? 'add' : 'delete'](scope, key)
     })
@@ -36,7 +39,7 @@ export class GroupQueueMap<Row extends GroupQueue> {
   /** See `BudgetedMap.set`. */
   set(row: Row, owner: string): void {
     const key = keyOf(row.topic, row.group, row.queueId)
-    this.#rows.set(key, row, owner, ROW_BYTES + 2 * key.length)
+    this.#rows.set(key, row, owner, ROW_BYTES + 2 * key.length + this.#extraBytes(row))
   }
 
   delete(topic: string, group: string, queueId: number): void {

@@ -12,6 +12,7 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { type Topics, TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Deliveries } from './deliveries.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { ConsumeHandlers } from './operations.ts'
@@ -34,6 +35,7 @@ export interface OffsetHandlersDeps {
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
   readonly groupSubscriptions: GroupSubscriptions
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
+  readonly deliveries: Pick<Deliveries, 'interrupt'>
   readonly stalePositions: Pick<StalePositions, 'addReader' | 'isStaleCommit'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -55,6 +57,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       if (committedOnly === true)
         throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
       deps.resets.onFreshStart(topic, group, queueId)
+      deps.deliveries.interrupt({ topic, group, queueId })
       // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
       const { min, max } = boundsOf(topic, queueId)
       if (min === max) return max

@@ -39,6 +39,7 @@ import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Members } from '../../foundation/group/members.ts'
 import type { ResponseBacklog } from '../../foundation/common/ports.ts'
+import type { Deliveries } from './deliveries.ts'
 import { FilterCache } from './filter-cache.ts'
 import type { FollowerResets } from './follower-resets.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
@@ -62,6 +63,7 @@ export interface PullDeps {
   readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds' | 'localMin'>
   readonly polls: LongPolls
   readonly pullOffsets: Pick<PullOffsets, 'record'>
+  readonly deliveries: Pick<Deliveries, 'record'>
   readonly resets: PullResets
   /** Only in a group with a stable address. */
   readonly followerResets?: Pick<FollowerResets, 'resetTarget'> | undefined
@@ -99,6 +101,7 @@ interface Pull {
   readonly done: Callback<PullResult>
   readonly topic: TopicConfig
   readonly group: SubscriptionGroup
+  readonly subscription: Subscription
   /** Hash codes of the subscribed tags, or undefined if every tag matches. */
   readonly tagsCodes: ReadonlySet<number> | undefined
   /** A filter that needs the record: SQL92, or the owner of a retry. */
@@ -135,6 +138,8 @@ const STATUSES_AT_START: Readonly<Partial<Record<PullStatus, Status>>> = {
   noSuchQueue: { outcome: 'empty', reason: 'NO_MATCHED_LOGIC_QUEUE' },
 }
 
+/** The pull has examined every message up to the next offset. */
+const READS: ReadonlySet<PullStatus> = new Set(['found', 'noMatched', 'overflowOne'])
 /** The queue ends before the requested offset. */
 const BEYOND_END: ReadonlySet<PullStatus> = new Set(['overflowBadly', 'noMessageInQueue', 'noSuchQueue'])
 /** Replaces `BEYOND_END` on a node that may lag. `offsetMoved` would make the client rewind and consume messages again. */
@@ -330,6 +335,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
 
   function finish(pull: Pull, result: StoreResult, mayPark: boolean): void {
     const { topic, queueId, group } = pull.request
+    if (READS.has(result.status)) recordRead(pull, result)
     const isBeyondEnd = BEYOND_END.has(result.status)
     // A stock consumer pauses for 10 s or more after `offsetMoved`, by when a limit has moved the minimum again.
     const found = result.status === 'tooSmall' && limitsOf(pull.topic).discards ? 'removing' : result.status
@@ -353,6 +359,15 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     if (status.outcome === 'found') deps.stats.got(topic, group, result, pull.context)
     else deps.stats.getMissed()
     complete(pull, result, status)
+  }
+
+  function recordRead({ request, context, subscription, queueOffset: from }: Pull, result: StoreResult): void {
+    const { topic, group, queueId, subscriptionVersion = 0 } = request
+    const isOutdated = subscription.data.subVersion < subscriptionVersion
+    const reader = { address: context.session.remoteAddress, subscription: isOutdated ? undefined : subscription }
+    const { nextQueueOffset: next, slices } = result
+    const committed = deps.offsets.get(topic, group, queueId)
+    deps.deliveries.record(request, reader, { from, next, slices, committed, owner: ownerOf(context) })
   }
 
   function complete(pull: Pull, result: StoreResult, status: Status): void {
@@ -429,7 +444,8 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
           `[${topic.readQueueNums}] consumer:[${context.session.remoteAddress}]`,
       )
     }
-    const { tagsCodes, filter } = subscriptionFor(request, group)
+    const subscription = subscriptionFor(request, group)
+    const { tagsCodes, filter } = subscription
     // Creation fails on a follower. The consumer's heartbeat creates the group on the leader.
     if (!groups.has(request.group))
       Promise.resolve(deps.autoCreate.group(request.group, ownerOf(context))).catch(() => undefined)
@@ -444,6 +460,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       done,
       topic,
       group,
+      subscription,
       tagsCodes,
       accept,
       acceptUnits: filter?.units,

@@ -15,6 +15,7 @@ import { consumableTopic, type Topics } from '../../foundation/metadata/topics.t
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
+import type { Deliveries } from '../consume/deliveries.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, checkpointKey, popChanges } from './checkpoints.ts'
@@ -28,6 +29,7 @@ export interface AckDeps {
   readonly checkpoints: PopCheckpoints
   readonly proposer: PopProposer
   readonly acks: AcksInFlight
+  readonly deliveries: Pick<Deliveries, 'holders' | 'acknowledged'>
   readonly polls: LongPolls
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -118,6 +120,9 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
         (await deps.acks.during(key, [offset], () =>
           proposer.propose(popChanges.move(key, offset, movedMs, invisibleMs, isUncounted), ownerOf(context)),
         )) === true
+      const created = isMoved ? checkpoints.get(checkpointKey(queue, offset, movedMs)) : undefined
+      const holder = { address: context.session.remoteAddress, isPostponed: request.isRenewal !== true }
+      if (created !== undefined) deps.deliveries.holders.set(created, holder)
       // A repeated request must return the receipt that the first one produced.
       const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
         popTimeMs: movedMs,
@@ -148,6 +153,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       // The barrier resumes all receipts of a batch in one turn.
       if (left.length < offsets.length) await pace(clock, left.length * ORDERED_ACK_UNITS, owner)
       await Promise.all(left.map((offset) => proposer.proposeFor(owner, orderChanges.ack(queue, popTimeMs, offset))))
+      deps.deliveries.acknowledged(queue)
       // The acknowledgement may have unblocked the queue for the next ordered pop.
       return deps.polls.wake(queue.topic, queue.group)
     }

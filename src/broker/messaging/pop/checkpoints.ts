@@ -174,8 +174,13 @@ export class PopCheckpoints implements ReplicatedTable {
 
   /** When the message was popped, in order or not, if it is unacknowledged. Scans the queue's checkpoints. */
   popTimeOf(queue: PopQueue, offset: number): number | undefined {
-    for (const row of this.#queues.get(queueKey(queue))?.rows ?? []) if (row.pending.has(offset)) return row.popTimeMs
-    return this.ordered.popTimeOf(queue, offset)
+    return this.holding(queue, offset)?.popTimeMs ?? this.ordered.popTimeOf(queue, offset)
+  }
+
+  /** The checkpoint in which the message is unacknowledged. Scans the queue's checkpoints. */
+  holding(queue: PopQueue, offset: number): Checkpoint | undefined {
+    for (const row of this.#queues.get(queueKey(queue))?.rows ?? []) if (row.pending.has(offset)) return row
+    return undefined
   }
 
   all(): Iterable<Checkpoint> {

@@ -92,13 +92,15 @@ export function popHandlers(deps: PopHandlersDeps) {
       }
       checkInvisibleTime(invisibleMs, 1)
       checkPopAccess(deps, request)
-      const { tagsCodes, filter } = parseFilter(request)
+      const subscription = parseFilter(request)
+      const { tagsCodes, filter } = subscription
       createGroup(request.group, context)
       const selection = {
         ...unfiltered(request, context),
         maxCount,
         invisibleMs,
         initMode,
+        reader: { address: context.session.remoteAddress, subscription },
         tagsCodes,
         accept: filter?.accepts,
         acceptUnits: filter?.units,

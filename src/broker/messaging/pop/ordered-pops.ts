@@ -210,6 +210,21 @@ export class OrderedPops {
     return row?.acked[row.offsets.indexOf(offset)] === false ? row.popTimeMs : undefined
   }
 
+  /** The latest delivery of a message, while its pop is unfinished. Attempts count from 1. */
+  deliveryOf(queue: PopQueue, offset: number) {
+    const row = this.#rows.get(keyOf(queue))
+    const at = row?.offsets.indexOf(offset) ?? -1
+    if (row === undefined || at < 0) return undefined
+    const attempt = (row.counts[at] ?? 0) + 1
+    return {
+      attempt,
+      nextAttempt: attempt + Number(row.uncounted[at] !== true),
+      isAcknowledged: row.acked[at] === true,
+      isPostponed: (row.visibleMs[at] ?? 0) > 0 && row.holder === undefined,
+      visibleMs: this.unblocksAtMs(queue),
+    }
+  }
+
   /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
   unblocksAtMs(queue: PopQueue): number {
     const row = this.#rows.get(keyOf(queue))

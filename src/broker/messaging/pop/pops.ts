@@ -15,6 +15,7 @@ import { sumOf } from '../../foundation/common/budgets.ts'
 import type { MessageStore, PullRequest } from '../../../store/index.ts'
 import type { PopRecipient, PoppedQueue } from '../../foundation/api/shapes.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
+import type { Deliveries, Reader } from '../consume/deliveries.ts'
 import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
@@ -23,7 +24,7 @@ import type { SubscriptionGroups } from '../../foundation/metadata/subscription-
 import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
-import { type PopCheckpoints, popChanges } from './checkpoints.ts'
+import { checkpointKey, type PopCheckpoints, popChanges } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
@@ -35,6 +36,7 @@ export interface PopsDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'has' | 'get'>
   readonly proposer: PopProposer
+  readonly deliveries: Pick<Deliveries, 'record' | 'holders'>
   readonly isPopClosed: IsPopClosed
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
   /** Queues that a pop is currently reading, by `queueKey`. */
@@ -70,6 +72,8 @@ export interface PopRequest {
   readonly ordered: boolean
   readonly attemptId: string | undefined
   readonly holder?: PopRecipient | undefined
+  /** Undefined if the broker pops for itself. */
+  readonly reader?: Reader
   /** Limits the queues from which it takes messages. */
   readonly maxQueues?: number
   /** The client would acknowledge a retry in another group, which has retry topics of its own. */
@@ -97,6 +101,8 @@ interface ClaimedBatch {
   readonly queue: PopQueue
   readonly release: () => void
   readonly from: number | undefined
+  /** Where the read began. */
+  readonly first: number
   readonly next: number
   readonly offsets: readonly number[]
   readonly slices: readonly Buffer[]
@@ -392,7 +398,8 @@ export class Pops {
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
     let at = from ?? (await this.#initialOffset(queue, request))
-    if (!hasRoom(capacity)) return { queue, from, next: at, offsets: [], slices: [], bytes: 0 }
+    const first = at
+    if (!hasRoom(capacity)) return { queue, from, first, next: at, offsets: [], slices: [], bytes: 0 }
     const isMainTopic = topic === request.topic
     for (let tries = 0; ; tries++) {
       const pull: PullRequest = {
@@ -412,7 +419,7 @@ export class Pops {
       const result = read instanceof Promise ? await read : read
       const { status, nextQueueOffset: next, maxQueueOffset: max, slices, bytes } = result
       if (status === 'found') {
-        return { queue, from, ...withinCheckpoint({ next, offsets: offsetsOf(slices), slices, bytes }) }
+        return { queue, from, first, ...withinCheckpoint({ next, offsets: offsetsOf(slices), slices, bytes }) }
       }
       const canContinue = status === 'noMatched' || status === 'removing' || status === 'tooSmall'
       if (
@@ -427,7 +434,7 @@ export class Pops {
       // Nothing matched: advance the offset so that the same messages are not scanned again. An initial offset is
       // committed too, so that the group receives messages that arrive while its consumers are offline.
       const isMoved = from === undefined || (next !== from && (canContinue || status === 'overflowBadly'))
-      return isMoved ? { queue, from, next, offsets: [], slices: [], bytes: 0 } : undefined
+      return isMoved ? { queue, from, first, next, offsets: [], slices: [], bytes: 0 } : undefined
     }
   }
 
@@ -448,7 +455,7 @@ export class Pops {
   async #record(
     taken: ClaimedBatch,
     popTimeMs: number,
-    { ordered, invisibleMs, attemptId, holder, owner, isUncounted }: PopRequest,
+    { ordered, invisibleMs, attemptId, holder, owner, isUncounted, reader }: PopRequest,
   ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | Error | undefined> {
     const { queue, from, next, offsets, slices, bytes } = taken
     const { proposer } = this.#deps
@@ -466,6 +473,12 @@ export class Pops {
       return toError(error)
     }
     if (result === false) return undefined
+    if (reader !== undefined) {
+      const { deliveries, checkpoints } = this.#deps
+      deliveries.record(queue, reader, { from: taken.first, next, slices, committed: from, owner })
+      const checkpoint = checkpoints.get(checkpointKey(queue, offsets[0] ?? -1, popTimeMs))
+      if (checkpoint !== undefined) deliveries.holders.set(checkpoint, { address: reader.address, isPostponed: false })
+    }
     const counts = Array.isArray(result) ? result.map(Number) : undefined
     const { topic, queueId } = queue
     return { popped: { topic, queueId, start: offsets[0] ?? 0, offsets, counts }, slices, bytes }

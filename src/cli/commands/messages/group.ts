@@ -45,9 +45,14 @@ import { brokerOption, oneBrokerOption, onlyBroker } from '../../support/broker-
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
 import { deprecatedOption, warnDeprecated } from '../../support/deprecations.ts'
 import { warnIfUnknown } from '../../support/unknown-names.ts'
+import { findStuck, printStuck, stuckAfterOption } from './group-stuck.ts'
 
 interface GroupFlags extends ClientFlags {
   readonly all?: boolean
+}
+
+interface ShowFlags extends ClientFlags {
+  readonly stuckAfter: number
 }
 
 interface LiteFlags extends ClientFlags {
@@ -75,9 +80,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   clientCommand(group, 'list', 'list consumer groups')
     .option('--all', 'include system groups')
     .action((flags: GroupFlags) => withConnection(flags, io, (connection) => list(connection, flags, io)))
-  clientCommand(group, 'show <group>', 'show the members of a group and its lag per queue').action(
-    (name: string, flags: GroupFlags) => withConnection(flags, io, (connection) => show(connection, name, flags, io)),
-  )
+  clientCommand(group, 'show <group>', 'show the members of a group, its lag per queue, and why it is stuck')
+    .addOption(stuckAfterOption())
+    .action((name: string, flags: ShowFlags) =>
+      withConnection(flags, io, (connection) => show(connection, name, flags, io)),
+    )
   withLiteOptions(clientCommand(group, 'create <group>', 'create a consumer group')).action(
     (name: string, flags: LiteFlags, command: Command) => {
       const lite = bindingOf(flags, command)
@@ -251,7 +258,7 @@ async function list(
 async function show(
   connection: AdminConnection,
   group: string,
-  { json = false }: GroupFlags,
+  { json = false, stuckAfter }: ShowFlags,
   io: ClientIo,
 ): Promise<void> {
   const stale = allowStaleReads(connection, io)
@@ -264,14 +271,14 @@ async function show(
   const stats = lite === undefined ? await admin.groupStats(group) : []
   await warnOfMissingGroups(connection, io)
   const lag = lite?.lag ?? stats.reduce((sum, row) => sum + row.lag, 0)
+  const stuck = await findStuck(connection, { group, minMs: stuckAfter }, stale, io)
   if (json) {
     const queues = stats.map(({ queue, ...row }) => ({ ...queue, ...row }))
-    return printJson(io, { group, lag, members, queues, lite, stale: stale.size === 0 ? undefined : [...stale] })
+    return printJson(io, { group, lag, members, queues, stuck, lite, stale: stale.size === 0 ? undefined : [...stale] })
   }
   await print(io, `${group}: ${pluralize(members.length, 'member')}, lag ${lag}\n`)
   for (const { clientId, address, language } of members) await print(io, `  ${clientId} at ${address} (${language})\n`)
   if (lite !== undefined) await print(io, `${lite.mode} group of ${lite.topic}\n${liteLagTable(lite)}`)
-  if (stats.length === 0) return
   const rows = stats.map(({ queue, consumerOffset, brokerOffset, lag }) => [
     queue.topic,
     queue.brokerName,
@@ -280,7 +287,9 @@ async function show(
     brokerOffset,
     lag,
   ])
-  await print(io, formatTable(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
+  if (rows.length > 0)
+    await print(io, formatTable(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
+  await printStuck(io, stuck)
 }
 
 interface ClientsFlags extends ClientFlags {

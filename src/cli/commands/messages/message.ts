@@ -19,6 +19,7 @@ import {
 } from '../../support/client-io.ts'
 import { withOneBroker } from '../../support/broker-option.ts'
 import { renamedOption } from '../../support/deprecations.ts'
+import { addStatusCommand } from './message-status.ts'
 
 interface TimeRangeFlags extends ClientFlags {
   readonly topic: string
@@ -55,6 +56,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .requiredOption('--offset <n>', 'queue offset', offsetArgument)
     .addOption(jsonOption())
     .action((flags: PositionFlags) => showByOffset(flags, io))
+  addStatusCommand(message, io)
   command('trace <id>', 'show the trace of a message; requires clients with trace: true')
     .addOption(jsonOption())
     .action((id: string, flags: ClientFlags) => trace(id, flags, io))

@@ -322,7 +322,8 @@ const UNAVAILABLE_CODES: ReadonlySet<unknown> = new Set([
   'CLIENT_TIMEOUT',
 ])
 
-const isUnavailable = (error: unknown): boolean =>
+/** @internal */
+export const isUnavailable = (error: unknown): boolean =>
   UNAVAILABLE_CODES.has(errorCode(error)) || responseCodeOf(error) === ResponseCode.SERVICE_NOT_AVAILABLE
 
 /** @throws `CLIENT_NO_LEADER` */

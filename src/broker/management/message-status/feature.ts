@@ -1,0 +1,122 @@
+/** Where a message is, and why a consumer group does not advance (docs/operations/message-status.md). It has no replicated state. */
+import { STATUS_GROUPS_MAX } from '../../../lib/message-states.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
+import type { MessageStatus } from '../../../message/status.ts'
+import {
+  groupNameError,
+  isDlqTopic,
+  isRetryTopic,
+  isSendForbidden,
+  isSystemGroup,
+  isSystemTopic,
+} from '../../../message/topic-name.ts'
+import type { RequestContext } from '../../foundation/api/context.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
+import type { Handlers } from '../../foundation/api/operation.ts'
+import { onGroup, onTopic, type Permission } from '../../foundation/api/permissions.ts'
+import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { GroupStates, type GroupStatesDeps } from './group-states.ts'
+import { statusOperations } from './operations.ts'
+import { Search, type SearchDeps } from './search.ts'
+import { type KeySearch, locate, type StagesDeps } from './stages.ts'
+import { stuckQueues, type StuckQueuesDeps } from './stuck-queues.ts'
+import { Witnesses, type WitnessesDeps } from './witnesses.ts'
+
+type StatusDeps = SearchDeps &
+  StagesDeps &
+  GroupStatesDeps &
+  StuckQueuesDeps & {
+    readonly authorizer: Pick<Authorizer, 'allows' | 'allowsMessage'>
+    readonly topics: Pick<Topics, 'namesWithPrefix'>
+    readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic'>
+    readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  }
+
+/** The work of checking a permission (`pacing.ts`). */
+const CHECK_UNITS = 5
+
+function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
+  const { authorizer, topics, offsets, clients, leadership, clock } = deps
+  const states = new GroupStates(deps)
+  const operation = statusOperations.getMessageStatus
+
+  /** Resolves with whether this node's state is current. */
+  const isCurrent = (): Promise<boolean> =>
+    leadership.isReady
+      ? leadership.readBarrier().then(
+          () => true,
+          () => false,
+        )
+      : Promise.resolve(false)
+
+  const permitted = (context: RequestContext, names: Iterable<string>, required: (name: string) => Permission[]) =>
+    collectPaced(
+      clock,
+      names,
+      (name) => (authorizer.allows(operation, context, required(name)) ? name : undefined),
+      CHECK_UNITS,
+    )
+
+  function searchedTopics(context: RequestContext, topic = ''): Promise<string[]> | string[] {
+    if (isSendForbidden(topic) || isRetryTopic(topic))
+      throw brokerError(
+        'BROKER_INVALID_PARAMETER',
+        `${topic} holds copies; name the topic that the message was sent to`,
+      )
+    if (topic !== '') return [topic]
+    const all = topics
+      .namesWithPrefix('')
+      .filter((name) => !isSystemTopic(name) && !isRetryTopic(name) && !isDlqTopic(name))
+    return permitted(context, all, (name) => onTopic(name, 'Get'))
+  }
+
+  function readersOf(context: RequestContext, topic: string): Promise<string[]> {
+    const all = new Set([...offsets.groupsOfTopic(topic), ...clients.consumerGroups(topic)])
+    const groups = [...all].filter((group) => !isSystemGroup(group) && groupNameError(group) === undefined)
+    return permitted(context, groups.sort(), (group) => onGroup(group, 'Get'))
+  }
+
+  return {
+    async getMessageStatus({ key, topic, group, maxCount }, context) {
+      const isStale = !(await isCurrent())
+      const search = new Search(deps, context)
+      const mayRead: KeySearch['mayRead'] = (message, name) =>
+        authorizer.allowsMessage(operation, context, message, onTopic(name, 'Get'))
+      const query = { key, topics: await searchedTopics(context, topic), maxCount, mayRead }
+      const { messages: located, ...limits } = await locate(deps, search, query)
+      const readers = new Map<string, string[]>()
+      const messages: MessageStatus[] = []
+      for (const { status, message, record } of located) {
+        const all =
+          readers.get(status.topic) ?? (group === undefined ? await readersOf(context, status.topic) : [group])
+        readers.set(status.topic, all)
+        const listed = message === undefined || search.isOver ? [] : all.slice(0, STATUS_GROUPS_MAX)
+        const groups = message === undefined ? [] : await states.ofMessage(search, message, record, listed)
+        messages.push({ ...status, groups, omittedGroups: message === undefined ? 0 : all.length - listed.length })
+      }
+      return { messages, isStale, ...limits }
+    },
+
+    async getCopyStatus({ topic, messageId: id, sinceMs: storedAtMs, groups }, context) {
+      const isStale = !(await isCurrent())
+      return { groups: await states.ofCopies(new Search(deps, context), { topic, id, storedAtMs }, groups), isStale }
+    },
+
+    async getStuckQueues(request, context) {
+      await leadership.readBarrier()
+      return stuckQueues(deps, request, context)
+    },
+  }
+}
+
+export const messageStatusFeature = defineFeature({
+  directory: 'management/message-status',
+  featureLevel: 2,
+  operations: statusOperations,
+  services: (deps: WitnessesDeps) => ({ witnesses: new Witnesses(deps) }),
+  handlers: statusHandlers,
+})

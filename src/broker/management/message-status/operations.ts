@@ -1,0 +1,48 @@
+/** Any node answers for a message, so that a group without a leader can be examined. Each operation concerns one broker group. */
+import { arrayOf, between, isCount, isNumber, maybe, shape } from '../../../lib/guards.ts'
+import { STATUS_GROUPS_MAX, STATUS_MESSAGES_MAX } from '../../../lib/message-states.ts'
+import { CopyStatuses, MessageStatuses, StuckQueues } from '../../../message/status.ts'
+import * as field from '../../foundation/api/fields.ts'
+import { defineOperations, operation } from '../../foundation/api/operation.ts'
+import { onCluster, onGroup, onMessage, onTopic } from '../../foundation/api/permissions.ts'
+
+export const statusOperations = defineOperations({
+  /** The newest messages with a key or ID. Without `topic` or `group`, it covers those that the user may read. */
+  getMessageStatus: operation({
+    request: shape({
+      key: field.propertyValue,
+      topic: maybe(field.name),
+      group: maybe(field.name),
+      maxCount: between(1, STATUS_MESSAGES_MAX),
+    }),
+    result: MessageStatuses,
+    runsOn: 'replica',
+    isPublic: true,
+    permissions: ({ topic, group }) => [
+      ...onMessage(topic, 'Get'),
+      ...(group === undefined ? [] : onGroup(group, 'Get')),
+    ],
+  }),
+  /** For a message of another broker group: its retries and dead letters here, which were stored after `sinceMs`. */
+  getCopyStatus: operation({
+    request: shape({
+      topic: field.name,
+      messageId: field.propertyValue,
+      groups: arrayOf(field.name, STATUS_GROUPS_MAX),
+      sinceMs: isNumber,
+    }),
+    result: CopyStatuses,
+    runsOn: 'replica',
+    isPublic: true,
+    permissions: ({ topic, groups }) => [...onTopic(topic, 'Get'), ...groups.flatMap((group) => onGroup(group, 'Get'))],
+  }),
+  /** The queues in which a group, or any group, has had messages to consume and not advanced for `minMs`. */
+  getStuckQueues: operation({
+    request: shape({ group: maybe(field.name), minMs: isCount }),
+    result: StuckQueues,
+    runsOn: 'leader',
+    staleReads: 'readOnlyLeader',
+    isPublic: true,
+    permissions: ({ group }, cluster) => (group === undefined ? onCluster('Get')({}, cluster) : onGroup(group, 'Get')),
+  }),
+})

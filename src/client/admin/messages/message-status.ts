@@ -1,0 +1,187 @@
+/** Asks all broker groups where a message is, and in which queues a consumer group is stuck. Needs RaftMQ brokers at feature level 2. */
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import type { Guard } from '../../../lib/guards.ts'
+import { PropertyName } from '../../../message/properties.ts'
+import {
+  CopyStatuses,
+  type GroupStatus,
+  type MessageStatus,
+  MessageStatuses,
+  STATUS_SKEW_MS,
+  StuckQueues,
+} from '../../../message/status.ts'
+import { isDlqTopic, isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
+import { retriedTopic } from '../../../message/pop-retries.ts'
+import { ResponseCode } from '../../../remoting/codes.ts'
+import { operationRequest, succeeded } from '../../core/broker-client.ts'
+import { clientErrors, responseCodeOf } from '../../core/errors.ts'
+import type { ReceivedMessage } from '../../core/received-message.ts'
+import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
+import { missingGroups } from '../base/change-groups.ts'
+import { callOperation, checkedResult } from '../base/cluster.ts'
+import { type AdminConnection, isUnavailable } from '../base/connection.ts'
+import { Messages } from './messages.ts'
+
+export interface StatusQuery {
+  /** A key, a producer's message ID or an offset message ID. */
+  readonly key: string
+  /** Default: every topic that the user may read. */
+  readonly topic?: string | undefined
+  /** Default: the first groups, by name, of those that the user may read. */
+  readonly group?: string | undefined
+  readonly maxCount: number
+}
+
+export interface StatusReport {
+  /** Newest first. */
+  readonly messages: readonly MessageStatus[]
+  /** Older messages have the key too. */
+  readonly hasMore: boolean
+  /** A broker has given up its search, so messages may be missing. */
+  readonly isCutShort: boolean
+  /** The broker groups for which a node other than the leader has answered. */
+  readonly stale: readonly string[]
+  /** The broker groups that have not answered. */
+  readonly unavailable: readonly string[]
+}
+
+/** Above the time after which a broker ends its search. */
+const TIMEOUT_MS = 30_000
+/** A group that has not advanced for this long is stuck. Consumers commit every 5 s, and a filtered pull may wait for 30 s. */
+export const STUCK_AFTER_MS = 60_000
+/** A message that has ended like this in one broker group may have been handed to another. */
+const ENDED: ReadonlySet<MessageStatus['stage']> = new Set(['rolledBack', 'recalled', 'dropped', 'unknown'])
+
+/** @throws `CLIENT_NO_ROUTE` if the topic does not exist, and the errors of {@link AdminConnection} if no broker group answers. */
+export async function messageStatus(connection: AdminConnection, query: StatusQuery): Promise<StatusReport> {
+  if (query.topic !== undefined) await connection.requireRoute(query.topic)
+  const report = await statusByKey(connection, query)
+  if (report.messages.length > 0) return report
+  // A producer's ID has the same form, so a key comes first.
+  const stored = await new Messages(connection).byId(query.key).catch(() => undefined)
+  const topic = stored && originOf(stored)
+  if (stored === undefined || (query.topic ?? topic) !== topic) return report
+  return statusByKey(connection, { ...query, topic, key: stored.messageId })
+}
+
+/** The topic that a producer has sent the message to. */
+export function originOf(message: ReceivedMessage): string {
+  const stored = message.storedTopic
+  const topic = (isSendForbidden(stored) ? message.property(PropertyName.REAL_TOPIC) : undefined) ?? stored
+  const origin = isRetryTopic(topic) || isDlqTopic(topic) ? message.property(PropertyName.RETRY_TOPIC) : undefined
+  return origin === undefined ? topic : retriedTopic(topic, origin)
+}
+
+async function statusByKey(connection: AdminConnection, query: StatusQuery): Promise<StatusReport> {
+  const [brokers, missing] = await Promise.all([connection.brokers(), missingGroups(connection)])
+  const [stale, unavailable] = [new Set<string>(), new Set(missing)]
+  let failure: unknown
+  const askEach = async <Result extends { readonly isStale: boolean }>(
+    except: string | undefined,
+    call: readonly [operation: string, request: object, guard: Guard<Result>],
+  ): Promise<Result[]> => {
+    const asked = brokers.filter(({ brokerName }) => brokerName !== except && !unavailable.has(brokerName))
+    const results = asked.map(async (broker) => {
+      try {
+        const result = await askLeaderFirst(connection, broker, call)
+        if (result.isStale) stale.add(broker.brokerName)
+        return [result]
+      } catch (error) {
+        if (!isUnavailable(error)) throw explained(error, broker)
+        failure = error
+        unavailable.add(broker.brokerName)
+        return []
+      }
+    })
+    return (await Promise.all(results)).flatMap((result) => result)
+  }
+
+  const answers = await askEach(undefined, ['getMessageStatus', query, MessageStatuses])
+  if (answers.length === 0) throw failure ?? clientErrors.create('CLIENT_NO_LEADER', 'no broker group is registered')
+  const all = answers.flatMap(({ messages }) => messages).sort((a, b) => b.storedAtMs - a.storedAtMs)
+  const isContinued = (one: MessageStatus): boolean =>
+    all.some(
+      ({ messageId, topic, stage, storedAtMs }) =>
+        messageId === one.messageId && topic === one.topic && (!ENDED.has(stage) || storedAtMs > one.storedAtMs),
+    )
+  const found = all.filter((one) => !ENDED.has(one.stage) || !isContinued(one))
+  const messages: MessageStatus[] = []
+  for (const message of found.slice(0, query.maxCount)) {
+    // An ordered consumer returns a message to any broker group, and so do others if the first one does not respond.
+    const { topic, messageId, storedAtMs: sinceMs, broker } = message
+    const request = { topic, messageId, sinceMs, groups: message.groups.map(({ group }) => group) }
+    const others = request.groups.length === 0 ? [] : await askEach(broker, ['getCopyStatus', request, CopyStatuses])
+    const copies = others.flatMap(({ groups }) => groups)
+    const isComplete = [...unavailable, ...stale].every((name) => name === broker)
+    const groups = message.groups.map((own): GroupStatus => {
+      const status = copies.filter(({ group }) => group === own.group).reduce(later, own)
+      return isComplete || status.state !== 'consumed'
+        ? status
+        : { group: own.group, state: 'unknown', reason: 'incomplete' }
+    })
+    messages.push({ ...message, groups })
+  }
+  return {
+    messages,
+    hasMore: found.length > messages.length || answers.some(({ hasMore }) => hasMore),
+    isCutShort: answers.some(({ isCutShort }) => isCutShort),
+    stale: [...stale].sort(),
+    unavailable: [...unavailable].sort(),
+  }
+}
+
+/** The clocks of two broker groups may differ, so `consumed` wins only if it is clearly the later one. */
+function later(a: GroupStatus, b: GroupStatus): GroupStatus {
+  const rank = ({ state, reason, copiedAtMs = 0 }: GroupStatus): number =>
+    reason === 'incomplete' ? Infinity : copiedAtMs - (state === 'consumed' ? STATUS_SKEW_MS : 0)
+  return rank(b) > rank(a) ? b : a
+}
+
+/** Any node answers from its own state. That counts only if none is the leader. */
+async function askLeaderFirst<Result extends { readonly isStale: boolean }>(
+  connection: AdminConnection,
+  broker: BrokerGroup,
+  [operation, request, guard]: readonly [operation: string, request: object, guard: Guard<Result>],
+): Promise<Result> {
+  let [stale, failure]: [Result | undefined, unknown] = [undefined, undefined]
+  for (const address of new Set(
+    [leaderOf(broker) ?? [], ...broker.addresses.values(), broker.stableAddress ?? []].flat(),
+  )) {
+    try {
+      // A frozen node would otherwise take the whole time limit of a search.
+      await connection.invoke(address, operationRequest('listExpectedGroups', {}))
+      const { body } = succeeded(
+        await connection.invoke(address, operationRequest(operation, request), { timeoutMs: TIMEOUT_MS }),
+      )
+      const result = checkedResult(guard, operation, JSON.parse(body.toString()))
+      if (!result.isStale) return result
+      stale ??= result
+    } catch (error) {
+      if (!isUnavailable(error)) throw error
+      failure = error
+    }
+  }
+  if (stale !== undefined) return stale
+  throw failure ?? clientErrors.create('CLIENT_NO_LEADER', `${broker.brokerName} has no member`)
+}
+
+/** Whether the broker is RocketMQ, an earlier release, or a group that is still at feature level 1. The last two have no code of their own. */
+export const isUnsupported = (error: unknown): boolean =>
+  responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED ||
+  (errorCode(error) === 'CLIENT_REJECTED' && /not a public operation|feature level/.test(errorMessage(error)))
+
+function explained(error: unknown, { brokerName }: BrokerGroup): unknown {
+  if (!isUnsupported(error)) return error
+  const problem = `${brokerName} cannot report the status of messages, which needs RaftMQ at feature level 2; see raftmq upgrade status`
+  return clientErrors.create('CLIENT_REJECTED', problem, error)
+}
+
+/** The queues of one broker group in which `group`, or any group, has not advanced for `minMs`. Throws like {@link AdminConnection}. */
+export async function stuckQueues(
+  connection: AdminConnection,
+  broker: BrokerGroup,
+  request: { readonly group?: string; readonly minMs: number },
+): Promise<StuckQueues> {
+  const result = await callOperation(connection, broker, 'getStuckQueues', request, { timeoutMs: TIMEOUT_MS })
+  return checkedResult(StuckQueues, 'getStuckQueues', result)
+}
