@@ -12,6 +12,7 @@ import { register as message } from '../../src/cli/commands/messages/message.ts'
 import { root, SeparateGroups } from '../cluster/support/separate-groups.ts'
 import { answering, type Outcome, runWith, terminal } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
+import { opened } from '../support/open.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 
@@ -35,9 +36,9 @@ async function layoutOf(groups: SeparateGroups, topic: string): Promise<Record<s
 
 async function send(groups: SeparateGroups, topic: string): Promise<void> {
   await until('the route', () => groups.admin().route(topic))
-  const producer = new Producer({ namesrv: groups.namesrv, ...root })
+  const producer = opened(new Producer({ namesrv: groups.namesrv, ...root }))
   await producer.start()
-  await producer.send({ topic, body: 'one' }).finally(() => producer.close())
+  await producer.send({ topic, body: 'one' })
 }
 
 test('neither topic set nor topic create spreads a topic over an added group, and set creates none', async () => {
@@ -180,6 +181,17 @@ test('cluster drain --routes-only steers producers away, until a drain takes ove
   expect((await runOther(groups, `config set brokerPermission=4 --broker ${B}`)).notes).toContain('--routes-only')
   await succeed(groups, `cluster drain ${B} --yes`)
   expect((await runOther(groups, `config show --broker ${B}`)).out).toContain('brokerPermission=6\n')
+})
+
+test('group set and mirror set create nothing, and group create still binds an existing group', async () => {
+  const groups = await SeparateGroups.start(A)
+  await succeed(groups, 'topic create L --type LITE')
+  expect((await groups.run('group set G --lite L')).error).toContain('No group')
+  expect((await groups.run('mirror set dr --from 127.0.0.1:1 --topics T')).error).toContain('there is no mirror dr')
+  expect((await succeed(groups, 'group mode G -t L --mode pop')).notes).toMatch(/no group G.*deprecated/)
+  expect((await succeed(groups, 'quota set topic M --connections 1')).notes).toContain('topic M does not exist yet')
+  expect((await succeed(groups, 'group create G --lite L')).notes).toMatch(/deprecated.*group set G --lite L/)
+  expect((await succeed(groups, 'group set G --lite L --lite-mode shared')).notes).toBe('G: shared group of L\n')
 })
 
 test('consume fails at once with a wrong password, whether or not the topic exists', async () => {

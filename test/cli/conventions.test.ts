@@ -124,11 +124,12 @@ test.each(['--check', '--status', '--confirm', '--preview', '--plan', '--to'])('
   expect(having(flag)).toEqual([])
 })
 
+const isOddBroker = ({ long, mandatory, description }: Option, name: string): boolean =>
+  long === '--broker' &&
+  (mandatory || (!/\(default: (?:all|the only one)\)$/.test(description) && !CONFIG_COMMANDS.includes(name)))
+
 test('--broker is never required, and omitting it means all groups, of which there may have to be only one', () => {
-  const isOdd = ({ long, mandatory, description }: Option, name: string): boolean =>
-    long === '--broker' &&
-    (mandatory || (!/\(default: (?:all|the only one)\)$/.test(description) && !CONFIG_COMMANDS.includes(name)))
-  expect(where(isOdd)).toEqual([])
+  expect(where(isOddBroker)).toEqual([])
 })
 
 test('only cluster drain offers to stop the writes of a broker group', () => {
@@ -168,13 +169,16 @@ test.each([
   expect(stderr).toHaveBeenCalledWith(expect.stringMatching(/^warning: .* is deprecated, .*; use --/))
 })
 
-describe('completion', () => {
-  const raftmq = (...args: string[]): string =>
-    execFileSync(process.execPath, ['dist/cli/main.js', ...args], { encoding: 'utf8' })
-  const suggestions = (...words: string[]): string[] => raftmq('complete', '--', ...words).match(/^[^:\t\n]+/gm) ?? []
+const raftmq = (...args: string[]): string =>
+  execFileSync(process.execPath, ['dist/cli/main.js', ...args], { encoding: 'utf8' })
+const suggestions = (...words: string[]): string[] => raftmq('complete', '--', ...words).match(/^[^:\t\n]+/gm) ?? []
 
-  test('prints a script that asks the program for suggestions', () => {
-    expect(raftmq('completion', 'bash')).toContain('raftmq complete --')
+describe('completion', () => {
+  test('completes a command in bash', () => {
+    const script = `raftmq() { "$NODE" dist/cli/main.js "$@"; }; compopt() { :; }; source <(raftmq completion bash)
+      COMP_WORDS=(raftmq topic pur); COMP_CWORD=2; __raftmq_complete_or_files; echo "\${COMPREPLY[@]}"`
+    const env = { ...process.env, NODE: process.execPath }
+    expect(execFileSync('bash', ['-c', script], { encoding: 'utf8', env })).toBe('purge\n')
   })
 
   test('suggests commands, options and choices, but no deprecated spelling', () => {

@@ -1,13 +1,25 @@
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
 import { GroupSettings } from '../../client/admin/consumer-groups/group-settings.ts'
 import { type ClientIo, printStatus } from './client-io.ts'
+import { warnDeprecated } from './deprecations.ts'
 
-/**
- * A quota, filter or mode may be set before its topic or consumer group exists, so a misspelled name cannot be an error. A user who may
- * not look the name up gets no warning.
- */
+/** A user who may not look the name up is told nothing. */
+function isUnknown(connection: AdminConnection, kind: 'topic' | 'group', name: string): Promise<boolean> {
+  const lookup = kind === 'topic' ? connection.route(name) : new GroupSettings(connection).exists(name)
+  return lookup.then(
+    (found) => found === undefined || found === false,
+    () => false,
+  )
+}
+
+/** A quota may be set before its topic or consumer group exists, so a misspelled name cannot be an error. */
 export async function warnIfUnknown(connection: AdminConnection, io: ClientIo, kind: 'topic' | 'group', name: string) {
-  const lookup = kind === 'topic' ? connection.route(name).then(Boolean) : new GroupSettings(connection).exists(name)
-  if (!(await lookup.catch(() => true)))
+  if (await isUnknown(connection, kind, name))
     printStatus(io, `warning: ${kind} ${name} does not exist yet; this applies once it does`)
+}
+
+/** Brokers create the group of a request mode or filter if necessary, and scripts for 0.1.0 rely on that. */
+export async function warnOfGroupCreation(connection: AdminConnection, io: ClientIo, command: string, group: string) {
+  if (await isUnknown(connection, 'group', group))
+    warnDeprecated(io, `there is no group ${group}, and creating one with "${command}"`, `raftmq group create ${group}`)
 }

@@ -16,7 +16,7 @@ import {
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, confirming } from '../../support/confirm.ts'
-import { warnIfUnknown } from '../../support/unknown-names.ts'
+import { warnOfGroupCreation } from '../../support/unknown-names.ts'
 
 interface FilterFlags extends ClientFlags {
   readonly broker?: string
@@ -49,8 +49,8 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
       if ((text === undefined) === (flags.file === undefined)) usageError(self, 'give either the source or --file')
       const source = text ?? readFileSync(flags.file ?? '', 'utf8')
       return withFilters(flags, async (filters, connection) => {
+        await warnOfGroupCreation(connection, io, 'group filter set', group)
         const brokers = await filters.set(group, source, { broker: flags.broker })
-        await warnIfUnknown(connection, io, 'group', group)
         const line = `set the filter of group ${group} on ${brokers.join(', ')}`
         await reportChange(io, flags, line, { command: 'group filter set', group, brokers })
       })

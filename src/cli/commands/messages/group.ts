@@ -44,8 +44,8 @@ import { allowStaleReads } from '../../support/stale-reads.ts'
 import { brokerOption, oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
 import { deprecatedOption, warnDeprecated } from '../../support/deprecations.ts'
-import { warnIfUnknown } from '../../support/unknown-names.ts'
 import { findStuck, printStuck, stuckAfterOption } from './group-stuck.ts'
+import { warnOfGroupCreation } from '../../support/unknown-names.ts'
 
 interface GroupFlags extends ClientFlags {
   readonly all?: boolean
@@ -528,8 +528,8 @@ function mode(
 ): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const requestMode = modeName === 'pop' ? 'POP' : 'PULL'
+    await warnOfGroupCreation(connection, io, 'group mode', group)
     const brokers = await setRequestMode(connection, { group, topic, mode: requestMode, popShareQueueNum, broker })
-    await warnIfUnknown(connection, io, 'group', group)
     const line = `group ${group} now consumes ${topic} in ${requestMode} mode on ${brokers.join(', ')}`
     await reportChange(io, flags, line, {
       command: 'group mode',

@@ -22,6 +22,9 @@ import { Perm } from '../../../lib/topic-flags.ts'
 import { attempt, type ImportFile, type ImportResult } from './import-result.ts'
 import { importUsers } from './user-transfer.ts'
 
+const writableQueues = (config: TopicConfig | undefined): number =>
+  config === undefined || (config.perm & Perm.write) === 0 ? 0 : config.writeQueueNums
+
 type Importer = (broker: BrokerGroup, text: Buffer) => AsyncGenerator<ImportResult, undefined>
 
 /** Imports a RocketMQ broker's topics, consumer groups, offsets and users. Importing is idempotent. */
@@ -58,13 +61,14 @@ export class TableImport {
     const group = await this.#connection.brokerOf(broker)
     const tables = files.filter((file) => kindOf(file).name === 'topics')
     if (tables.length === 0) return []
-    const counts = (config: TopicConfig | undefined): number =>
-      config === undefined || (config.perm & Perm.write) === 0 ? 0 : config.writeQueueNums
     const existing = (await allTopicConfigs(this.#connection, group)).topicConfigTable
     const remapped: string[] = []
     for (const { text } of tables) {
       for (const [name, config] of sorted(TopicConfigWrapper.decode(text).topicConfigTable)) {
-        if (counts(config) === counts(existing.get(name)) || topicSkipReason(name, group, new Set()) !== undefined)
+        if (
+          writableQueues(config) === writableQueues(existing.get(name)) ||
+          topicSkipReason(name, group, new Set()) !== undefined
+        )
           continue
         if (kindOfTopic(name, [group]) !== 'user') continue
         if (((await this.#connection.route(name))?.writeQueues.length ?? 0) > 0) remapped.push(name)

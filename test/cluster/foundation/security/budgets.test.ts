@@ -207,7 +207,7 @@ test('every row is charged to its creator across a restart, and an administrator
   await expect.poll(all, eventually).toEqual(before)
   expect((await cli('list', 'mqttRetained')).out).toMatch(/broker-a +shop +\d+ +a\/b\n/)
   for (const table of tables.toReversed()) {
-    const { notes, error } = await cli('delete', table, '--owner', 'shop')
+    const { notes, error } = await cli('delete', table, '--owner', 'shop', '--yes')
     expect([table, notes, error ?? '', await rowsOf(table)]).toEqual([
       table,
       expect.stringMatching(/^deleted [1-9]/),
