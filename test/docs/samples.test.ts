@@ -42,7 +42,7 @@ beforeAll(() => {
     writeFileSync(join(directory, 'index.d.ts'), `export * from '../../raftmq/dist/${name}/index.js'`)
   }
   symlinkSync(inRepository('node_modules'), join(installed, 'node_modules'), 'junction')
-  for (const name of ['@nestjs', '@types', 'pino', 'rxjs']) {
+  for (const name of ['@nestjs', '@types', 'pino', 'rxjs', 'zod']) {
     symlinkSync(inRepository(`node_modules/${name}`), join(project, 'node_modules', name), 'junction')
   }
   tsc('--init')
