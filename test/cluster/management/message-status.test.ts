@@ -263,6 +263,17 @@ describe('in one node', { timeout }, () => {
     expect((await recreated.report('price')).messages).toEqual([])
   })
 
+  test('reports a message of a priority topic that others have overtaken', async () => {
+    const app = await Application.start(cluster, 'tickets', { messageType: 'PRIORITY', queues: 2 })
+    await app.send('low', { priority: 0 })
+    await app.send('high', { priority: 1 })
+    const grpc = opened(new GrpcClient(present(cluster.grpc, 'a gRPC address')))
+    const { messages } = await grpc.receive('tickets', 'support', { batchSize: 1 })
+    await grpc.settle('AckMessage', 'support', present(messages[0], 'a message'))
+    await app.reaches('high', 'support', { state: 'consumed' })
+    await app.reaches('low', 'support', { state: 'waiting' })
+  })
+
   test('reports the keys of a lite topic', async () => {
     const app = await Application.start(cluster, 'chats', { messageType: 'LITE' })
     await app.run('group create agents --lite chats')

@@ -100,6 +100,8 @@ export class Deliveries implements Lifecycle {
   readonly #deps: DeliveriesDeps
   readonly #rows: GroupQueueMap<Row>
   #resetIndex = 0
+  /** When the budget last dropped a row. A queue without one may have advanced until then. */
+  #evictedAtMs = 0
   #leading = { term: -1, sinceMs: 0 }
 
   constructor(deps: DeliveriesDeps, budget: Budget) {
@@ -139,7 +141,7 @@ export class Deliveries implements Lifecycle {
       // Copied, because a V8 substring keeps its whole parent string in memory.
       range = { from, next, atMs, type: structuredClone(type), expression: structuredClone(expression), delivered }
       row.ranges = [...row.ranges.slice(1 - RANGES_MAX), range]
-      this.#rows.set(row, owner)
+      this.#store(row, owner)
     }
     range.next = next
     range.atMs = atMs
@@ -176,7 +178,7 @@ export class Deliveries implements Lifecycle {
   /** On the leader: the group's offset has not changed since this time. */
   unchangedSinceMs(queue: GroupQueue): number {
     this.acknowledged(queue)
-    return Math.max(this.#leading.sinceMs, this.#current(queue)?.advancedAtMs ?? 0)
+    return Math.max(this.#leading.sinceMs, this.#current(queue)?.advancedAtMs ?? this.#evictedAtMs)
   }
 
   applied(command: Command): void {
@@ -231,6 +233,12 @@ export class Deliveries implements Lifecycle {
     return undefined
   }
 
+  #store(row: Row, owner: string): void {
+    const expected = this.#rows.size + Number(this.#rows.get(row.topic, row.group, row.queueId) === undefined)
+    this.#rows.set(row, owner)
+    if (this.#rows.size < expected) this.#evictedAtMs = this.#deps.clock.nowMs()
+  }
+
   #add({ topic, group, queueId }: GroupQueue, owner: string): Row {
     const known = this.#deps.offsets.ofTopic(topic, group)
     const [offsets, advancedAtMs] = [known.size > 0 ? known : undefined, this.#deps.clock.nowMs()]
@@ -244,7 +252,7 @@ export class Deliveries implements Lifecycle {
       reader: undefined,
       ranges: [],
     }
-    this.#rows.set(row, owner)
+    this.#store(row, owner)
     return row
   }
 }

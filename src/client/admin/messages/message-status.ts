@@ -131,11 +131,10 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
 }
 
 /** The clocks of two broker groups may differ, so `consumed` wins only if it is clearly the later one. */
-function later(a: GroupStatus, b: GroupStatus): GroupStatus {
-  const rank = ({ state, reason, copiedAtMs = 0 }: GroupStatus): number =>
+const rank = ({ state, reason, copiedAtMs = 0 }: GroupStatus): number =>
     reason === 'incomplete' ? Infinity : copiedAtMs - (state === 'consumed' ? STATUS_SKEW_MS : 0)
-  return rank(b) > rank(a) ? b : a
-}
+
+const later = (a: GroupStatus, b: GroupStatus): GroupStatus => (rank(b) > rank(a) ? b : a)
 
 /** Any node answers from its own state. That counts only if none is the leader. */
 async function askLeaderFirst<Result extends { readonly isStale: boolean }>(
