@@ -48,6 +48,7 @@ const BUDGETS = new Map<string, Text>(
     clients: 'Connected clients and subscriptions',
     longPolls: 'Waiting consumer requests',
     statistics: 'Statistics of topics and groups',
+    deliveries: 'Deliveries to groups',
     pullOffsets: 'Fetch positions of groups',
     offsetResets: 'Pending offset resets',
     stalePositions: 'Consumer positions in deleted topics',

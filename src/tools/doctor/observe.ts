@@ -128,8 +128,7 @@ export async function observe(given: Options): Promise<Observation> {
 const leadersOf = (nodes: readonly BrokerNode[]): BrokerNode[] =>
   nodes.filter(({ brokerId, runtime }) => brokerId === 0 && runtime?.has('raftmq.nodeId') === true)
 
-const reasonOf = (error: unknown): string =>
-    isUnsupported(error) ? 'that needs feature level 2' : errorMessage(error)
+const reasonOf = (error: unknown): string => (isUnsupported(error) ? 'that needs feature level 2' : errorMessage(error))
 
 function observeStuck(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedStuckQueues[]> {
   const reportOf = async (broker: string): Promise<ObservedStuckQueues['report']> =>

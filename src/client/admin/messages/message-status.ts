@@ -132,7 +132,7 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
 
 /** The clocks of two broker groups may differ, so `consumed` wins only if it is clearly the later one. */
 const rank = ({ state, reason, copiedAtMs = 0 }: GroupStatus): number =>
-    reason === 'incomplete' ? Infinity : copiedAtMs - (state === 'consumed' ? STATUS_SKEW_MS : 0)
+  reason === 'incomplete' ? Infinity : copiedAtMs - (state === 'consumed' ? STATUS_SKEW_MS : 0)
 
 const later = (a: GroupStatus, b: GroupStatus): GroupStatus => (rank(b) > rank(a) ? b : a)
 
