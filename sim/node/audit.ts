@@ -4,6 +4,7 @@
  */
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
+import { isAgedRetryTopic } from '../../testkit/workloads/aged-retries.ts'
 import { COMPACTED_TOPIC } from '../../testkit/workloads/compaction.ts'
 import type { ClientHost } from './client-host.ts'
 import type { History } from './history.ts'
@@ -57,8 +58,8 @@ export async function readAll(
   const log = new LongestLog(members)
   for (const [key, queue] of log.upTo(index)) queues.set(key, queue)
   for (const [key, queue] of queues) {
-    // It has gaps, and its workload checks it on each node.
-    if (queue.topic === COMPACTED_TOPIC) continue
+    // They have gaps, and their workloads check them.
+    if (queue.topic === COMPACTED_TOPIC || isAgedRetryTopic(queue.topic)) continue
     const stored = await readQueue(host, machine, queue)
     // Messages may become due during the read, so the queue and the log can both grow.
     expectSame(`${key} on ${machine.id}`, stored, { atLeast: queue, current: log.queues.get(key) ?? queue })

@@ -78,6 +78,8 @@ export const PropertyName = {
   IDEMPOTENCY_KEY: 'IDEMPOTENCY_KEY',
   /** A RaftMQ extension: when the half message of which this is a copy was first stored. */
   TRAN_BEGIN_MS: 'TRAN_BEGIN_MS',
+  /** A RaftMQ extension: when the message of which this is a retry was stored in a topic with a maximum age. */
+  FIRST_STORE_MS: '__FIRST_STORE_MS',
   /** A RaftMQ extension: the user who supplied the content of this retry, and may not publish it to the topics that it names. */
   RETURNED_BY: '__RETURNED_BY',
   /** A RaftMQ extension: this retry or dead letter lacks a property of its original, which left no room to record its origin. */

@@ -4,8 +4,19 @@
  */
 import { findProperty, PropertyName, removeProperty, replaceProperty } from './properties.ts'
 import type { RecordDraft } from './record.ts'
+import { SystemTopic } from './topic-name.ts'
 
 export type Destination = Pick<RecordDraft, 'topic' | 'queueId'>
+
+/** Whether messages wait in this topic for their real destination. */
+export const isPendingTopic = (topic: string): boolean =>
+  topic === SystemTopic.timer || topic === SystemTopic.schedule || topic === SystemTopic.transactionHalf
+
+/** More than the properties that transaction checks, a rewrite and the delivery add together. */
+const GROWTH_BYTES = 256
+
+/** An upper bound on the size with which a waiting record of `bytes` reaches `topic`. */
+export const deliveredBytes = (bytes: number, topic: string): number => bytes + topic.length + GROWTH_BYTES
 
 /** Adds the real destination to `properties`. Throws `MESSAGE_BAD_PROPERTIES` if it does not fit. */
 export function withRealDestination(properties: Buffer, { topic, queueId }: Destination): Buffer {

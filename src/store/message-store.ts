@@ -108,6 +108,8 @@ export class MessageStore {
     isSuspended: () => this.#isSuspended,
     queueNumber: (topic, queueId) => this.#writer.queues.queue(topic, queueId)?.number,
   })
+  /** Called while a delayed, timer or half message is applied. The record is valid only during the call. */
+  onPending: ((record: Buffer) => void) | undefined
   readonly #deps: MessageStoreDeps
   readonly #log: LogSource
   readonly #clock: Clock
@@ -133,7 +135,7 @@ export class MessageStore {
     this.#writer = writer
     this.#appliedAtMs = deps.clock.monotonicMs()
     this.#reader = readerOf(writer, deps.log)
-    this.#dispatcher = dispatcherOf(writer, deps)
+    this.#dispatcher = dispatcherOf(writer, deps, this)
     // Poll well within the period. Checkpoints take time, so polling once per period would skip every second one.
     this.#timer = deps.clock.every(writer.options.checkpointPeriodMs / 10, () => this.#writer.checkpointIfDue(true))
   }
@@ -572,7 +574,7 @@ export class MessageStore {
   async reopen(): Promise<void> {
     this.#writer = await CheckpointWriter.open(this.#deps)
     this.#reader = readerOf(this.#writer, this.#log)
-    this.#dispatcher = dispatcherOf(this.#writer, this.#deps)
+    this.#dispatcher = dispatcherOf(this.#writer, this.#deps, this)
     this.#batches = new BatchCache()
     this.#touched = []
     this.#isSuspended = false
@@ -641,11 +643,12 @@ function readerOf(writer: CheckpointWriter, log: LogSource): ConsumeQueueReader 
   return new ConsumeQueueReader({ pages: writer.pages, log, derivedEnd: () => writer.position.endOffset })
 }
 
-function dispatcherOf(writer: CheckpointWriter, { timers, unrecoverable = [] }: MessageStoreDeps): Dispatcher {
+function dispatcherOf(writer: CheckpointWriter, { timers, unrecoverable = [] }: MessageStoreDeps, store: MessageStore): Dispatcher {
   const { queues, keys, logical } = writer
   const onUnitAppended: DispatcherDeps['onUnitAppended'] = (queue, grownBytes) =>
     writer.onUnitAppended(queue, grownBytes)
-  const dispatcher = new Dispatcher({ queues, keys, logical, timers, unrecoverable, onUnitAppended })
+  const onPending = (record: Buffer): void => store.onPending?.(record)
+  const dispatcher = new Dispatcher({ queues, keys, logical, timers, unrecoverable, onUnitAppended, onPending })
   dispatcher.logStart = writer.position.logStart
   return dispatcher
 }

@@ -1,19 +1,27 @@
 /**
- * Sends to two topics that nobody consumes: one with a backlog limit, which is purged repeatedly, and one with a size limit that
- * discards. Checks that:
- * - no leader lets the backlog exceed its limit;
- * - no leader shows a message again that an acknowledged purge has removed;
+ * Sends to topics that nobody consumes: one with a backlog limit, which also gets delayed and transactional messages and is purged
+ * repeatedly, one with a size limit that discards, one with a maximum age (`aged-retries.ts`) and one without limits. Checks that:
+ * - no leader lets the backlog exceed its limit, and every acknowledged message reaches that topic nevertheless;
+ * - the room of a delayed or transactional message is freed once it has ended;
+ * - no node shows a message again that an acknowledged purge has removed;
  * - the size limit is eventually met;
- * - every removed message is counted, and exactly once unless the log has dropped some too.
+ * - every removed message is counted, and exactly once unless both a limit and the log have removed some.
  * An async mode may lose limits and purges, so then nothing is checked.
  */
+import { AdminConnection } from '../../src/client/admin/base/connection.ts'
+import { pullStored } from '../../src/client/admin/messages/messages.ts'
+import { TransactionProducer, type TransactionState } from '../../src/client/index.ts'
 import { Violation } from '../checkers/violation.ts'
+import { AGED, AgedRetries } from './aged-retries.ts'
 import { bodyOf } from './bodies.ts'
+import { FIRST_LEVEL } from './delayed.ts'
+import type { Stored } from './driver.ts'
 import type { Workload } from './workload.ts'
 
-const [BOUNDED, TRIMMED] = ['bounded', 'trimmed']
-const BACKLOG_MESSAGES = 3
-const MAX_BYTES = 4_000
+const [BOUNDED, TRIMMED, UNLIMITED] = ['bounded', 'trimmed', 'unlimited']
+const TOPIC_BY_SENDER = [BOUNDED, BOUNDED, BOUNDED, BOUNDED, BOUNDED, TRIMMED, TRIMMED, AGED, UNLIMITED]
+const BACKLOG_MESSAGES = 4
+const MAX_BYTES = 1_500
 const PURGE_INTERVAL_MS = 400
 const SETTLE_ATTEMPTS = 100
 
@@ -21,20 +29,48 @@ export const limits: Workload = {
   // Their messages are not meant to stay, so they are not listed for the common checks.
   topics: [],
   idPrefix: 'lm',
-  senders: 6,
-  pauseFactor: 3,
+  senders: TOPIC_BY_SENDER.length,
+  pauseFactor: 2,
   async start(run) {
     const { driver } = run
-    const { admin, exemptions, brokerName: broker } = driver
-    const settings = { [BOUNDED]: { backlogMessages: BACKLOG_MESSAGES }, [TRIMMED]: { maxBytes: MAX_BYTES } }
+    const { admin, exemptions, random, brokerName: broker } = driver
+    const settings = {
+      [BOUNDED]: { backlogMessages: BACKLOG_MESSAGES },
+      [TRIMMED]: { maxBytes: MAX_BYTES },
+      [UNLIMITED]: {},
+    }
     for (const [topic, chosen] of Object.entries(settings))
-      await driver.retry(() => admin.createTopic({ topic, broker, queues: topic === BOUNDED ? 1 : 2, limits: chosen }))
-    const producer = await run.producer('limited')
+      await driver.retry(() => admin.createTopic({ topic, broker, queues: topic === TRIMMED ? 2 : 1, limits: chosen }))
     const isExempt = (): boolean => exemptions.wasAsync || exemptions.mayHaveLostCommitted
+    const connection = run.own(new AdminConnection(driver.clientOptions()))
+    const producer = await run.producer('limited')
+    const outcomes = new Map<string | undefined, TransactionState>()
+    const check = ({ body }: { readonly body: Buffer }): TransactionState => outcomes.get(run.idOf(body)) ?? 'unknown'
+    const teller = run.own(new TransactionProducer({ ...driver.producerOptions(), group: 'limited_tellers', check }))
+    await teller.start()
+    const aged = new AgedRetries(run, connection, isExempt)
+    const hasAged = await aged.start()
+    const queue = { topic: BOUNDED, brokerName: broker, queueId: 0 }
     let purgedTo = 0
+    /** As of the last check after sending has stopped. */
+    let pendingMessages: number | undefined
 
+    function sendBounded(id: string): Promise<Stored> {
+      const message = { topic: BOUNDED, body: bodyOf(id) }
+      const kind = random.integer(0, 4)
+      if (kind === 0) return producer.send({ ...message, delayLevel: FIRST_LEVEL.delayLevel })
+      if (kind === 1) return producer.send({ ...message, delayMs: random.integer(200, 1_500) })
+      if (kind > 2) return producer.send(message)
+      const outcome = random.next() < 0.7 ? 'commit' : 'rollback'
+      outcomes.set(id, outcome)
+      if (outcome === 'rollback') run.finish(id)
+      return teller.send(message, () => (random.next() < 0.5 ? outcome : 'unknown'))
+    }
+
+    /** It purges only messages that it has seen. */
     async function checkAndPurge(): Promise<void> {
       const floor = purgedTo
+      if (run.isStopped) pendingMessages = (await admin.topicStorage(BOUNDED))[0]?.pendingMessages
       const { minOffset, maxOffset } = (await admin.topicStats(BOUNDED))[0] ?? { minOffset: floor, maxOffset: floor }
       driver.guard(() => {
         if (isExempt()) return
@@ -43,43 +79,64 @@ export const limits: Workload = {
         if (maxOffset - minOffset > BACKLOG_MESSAGES)
           throw new Violation('quota', `${BOUNDED} has ${maxOffset - minOffset} messages, above its backlog limit`)
       })
+      const page = await pullStored(connection, driver.nodeAddress(), queue, minOffset, 32)
+      for (const { body } of page) run.finish(run.idOf(body) ?? '')
+      const last = page.at(-1)
+      if (last === undefined) return
       // Protected messages keep the log from expiring, so the last purge leaves none.
-      const queueOffset = run.isStopped ? maxOffset : driver.random.integer(minOffset, maxOffset)
+      const queueOffset = run.isStopped ? last.queueOffset + 1 : random.integer(minOffset, last.queueOffset + 1)
       await admin.purgeTopic(BOUNDED, { broker, queueId: 0, queueOffset })
       driver.note(`the purge of ${BOUNDED} to ${queueOffset} is acknowledged`)
       purgedTo = Math.max(purgedTo, queueOffset)
     }
 
     let [dueMs, isPurging] = [0, false]
+    function purgeIfDue(): void {
+      if (isPurging || driver.nowMs() < dueMs) return
+      isPurging = true
+      const ended = (): void => void ([dueMs, isPurging] = [driver.nowMs() + PURGE_INTERVAL_MS, false])
+      checkAndPurge().then(ended, ended)
+    }
+
+    /** What keeps the topic from having settled, if anything. */
+    async function unsettled(topic: string): Promise<Violation | undefined> {
+      const [storage] = await admin.topicStorage(topic)
+      const removed = (await admin.topicStats(topic)).reduce((sum, { minOffset }) => sum + minOffset, 0)
+      const { bytes = 0, deleted = [] } = storage ?? {}
+      const { messages, causes } = deleted[0] ?? { messages: 0, causes: [] as string[] }
+      if (topic === TRIMMED && bytes > MAX_BYTES) return new Violation('progress', `${topic} stays above its size limit`)
+      const isExact = topic === UNLIMITED || causes.every((cause) => cause === 'purge' || cause === 'bytes')
+      if (messages === removed || (messages > removed && !isExact)) return undefined
+      return new Violation('queue', `${removed} messages of ${topic} were removed, but ${messages} were counted`)
+    }
+
     return {
       async send(id, sender) {
-        if (!isPurging && driver.nowMs() >= dueMs) {
-          ;[dueMs, isPurging] = [driver.nowMs() + PURGE_INTERVAL_MS, true]
-          const ended = (): void => void (isPurging = false)
-          checkAndPurge().then(ended, ended)
-        }
-        const stored = await producer.send({ topic: sender < 4 ? BOUNDED : TRIMMED, body: bodyOf(id) })
+        purgeIfDue()
+        const chosen = TOPIC_BY_SENDER[sender] ?? BOUNDED
+        const topic = chosen === AGED && !hasAged ? UNLIMITED : chosen
+        if (topic === BOUNDED) return sendBounded(id)
         run.finish(id)
+        const stored = await producer.send({ topic, body: bodyOf(id) })
+        if (topic === AGED) aged.acknowledged(id)
         return stored
       },
-      isBusy: () => isPurging,
-      async check() {
+      isBusy() {
+        purgeIfDue()
+        return isPurging || aged.isBusy
+      },
+      unfinished: () => (pendingMessages === 0 || isExempt() ? [] : [`${pendingMessages} pending messages of ${BOUNDED}`]),
+      async check(address) {
         if (isExempt()) return
-        await driver.retry(checkAndPurge)
-        for (const topic of [BOUNDED, TRIMMED]) {
-          const storage = async () => (await driver.retry(() => admin.topicStorage(topic)))[0]
-          for (let attempt = 0; ((await storage())?.bytes ?? 0) > MAX_BYTES; attempt++) {
-            if (attempt === SETTLE_ATTEMPTS) throw new Violation('progress', `${topic} stays above its size limit`)
+        const floor = purgedTo
+        const [first] = await driver.retry(() => pullStored(connection, address ?? driver.nodeAddress(), queue, 0, 1))
+        if (first !== undefined && first.queueOffset < floor)
+          throw new Violation('rollback', `${address} shows ${BOUNDED} from ${first.queueOffset} after a purge to ${floor}`)
+        for (const topic of [BOUNDED, TRIMMED, UNLIMITED]) {
+          for (let attempt = 0, problem; (problem = await driver.retry(() => unsettled(topic))); attempt++) {
+            if (attempt === SETTLE_ATTEMPTS) throw problem
             await driver.sleep(200)
           }
-          const removed = (await driver.retry(() => admin.topicStats(topic))).reduce(
-            (sum, { minOffset }) => sum + minOffset,
-            0,
-          )
-          const { messages, causes } = (await storage())?.deleted[0] ?? { messages: 0, causes: [] as string[] }
-          const isExact = causes.every((cause) => cause === 'purge' || cause === 'bytes')
-          if (messages < removed || (isExact && messages > removed))
-            throw new Violation('queue', `${removed} messages of ${topic} were removed, but ${messages} were counted`)
         }
       },
     }

@@ -13,6 +13,7 @@ import { lostMessages } from '../../message/lost-entry.ts'
 import { MessageKeys } from '../../message/message-keys.ts'
 import { mqttNames } from '../../message/mqtt-names.ts'
 import { findProperty, indexedRanges, locateIndexed, PropertyName } from '../../message/properties.ts'
+import { isPendingTopic } from '../../message/real-destination.ts'
 import {
   recordOffset,
   recordPropertiesStart,
@@ -65,6 +66,8 @@ export interface DispatcherDeps {
   readonly logical: LogicalSink
   /** Log ranges whose records are lost, ascending (`unrecoverable-entries.ts`). */
   readonly unrecoverable: readonly Pick<CorruptRange, 'offset' | 'end'>[]
+  /** Called for each delayed, timer and half message. */
+  readonly onPending: (record: Buffer) => void
   /** Called after a unit was appended, with the number of bytes allocated for it. */
   readonly onUnitAppended: (queue: ConsumeQueue, grownBytes: number) => void
 }
@@ -91,6 +94,7 @@ export class Dispatcher {
   readonly #keys = new MessageKeys()
   #queue: ConsumeQueue | undefined
   #isTimerTopic = false
+  #isPendingTopic = false
   #isMqttTopic = false
   /** Records before this offset are skipped: the first segment may begin before the retention start. */
   logStart = 0
@@ -144,6 +148,7 @@ export class Dispatcher {
     if (!takesQueueOffset(sysFlag)) return
 
     if (this.#isTimerTopic) this.#indexTimer(bytes, at, size, offset)
+    else if (this.#isPendingTopic) this.#deps.onPending(bytes.subarray(at, at + size))
     const queueId = recordQueueId(bytes, at)
     const queueOffset = recordQueueOffset(bytes, at)
     const queue = this.#findQueue(bytes, topicStart, topicLength, queueId, queueOffset)
@@ -212,6 +217,7 @@ export class Dispatcher {
     this.#topic = this.#deps.queues.topicOf(bytes, start, length) ?? this.#topicByName(bytes, start, length)
     this.#keys.selectTopic(this.#topic.hash)
     this.#isTimerTopic = this.#topic.hash === TIMER_TOPIC.hash && this.#topic.topic === TIMER_TOPIC.topic
+    this.#isPendingTopic = isPendingTopic(this.#topic.topic)
     this.#isMqttTopic = this.#topic.hash === MQTT_HASH && this.#topic.topic === MQTT_TOPIC
     this.#queue = undefined
   }
@@ -273,6 +279,7 @@ export class Dispatcher {
     const { uniqueKey, uniqueKeyEnd } = this.#keys.ranges
     const keyHash = uniqueKey < 0 ? 0 : timerKeyHashOfBytes(bytes, uniqueKey, uniqueKeyEnd)
     this.#deps.timers?.add({ dueMs, offset, keyHash })
+    this.#deps.onPending(bytes.subarray(at, at + size))
   }
 }
 

@@ -7,16 +7,19 @@ import type { RetentionService } from '../../foundation/maintenance/retention-se
 import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
+import type { RetryExpiry } from '../../messaging/delivery/retry-ages.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 import { Contents, type ContentsDeps } from './contents.ts'
 import { DeletionLog } from './deletion-log.ts'
 import { Cause, CAUSES, Deletions, Unconsumed } from './deletions.ts'
+import { ExpiredRetries, type ExpiredRetriesDeps } from './expired-retries.ts'
 import { Floors } from './floors.ts'
 import { Gates, type GatesDeps } from './gates.ts'
 import { topicLimitHandlers, type TopicLimitHandlersDeps, topicLimitInterceptors } from './handlers.ts'
 import { LogGuard, type LogGuardDeps } from './log-guard.ts'
 import { topicLimitOperations } from './operations.ts'
+import { PendingCounts, type PendingCountsDeps } from './pending.ts'
 import { guardRejectingLimits, type LimitPermissionsDeps } from './permissions.ts'
 import { Remover, type RemoverDeps } from './remover.ts'
 import { Reports, type ReportsDeps } from './reports.ts'
@@ -24,7 +27,9 @@ import { Reports, type ReportsDeps } from './reports.ts'
 export type TopicLimitDeps = BasicDeps &
   ContentsDeps &
   LimitPermissionsDeps &
-  Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps, 'contents' | 'gates' | 'logGuard'> & {
+  PendingCountsDeps &
+  Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps & ExpiredRetriesDeps, 'contents' | 'gates' | 'logGuard' | 'pendingCounts' | 'remover'> & {
+    readonly retryExpiry: RetryExpiry
     readonly store: MessageStore
     readonly retention: RetentionService
     readonly logHolds: Pick<LogHolds, 'addPin'>
@@ -58,7 +63,7 @@ export const topicLimitFeature = defineFeature({
     const deletionLog = listen(new DeletionLog(deps))
     deletions.onDeleted = (cause, unconsumed) => deletionLog.add(cause, unconsumed)
 
-    const parts = { contents: listen(new Contents(deps)) }
+    const parts = { contents: listen(new Contents(deps)), pendingCounts: listen(new PendingCounts(deps)) }
     const logGuard = new LogGuard({ ...deps, ...parts })
     retention.guard = logGuard
     deps.logHolds.addPin({
@@ -70,6 +75,7 @@ export const topicLimitFeature = defineFeature({
     const gates = listen(new Gates({ ...deps, ...parts }))
     deps.writeGuards.room = gates
     const remover = listen(new Remover({ ...deps, ...parts }))
+    deps.retryExpiry.filter = new ExpiredRetries({ ...deps, remover })
     return { ...parts, logGuard, gates, remover, reports: new Reports({ ...deps, ...parts, gates, logGuard }) }
   },
   handlers: (deps: TopicLimitHandlersDeps) => topicLimitHandlers(deps),

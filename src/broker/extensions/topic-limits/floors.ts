@@ -14,7 +14,7 @@ import { type RowIndex, RowTable } from '../../foundation/metadata/table-rows.ts
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Cause, type Deletions, Unconsumed } from './deletions.ts'
-import { indexedUnder, keysOf, type Scope } from '../../foundation/common/scopes.ts'
+import { type Condition, indexedUnder, keysOf, type Scope, whileIndexed } from '../../foundation/common/scopes.ts'
 import type { FloorProvider } from '../../foundation/metadata/queue-floors.ts'
 
 const QueueFloors = arrayOf(tupleOf<[queueId: number, queueOffset: number]>(isCount, isCount))
@@ -78,6 +78,10 @@ export class Floors extends RowTable<Row> implements ReplicatedTable, FloorProvi
 
   anyTopic(kind: 'discards' | 'rejects'): boolean {
     return this.#limited[kind].count(kind) > 0
+  }
+
+  whileAny(kind: 'discards' | 'rejects'): Condition {
+    return whileIndexed(this.#limited[kind], kind)
   }
 
   scopeOf(kind: 'discards' | 'rejects'): Scope {

@@ -1,7 +1,7 @@
 /**
  * Enforces the topic limits that reject sends, on the leader. Each such topic has a *gate*, which admits or refuses its sends. The topic is
  * measured when sends need it, less often the more queues and consumer groups it has. Between measurements, the gate adds the messages that
- * are stored or in flight, so concurrent sends cannot exceed a limit together.
+ * are stored or in flight, so concurrent sends cannot exceed a limit together. Delayed and half messages count from their send on.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, withoutStack } from '../../../lib/errors.ts'
@@ -18,6 +18,7 @@ import type { StateMachine } from '../../foundation/replication/state-machine.ts
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents } from './contents.ts'
+import type { Amount, PendingCounts } from './pending.ts'
 import type { Floors } from './floors.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { protectedGroups } from './unconsumed.ts'
@@ -29,6 +30,7 @@ export interface GatesDeps {
   readonly floors: Pick<Floors, 'scopeOf' | 'versionOf'>
   readonly topics: Pick<Topics, 'get'>
   readonly contents: Contents
+  readonly pendingCounts: Pick<PendingCounts, 'of' | 'whenCounted'>
   readonly progress: ConsumerProgress
   readonly retention: Pick<RetentionService, 'nowMs'>
   readonly store: Pick<MessageStore, 'queueIds' | 'nextQueueOffset' | 'appendedBytes'>
@@ -37,11 +39,6 @@ export interface GatesDeps {
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
   readonly tasks: Pick<Tasks, 'define'>
-}
-
-interface Amount {
-  messages: number
-  bytes: number
 }
 
 type Limit = 'age' | 'bytes' | 'backlog'
@@ -106,7 +103,7 @@ export class Gates implements Lifecycle, RoomGuard {
       const limit = this.#exceeded(gate, topic, amount)
       const claim = this.#refresh(gate, topic, limit !== undefined)
       if (claim !== undefined && mayWait) return claim
-      if (gate.measured?.base === undefined)
+      if (gate.measured?.base === undefined || this.#deps.pendingCounts.of(topic.topicName) === undefined)
         return brokerError('BROKER_BUSY', `the size of topic ${topic.topicName} is not known yet`)
       if (limit !== undefined) return this.#refuse(gate, topic, limit, amount)
       admitted.push([gate, amount])
@@ -194,7 +191,8 @@ export class Gates implements Lifecycle, RoomGuard {
       bytesPolicy,
       backlogMessages = Infinity,
     } = limitsOf(topic)
-    const total = (part: keyof Amount): number => base[part] + arrived[part] + held[part] + amount[part]
+    const pending = this.#deps.pendingCounts.of(topic.topicName) ?? nothing()
+    const total = (part: keyof Amount): number => base[part] + arrived[part] + held[part] + pending[part] + amount[part]
     if (total('messages') > backlogMessages) return 'backlog'
     if (bytesPolicy === 'reject' && total('bytes') > maxBytes) return 'bytes'
     const isOld = agePolicy === 'reject' && this.#deps.retention.nowMs() - unconsumedSinceMs > maxAgeMs
@@ -240,8 +238,9 @@ export class Gates implements Lifecycle, RoomGuard {
   }
 
   async #measure(gate: Gate, topic: TopicConfig): Promise<Measured> {
-    const { store, contents, progress } = this.#deps
+    const { store, contents, progress, pendingCounts } = this.#deps
     const { topicName: name } = topic
+    await pendingCounts.whenCounted()
     const { agePolicy, bytesPolicy, backlogMessages } = limitsOf(topic)
     // The ends and the spans are read in the same turn, so later arrivals count exactly once.
     for (const queueId of store.queueIds(name)) this.#noteEnd(gate, name, queueId)
@@ -269,8 +268,10 @@ export class Gates implements Lifecycle, RoomGuard {
       bytes: `${bytes} more bytes would exceed its limit of ${maxBytes}; purge it`,
       backlog: `${messages} more messages would exceed its backlog limit of ${backlogMessages}; consume the backlog`,
     }[limit]
+    const pending = limit === 'age' ? 0 : (this.#deps.pendingCounts.of(topic.topicName)?.messages ?? 0)
+    const note = pending > 0 ? ` (${pending} delayed or transactional messages count towards it)` : ''
     const where = `topic ${topic.topicName} ${TOPIC_IS_FULL} in ${this.#deps.identity.brokerName}`
-    return withoutStack(() => brokerError('BROKER_TOPIC_FULL', `${where}: ${reason}, or raise the limit`))
+    return withoutStack(() => brokerError('BROKER_TOPIC_FULL', `${where}: ${reason}, or raise the limit${note}`))
   }
 }
 

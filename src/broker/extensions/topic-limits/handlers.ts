@@ -88,6 +88,8 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
       return found
     },
 
+    countExpiredRetries: ({ counts }) => remover.count('age', counts),
+
     getRetentionReport: () => reports.report(),
   }
 

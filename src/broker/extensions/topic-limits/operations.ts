@@ -9,12 +9,13 @@ import {
   literal,
   maybe,
   shape,
+  tupleOf,
 } from '../../../lib/guards.ts'
 import { LIMIT_POLICIES, STORAGE_TOPICS_MAX } from '../../../lib/topic-flags.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, operation } from '../../foundation/api/operation.ts'
-import { onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
-import { noFields } from '../../foundation/api/shapes.ts'
+import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
+import { noFields, none } from '../../foundation/api/shapes.ts'
 import { Cause } from './deletions.ts'
 
 const Limit = literal('age', 'bytes', 'backlog')
@@ -43,6 +44,8 @@ export const TopicStorage = shape({
   backlogGroups: maybe(arrayOf(isString)),
   /** The largest protected backlog, if a limit rejects sends. */
   backlog: maybe(shape(ofGroup)),
+  /** The delayed and transactional messages that count towards a limit that rejects sends. */
+  pendingMessages: maybe(isCount),
   reachedLimit: maybe(Limit),
   /** The unconsumed messages that have been deleted. */
   deleted: arrayOf(Deleted),
@@ -62,6 +65,8 @@ export const RetentionReport = shape({
   pinnedBy: maybe(isString),
 })
 export type RetentionReport = Guarded<typeof RetentionReport>
+
+export const COUNTED_RETRIES_MAX = 200
 
 export const topicLimitOperations = defineOperations({
   /**
@@ -92,6 +97,21 @@ export const topicLimitOperations = defineOperations({
     staleReads: 'readOnlyLeader',
     isPublic: true,
     permissions: ({ topics }) => topics.flatMap((topic) => onTopic(topic, 'Get')),
+  }),
+  /** Counts the expired retries that a follower has skipped. */
+  countExpiredRetries: operation({
+    request: shape({
+      counts: arrayOf(
+        tupleOf<[topic: string, group: string, messages: number]>(field.name, field.name, isCount),
+        COUNTED_RETRIES_MAX,
+      ),
+    }),
+    result: none,
+    runsOn: 'leader',
+    isUnsafeToRetry: true,
+    isInternal: true,
+    featureLevel: 2,
+    permissions: noPermissions,
   }),
   getRetentionReport: operation({
     request: noFields,

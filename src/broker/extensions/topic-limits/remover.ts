@@ -13,7 +13,7 @@ import type { RetentionService } from '../../foundation/maintenance/retention-se
 import type { Contents, Tail } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
-import type { Cause } from './deletions.ts'
+import type { Cause, Unconsumed } from './deletions.ts'
 import { floorCommands, type Floors, type Raise } from './floors.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
@@ -115,6 +115,23 @@ export class Remover implements Lifecycle {
       if ((await this.#propose([raise]))[0] === true) return { spans, raise }
     }
     throw brokerError('BROKER_BUSY', `topic ${topic} kept changing during the purge; repeat it`)
+  }
+
+  /** Counts deleted messages that no floor covers. Rejects like `Proposals.command`. */
+  async count(cause: Cause, unconsumed: Unconsumed): Promise<void> {
+    let left = [...new Set(unconsumed.map(([topic]) => topic))]
+    await this.#open(left)
+    for (let attempt = 0; attempt < PURGE_ATTEMPTS && left.length > 0; attempt++) {
+      const results = await this.#propose(
+        left.map((topic) => ({
+          topic,
+          version: this.#deps.floors.versionOf(topic) ?? 0,
+          floors: [],
+          counts: [[cause, unconsumed.filter(([one]) => one === topic)]],
+        })),
+      )
+      left = left.filter((_topic, at) => results[at] !== true)
+    }
   }
 
   /** The messages of `spans` that were stored before a time. */
@@ -244,12 +261,7 @@ export class Remover implements Lifecycle {
       ? await progress.slowest(name, { basis: 'reported', spans, groups: protectedGroups(progress, topic) })
       : undefined
     const ends = new Map(unconsumed?.spans.map(({ queueId, min }) => [queueId, min]))
-    // Messages that were stored after the clock was set back look older than they are. They cannot be older than the entry before them, so
-    // they expire only once that entry has.
-    const horizonMs = retention.nowMs() + CLOCK_SKEW_MS
-    const step = store.clockSteps.find(
-      ({ fromMs, toMs }) => toMs < cutoffMs && fromMs >= cutoffMs && fromMs <= horizonMs,
-    )
+    const step = unsettledStep(store, retention.nowMs(), cutoffMs)
     const candidates: Span[] = []
     for (const { queueId, min, max: end } of spans) {
       let max = ends.get(queueId) ?? end
@@ -285,6 +297,18 @@ export class Remover implements Lifecycle {
   async #propose(raises: readonly Raise[]): Promise<readonly unknown[]> {
     return raises.length === 0 ? [] : await this.#deps.proposals.command(floorCommands.raise(raises))
   }
+}
+
+/**
+ * The step of the clock from which no message expires yet. Messages that were stored after the clock was set back look older than they are.
+ * They cannot be older than the entry before them, so they expire only once that entry has.
+ */
+export function unsettledStep(
+  { clockSteps }: Pick<MessageStore, 'clockSteps'>,
+  nowMs: number,
+  cutoffMs: number,
+): MessageStore['clockSteps'][number] | undefined {
+  return clockSteps.find(({ fromMs, toMs }) => toMs < cutoffMs && fromMs >= cutoffMs && fromMs <= nowMs + CLOCK_SKEW_MS)
 }
 
 function discardedAbove(topic: TopicConfig): number | undefined {

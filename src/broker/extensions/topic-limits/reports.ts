@@ -13,6 +13,7 @@ import type { Gates } from './gates.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { RetentionReport, TopicStorage } from './operations.ts'
 import { type Backlog, type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import type { PendingCounts } from './pending.ts'
 import { protectedGroups } from './unconsumed.ts'
 
 export interface ReportsDeps {
@@ -21,6 +22,7 @@ export interface ReportsDeps {
   readonly contents: Contents
   readonly progress: ConsumerProgress
   readonly gates: Gates
+  readonly pendingCounts: Pick<PendingCounts, 'of'>
   readonly logGuard: LogGuard
   readonly retentionPolicy: RetentionPolicy
   readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'dueOffset'>
@@ -64,6 +66,7 @@ export class Reports {
       ...limits,
       backlog: backlog && { group: backlog.group, messages: backlog.messages },
       reachedLimit: await gates.reachedLimit(topic),
+      pendingMessages: rejects ? this.#deps.pendingCounts.of(topic)?.messages : undefined,
       deleted: latest(deletions.ofTopic(topic)),
     }
   }

@@ -41,6 +41,12 @@ export const whileNotEmpty =
   () =>
     rows.size > 0
 
+/** While some row has `value` in a secondary index. */
+export const whileIndexed =
+  (index: Pick<SetMap, 'count'>, value: string): Condition =>
+  () =>
+    index.count(value) > 0
+
 export const whileEither =
   (first: Condition, second: Condition): Condition =>
   () =>

@@ -115,6 +115,14 @@ export class StateMachine {
     return Math.max(this.#appliedIndex, this.#commitIndex)
   }
 
+  /**
+   * Identifies a period in which every change of the tables is reported. Undefined while a snapshot is being installed, and while
+   * entries that the tables already reflect are replayed.
+   */
+  get epoch(): number | undefined {
+    return this.#stopped || this.#appliedIndex < this.#tablesIndex ? undefined : this.#generation
+  }
+
   /** Whether all entries known to be committed are applied. */
   get isCaughtUp(): boolean {
     return !this.#running && !this.#stopped

@@ -35,7 +35,8 @@ export async function deadLetterOf(
   { group, owner, reconsumeTimes, popTimeMs }: Failure,
 ): Promise<RecordDraft> {
   const { topicName: topic } = await deadLetterTopic(autoCreate, group, owner)
-  const properties = failureProperties(message, 0, popTimeMs)
+  // A dead letter that is resent must not expire at once.
+  const properties = removeProperty(failureProperties(message, 0, popTimeMs), PropertyName.FIRST_STORE_MS)
   return draftFrom(message, { topic, queueId: 0, reconsumeTimes, preparedTransactionOffset: 0, properties })
 }
 

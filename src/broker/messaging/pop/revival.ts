@@ -22,6 +22,8 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { withRetryTopic } from '../delivery/dead-letters.ts'
+import { withAge } from '../delivery/retry-ages.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
@@ -30,6 +32,7 @@ import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 import type { IsPopClosed } from './pop-queue.ts'
 
 export interface PopRevivalDeps extends RetryTables {
+  readonly topics: RetryTables['topics'] & Pick<Topics, 'get'>
   readonly checkpoints: PopCheckpoints
   /** The checkpoints of a closed queue are redelivered by its next home. */
   readonly isPopClosed: IsPopClosed
@@ -159,7 +162,7 @@ export class PopRevival {
       queueId: retryQueueId,
       reconsumeTimes: isUncounted ? message.reconsumeTimes : incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
-      properties: propertiesOf(message, { topic, group, popTimeMs }),
+      properties: withAge(propertiesOf(message, { topic, group, popTimeMs }), message, this.#deps.topics),
     })
   }
 }

@@ -19,9 +19,10 @@ import { type Authorizer, consumedTopic } from '../../foundation/auth/authorizer
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { deadLetterOf, deadLetterTopic, failureProperties } from '../delivery/dead-letters.ts'
+import { withAge } from '../delivery/retry-ages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
-import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import { isWritable, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import { type DelayLevels, delayedIfFits } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'
@@ -34,6 +35,7 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 export interface SendBackDeps {
   readonly authorizer: Authorizer
   readonly autoCreate: AutoCreate
+  readonly topics: Pick<Topics, 'get'>
   readonly checkpoints: Pick<PopCheckpoints, 'popTimeOf'>
   readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
   readonly writePath: Pick<WritePath, 'writeCopy'>
@@ -119,7 +121,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       storeHost,
       reconsumeTimes,
       preparedTransactionOffset: 0,
-      properties: failureProperties(message, delayLevel, popTimeMs),
+      properties: withAge(failureProperties(message, delayLevel, popTimeMs), message, deps.topics),
     })
     return delayLevel > 0 ? delayedIfFits(draft, delayLevel) : draft
   }

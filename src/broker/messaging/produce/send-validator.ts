@@ -390,6 +390,8 @@ export class SendValidator {
       const listed = this.#sanitize(sanitized, topic, isMqtt ? 'mqtt' : isReturn(request) ? 'consumer' : 'producer')
       if (head.topic !== request.topic && isDlqTopic(head.topic)) markDiverted(sanitized)
       else if (head.topic !== request.topic) sanitized.set(PropertyName.ORIGIN_GROUP, sendBackGroupOf(request.topic))
+      // A dead letter that is resent must not expire at once.
+      if (isDlqTopic(head.topic)) sanitized.delete(PropertyName.FIRST_STORE_MS)
       if (messageTypeOf(sanitized) !== 'PRIORITY') sanitized.delete(PropertyName.PRIORITY)
       if (listed.length > 0) names = listed
       properties = propertyText(sanitized)

@@ -16,6 +16,7 @@ import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { draftLength, draftMessages, plainDraftLength } from '../../../message/batch-draft.ts'
 import { FRAME_RECORDS_MAX } from '../../../message/entry-frame.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
+import { deliveredBytes, isPendingTopic } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import type { SendId } from '../../../message/send-id.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
@@ -228,7 +229,7 @@ export class WritePath implements CopyWriter {
     return {
       size: planner.records,
       admit: (send) => {
-        const verdict = this.#deps.writeGuards.roomFor([send])?.admit(usageOf([send]), false)
+        const verdict = this.#deps.writeGuards.roomFor([send])?.admit(usageOf([send], roomOf), false)
         if (typeof verdict === 'function') releases.push(verdict)
         if (verdict instanceof Error) this.#deps.warnings.warn({ reason: verdict.message }, TOPIC_FULL_WARNING)
         return !(verdict instanceof Error)
@@ -330,7 +331,7 @@ export class WritePath implements CopyWriter {
     const { writeGuards } = this.#deps
     const { sends, command } = write
     const verdict =
-      writeGuards.refusalOfNew(sends) ?? writeGuards.roomFor(sends)?.admit(usageOf(sends), command === undefined)
+      writeGuards.refusalOfNew(sends) ?? writeGuards.roomFor(sends)?.admit(usageOf(sends, roomOf), command === undefined)
     if (verdict instanceof Error) pending.onFailure(verdict)
     else if (typeof verdict === 'object') this.#submitAfter(verdict, write, pending, true)
     else {
@@ -446,17 +447,23 @@ export class WritePath implements CopyWriter {
  * Delayed and half messages count against the topic that they were sent to, and copies against none. A compressed
  * batch counts with its uncompressed size, because the leader and most readers process all of it.
  */
-function usageOf(sends: readonly PreparedSend[]): TopicUsage[] {
+function usageOf(sends: readonly PreparedSend[], bytesOf = plainBytesOf): TopicUsage[] {
   const byTopic = new Map<string | undefined, { topic: string | undefined; messages: number; bytes: number }>()
-  for (const { topic: config, draft } of sends) {
-    const topic = config?.topicName
+  for (const send of sends) {
+    const topic = send.topic?.topicName
     let usage = byTopic.get(topic)
     if (usage === undefined) byTopic.set(topic, (usage = { topic, messages: 0, bytes: 0 }))
-    usage.messages += draftMessages(draft)
-    usage.bytes += plainDraftLength(draft)
+    usage.messages += draftMessages(send.draft)
+    usage.bytes += bytesOf(send)
   }
   return [...byTopic.values()]
 }
+
+const plainBytesOf = ({ draft }: PreparedSend): number => plainDraftLength(draft)
+
+/** The room that a send needs in its topic. */
+const roomOf = ({ draft, topic }: PreparedSend): number =>
+  isPendingTopic(draft.topic) ? deliveredBytes(plainDraftLength(draft), topic?.topicName ?? '') : plainDraftLength(draft)
 
 /** Sends that share an entry are acknowledged together. */
 function strictest(sends: readonly PreparedSend[]): AckWhen {

@@ -6,35 +6,25 @@
  * Nothing is released when a message stops being pending. Instead the leader measures them all, after its election and then more
  * often the closer an owner is to its limit.
  */
-import type { Clock } from '../../../lib/clock.ts'
-import { workMeter } from '../../../lib/pacing.ts'
 import { draftLength, type MessagesDraft } from '../../../message/batch-draft.ts'
 import { hasProperty, nameSet, PropertyName } from '../../../message/properties.ts'
-import { realDestination } from '../../../message/real-destination.ts'
-import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
+import { isPendingTopic, realDestination } from '../../../message/real-destination.ts'
+import type { RecordDraft } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import { type DataDirectory, isCorruption, type MessageStore, type TimerIndex } from '../../../store/index.ts'
+import type { DataDirectory } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Budget, Ledger } from '../../foundation/limits/ledger.ts'
 import { ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
-import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
-import { type DelayLevels, delayQueueId, highestLevel } from './delay-levels.ts'
-import type { DelayOffsets } from './delay-offsets.ts'
+import { pendingMessages, type PendingRecordsDeps } from './pending-records.ts'
 
-export interface PendingBudgetsDeps extends TopicOwnerDeps {
-  readonly store: Pick<MessageStore, 'recordAt' | 'queueBounds' | 'queueIds' | 'units' | 'endOffset'>
-  readonly timerIndex: Pick<TimerIndex, 'from'>
-  readonly delayLevels: DelayLevels
-  readonly delayOffsets: Pick<DelayOffsets, 'get'>
-  readonly halfMessages: Pick<PendingHalfMessages, 'next' | 'isPending'>
+export interface PendingBudgetsDeps extends TopicOwnerDeps, PendingRecordsDeps {
   readonly topics: Pick<Topics, 'has'>
   readonly ledger: Pick<Ledger, 'budget' | 'isAdministrator'>
   readonly state: { readonly directory: Pick<DataDirectory, 'space'> }
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clock: Clock
   readonly tasks: Pick<Tasks, 'every'>
   readonly options: { readonly maxPendingMessageBytes: number }
 }
@@ -60,8 +50,6 @@ const TRANSACTION_FRACTION = 1 / 16
 const PERIOD_MS = 1_000
 /** The pause after a measurement: at least `ms`, and `factor` times as long as that one took. */
 const PAUSES = { idle: { ms: 60_000, factor: 100 }, nearLimit: { ms: 0, factor: 10 } }
-const PAGE_MESSAGES = 1_024
-const READ_UNITS = 30
 const DELAYS = nameSet([
   PropertyName.DELAY,
   PropertyName.TIMER_DELAY_SEC,
@@ -70,7 +58,7 @@ const DELAYS = nameSet([
 ])
 
 const isPending = ({ draft: { topic } }: { readonly draft: MessagesDraft }): boolean =>
-  topic === SystemTopic.timer || topic === SystemTopic.schedule || topic === SystemTopic.transactionHalf
+  isPendingTopic(topic)
 
 /** A delayed half message counts as scheduled already, because its commit cannot be refused. */
 function kindsOf({ topic, properties }: RecordDraft): readonly Kind[] {
@@ -146,7 +134,7 @@ export class PendingBudgets implements Lifecycle {
 
   async #measure(): Promise<void> {
     const { store, state, leadership, clock } = this.#deps
-    const [{ term }, startMs, spend] = [leadership, clock.monotonicMs(), workMeter(clock)]
+    const [{ term }, startMs] = [leadership, clock.monotonicMs()]
     const isCurrent = (): boolean => this.#task.isActive && leadership.isReady && leadership.term === term
     const found: Charges = new Map()
     const { endOffset } = store
@@ -154,15 +142,9 @@ export class PendingBudgets implements Lifecycle {
     this.#isNearLimit = false
     try {
       this.#diskBytes = (await state.directory.space()).log.totalBytes
-      for await (const offsets of this.#pendingOffsets(endOffset)) {
-        for (const offset of offsets) {
-          if (!isCurrent()) return
-          const record = offset < endOffset ? await store.recordAt(offset).catch(skipCorruption) : undefined
-          if (record === undefined) continue
-          const message = decodeRecord(record, 0)
-          this.#count(found, message, record.length)
-          await spend(READ_UNITS + record.length / 1_024 + message.properties.length / 64)
-        }
+      for await (const message of pendingMessages(this.#deps, endOffset)) {
+        if (!isCurrent()) return
+        this.#count(found, message, message.size)
       }
     } finally {
       this.#admitted = undefined
@@ -171,29 +153,6 @@ export class PendingBudgets implements Lifecycle {
     this.#releaseAll()
     this.#charge(found)
     this.#measured = { term, endMs: clock.monotonicMs(), tookMs: clock.monotonicMs() - startMs }
-  }
-
-  /** Pages of CommitLog offsets, which include those of all messages before `endOffset` that stay pending meanwhile. */
-  async *#pendingOffsets(endOffset: number): AsyncGenerator<readonly number[]> {
-    const { store, timerIndex, delayLevels, delayOffsets, halfMessages } = this.#deps
-    for (let from = 0; from < endOffset; ) {
-      const offsets = (await timerIndex.from(from, PAGE_MESSAGES)).map(({ offset }) => offset)
-      yield offsets
-      from = (offsets.at(-1) ?? endOffset) + 1
-    }
-    for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
-      const { min, max } = store.queueBounds(SystemTopic.schedule, delayQueueId(level)) ?? { min: 0, max: 0 }
-      for (let from = min; (from = Math.max(from, delayOffsets.get(level))) < max; from += PAGE_MESSAGES) {
-        const units = await store.units(SystemTopic.schedule, delayQueueId(level), { from, count: PAGE_MESSAGES })
-        yield units.map(({ offset }) => offset)
-      }
-    }
-    const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
-    for (let at = halfMessages.next(0, end); at !== undefined; at = halfMessages.next(at + PAGE_MESSAGES, end)) {
-      const from = at
-      const units = await store.units(SystemTopic.transactionHalf, 0, { from, count: PAGE_MESSAGES })
-      yield units.filter((_unit, n) => halfMessages.isPending(from + n)).map(({ offset }) => offset)
-    }
   }
 
   #count(charges: Charges, message: RecordDraft, bytes: number): void {
@@ -228,9 +187,4 @@ function add(charges: Charges, key: string, { kind, owner, bytes, rows }: Charge
 
 function merge(charges: Charges, others: Charges): void {
   for (const [key, charge] of others) add(charges, key, charge)
-}
-
-function skipCorruption(error: unknown): undefined {
-  if (!isCorruption(error)) throw error
-  return undefined
 }

@@ -11,12 +11,14 @@ import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
 import { type MessageStore, pacedPull, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { Read, RetryExpiry } from '../delivery/retry-ages.ts'
 import type { ScriptFilter, ScriptFilters } from './table.ts'
 
 export interface GroupReaderDeps {
   readonly scriptFilters: Pick<ScriptFilters, 'get' | 'all'>
   readonly store: Pick<MessageStore, 'pull'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly retryExpiry: Pick<RetryExpiry, 'pull'>
   readonly createSandbox: () => Sandbox
   readonly clock: Clock
   readonly log: Log
@@ -67,7 +69,7 @@ export class GroupReader {
    */
   pull(group: string, request: PullRequest): PullResult | Promise<PullResult> {
     const filter = this.#deps.scriptFilters.get(group)
-    return filter === undefined ? this.#read(request) : this.#scan(group, filter, request)
+    return filter === undefined ? this.#read(group, request) : this.#scan(group, filter, request)
   }
 
   /** Loads a script. Rejects with `BROKER_INVALID_PARAMETER` unless it yields a function within the limits. */
@@ -90,7 +92,11 @@ export class GroupReader {
     this.#pool.close()
   }
 
-  #read(request: PullRequest): PullResult | Promise<PullResult> {
+  #read(group: string, request: PullRequest): PullResult | Promise<PullResult> {
+    return this.#deps.retryExpiry.pull(group, request, this.#readStored)
+  }
+
+  readonly #readStored: Read = (request) => {
     const { store, corruptMessages, clock } = this.#deps
     const result = pacedPull(clock, request, (part) => store.pull(part))
     return result instanceof Promise ? result.catch((error) => corruptMessages.skipLost(request, error)) : result
@@ -119,7 +125,7 @@ export class GroupReader {
 
   /** Filters one batch. The result ends before the first message that the script has not seen. */
   async #filter(group: string, filter: ScriptFilter, request: PullRequest, maxDelivered: number): Promise<PullResult> {
-    const read = await this.#read(request)
+    const read = await this.#read(group, request)
     if (read.status !== 'found') return read
     const records = read.slices.flatMap(splitRecords)
     const stats = this.statsOf(filter)

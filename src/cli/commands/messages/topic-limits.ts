@@ -103,11 +103,14 @@ export const storageTable = (rows: readonly TopicStorage[]): string =>
 
 /** The lines of `topic show` for one broker group. */
 export function storageLines(row: TopicStorage): string {
-  const { broker, oldestMs, backlog, reachedLimit, deleted } = row
+  const { broker, oldestMs, backlog, pendingMessages = 0, reachedLimit, deleted } = row
   const oldest = oldestMs === undefined ? '' : `, oldest message from ${timeText(oldestMs)}`
   const lines = [
     `${broker}: ${sizeText(row)}${oldest}; retention: ${limitsText(row)}`,
     backlog && `  largest backlog: ${pluralize(backlog.messages, 'message')} not consumed by ${byWhom(backlog)}`,
+    pendingMessages > 0
+      ? `  pending: ${pluralize(pendingMessages, 'delayed or transactional message')}, counted towards the limits`
+      : undefined,
     reachedLimit && `  rejects sends: it is at its ${reachedLimit} limit`,
     ...deleted.map(
       (one) =>

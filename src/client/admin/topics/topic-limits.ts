@@ -66,6 +66,8 @@ export interface TopicStorage extends TopicLimits {
   readonly hasOwnAge: boolean
   /** The largest protected backlog, if a limit rejects sends. */
   readonly backlog?: UnconsumedMessages | undefined
+  /** The delayed and transactional messages that have not reached the topic, if a limit rejects sends. They count towards it. */
+  readonly pendingMessages?: number | undefined
   /** The limit that rejects sends now, if any. */
   readonly reachedLimit?: 'age' | 'bytes' | 'backlog' | undefined
   /** The latest first. */
@@ -136,6 +138,7 @@ const isStorage = arrayOf(
     backlogMessages: maybe(isNumber),
     backlogGroups: maybe(arrayOf(isString)),
     backlog: maybe(shape(ofGroup)),
+    pendingMessages: maybe(isNumber),
     reachedLimit: maybe(literal('age', 'bytes', 'backlog')),
     deleted: arrayOf(shape({ ...ofGroup, causes: arrayOf(isString), lastMs: isNumber })),
   }),

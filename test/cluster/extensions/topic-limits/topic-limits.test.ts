@@ -251,7 +251,7 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
   const half = await orders.send('half', { properties: 'TRAN_MSG\u0001true\u0002PGROUP\u0001p\u0002' })
   await orders.send('first', { sendId: 'producer:0:0' })
   const outcomes = await Promise.allSettled(Array.from({ length: 50 }, (_, n) => orders.send(`m${n}`)))
-  expect(outcomes.map(({ status }) => status === 'fulfilled')).toEqual(Array.from({ length: 50 }, (_, n) => n < 19))
+  expect(outcomes.map(({ status }) => status === 'fulfilled')).toEqual(Array.from({ length: 50 }, (_, n) => n < 18))
   await expect(orders.send('later', { properties: 'DELAY\u00011\u0002' })).rejects.toMatchObject(FULL)
   expect(await orders.send('first', { sendId: 'producer:0:0' })).toMatchObject({ isDuplicate: true, queueOffset: 0 })
   await groups.call(A, 'endTransaction', {
@@ -260,7 +260,7 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
     queueOffset: half.queueOffset,
     outcome: 'commit',
   })
-  expect(await orders.storage()).toMatchObject({ backlog: { group: 'billing', messages: 21 }, reachedLimit: 'backlog' })
+  expect(await orders.storage()).toMatchObject({ backlog: { group: 'billing', messages: 20 }, reachedLimit: 'backlog' })
   expect((await groups.run('doctor')).out).toContain(
     'Orders rejects sends in broker-a at its backlog limit, because billing is behind',
   )
@@ -280,8 +280,8 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
 
   // Popped messages stay in the backlog until they are acknowledged.
   await groups.call(A, 'pop', { topic, group: 'billing', queueId: 0, maxCount: 32, invisibleMs: 600_000 })
-  expect((await orders.storage()).backlog?.messages).toBe(21)
-  await orders.commit('shipping', 21)
+  expect((await orders.storage()).backlog?.messages).toBe(20)
+  await orders.commit('shipping', 20)
   await Topic.create(groups, topic, { backlogGroups: ['shipping'] }, 2)
   await orders.send('only shipping counts')
 

@@ -1,0 +1,112 @@
+/**
+ * Applies the maximum age of a topic to the retries of its messages. A retry queue mixes topics and ages, so a floor cannot remove
+ * them. Instead the node that serves a read skips them, and has the leader count them as deleted.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { poppedTopicOf, subscribedTopicOf } from '../../../message/pop-retries.ts'
+import { recordOffset, recordProperties, recordQueueOffset, recordStoreTimestampMs } from '../../../message/record.ts'
+import { retryTopic } from '../../../message/topic-name.ts'
+import type { MessageStore, PullRequest, PullResult } from '../../../store/index.ts'
+import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
+import { ForwardedSession } from '../../foundation/api/context.ts'
+import type { Condition } from '../../foundation/common/scopes.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import { firstStoreMs, type Read, type RetryFilter } from '../../messaging/delivery/retry-ages.ts'
+import type { Floors } from './floors.ts'
+import { COUNTED_RETRIES_MAX, topicLimitOperations } from './operations.ts'
+import { type Remover, unsettledStep } from './remover.ts'
+
+export interface ExpiredRetriesDeps {
+  readonly floors: Pick<Floors, 'whileAny'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly remover: Pick<Remover, 'count'>
+  readonly retention: Pick<RetentionService, 'nowMs'>
+  readonly store: Pick<MessageStore, 'clockSteps'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'view'>
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
+  readonly forwarder: BrokerApi
+  readonly clock: Clock
+  readonly tasks: Pick<Tasks, 'every'>
+}
+
+const REPORT_PERIOD_MS = 2_000
+const QUEUES_MAX = 10_000
+
+export class ExpiredRetries implements RetryFilter {
+  readonly isInUse: Condition
+  readonly #deps: ExpiredRetriesDeps
+  readonly #task: PeriodicTask
+  readonly #own = { principal: { username: '' }, session: new ForwardedSession('', 0) }
+  /** By `topic@group`. */
+  readonly #unreported = new Map<string, [topic: string, group: string, messages: number]>()
+  /** The CommitLog offset of the last retry that was counted in each queue, because a consumer may read it again. */
+  readonly #counted = new Map<string, number>()
+
+  constructor(deps: ExpiredRetriesDeps) {
+    this.#deps = deps
+    this.isInUse = deps.floors.whileAny('discards')
+    const spec = { name: 'expired-retries', periodMs: REPORT_PERIOD_MS, startsStopped: true }
+    this.#task = deps.tasks.every(spec, () => this.#report())
+  }
+
+  /** Rejects with `BROKER_BUSY` at a retry that may have expired, while this node cannot be sure of the time and the limit. */
+  pull(group: string, request: PullRequest, read: Read): ReturnType<Read> {
+    const { topics, leadership, retention, store, clock } = this.#deps
+    const isTimeKnown = clock.isProvisional?.() !== true
+    let isInDoubt = false
+    const accept = (record: Buffer): boolean => {
+      if (request.accept?.(record) === false) return false
+      const retry = { topic: request.topic, properties: recordProperties(record, 0) }
+      const topic = topics.get(subscribedTopicOf(retry) ?? '')
+      const { maxAgeMs, agePolicy } = limitsOf(topic ?? { attributes: {} })
+      if (topic === undefined || maxAgeMs === undefined || agePolicy === 'reject') return true
+      if (isTimeKnown) {
+        const nowMs = retention.nowMs()
+        const storedMs = firstStoreMs({ storeTimestampMs: recordStoreTimestampMs(record, 0), ...retry })
+        if (storedMs >= nowMs - maxAgeMs) return true
+        if (recordOffset(record, 0) >= (unsettledStep(store, nowMs, nowMs - maxAgeMs)?.offset ?? Infinity)) return true
+      }
+      isInDoubt ||= !isTimeKnown || leadership.view.leader === null
+      if (!isInDoubt) this.#count(topic.topicName, group, request, record)
+      return isInDoubt
+    }
+    const checked = (result: PullResult): ReturnType<Read> =>
+      isInDoubt ? Promise.reject(busy('this node cannot tell whether a retry has expired until it has a leader')) : result
+    const result = read({ ...request, accept })
+    return result instanceof Promise ? result.then(checked) : checked(result)
+  }
+
+  #count(topic: string, group: string, { topic: retries, queueId }: PullRequest, record: Buffer): void {
+    // Tools read the retries of other groups.
+    if (retries !== retryTopic(group) && poppedTopicOf(retries, group) === undefined) return
+    const [queue, key, offset] = [`${retries}@${group}@${queueId}`, `${topic}@${group}`, recordOffset(record, 0)]
+    const isConsumed = recordQueueOffset(record, 0) < (this.#deps.offsets.get(retries, group, queueId) ?? 0)
+    if (isConsumed || offset <= (this.#counted.get(queue) ?? -1)) return
+    if (this.#counted.set(queue, offset).size > QUEUES_MAX) evictOldest(this.#counted, QUEUES_MAX / 2)
+    this.#unreported.set(key, [topic, group, (this.#unreported.get(key)?.[2] ?? 0) + 1])
+    this.#task.start()
+  }
+
+  /** A report that fails is not repeated, because it may have been counted. */
+  async #report(): Promise<void> {
+    const { leadership, remover, featureLevel, forwarder } = this.#deps
+    const all = [...this.#unreported.values()]
+    this.#unreported.clear()
+    if (all.length === 0) this.#task.stop()
+    while (all.length > 0) {
+      const counts = all.splice(0, COUNTED_RETRIES_MAX)
+      if (leadership.isReady) await remover.count('age', counts)
+      else if (featureLevel.current >= 2)
+        await callAsync(forwarder, topicLimitOperations.countExpiredRetries, this.#own, { counts })
+    }
+  }
+}

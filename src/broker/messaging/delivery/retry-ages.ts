@@ -1,0 +1,40 @@
+/** A retry is a copy with a store time of its own, so it carries that of its original if the topic has a maximum age. */
+import { subscribedTopicOf } from '../../../message/pop-retries.ts'
+import { findProperty, PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
+import type { StoredMessage } from '../../../message/record.ts'
+import { isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
+import type { PullRequest, PullResult } from '../../../store/index.ts'
+import type { Condition } from '../../foundation/common/scopes.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+
+export type Read = (request: PullRequest) => PullResult | Promise<PullResult>
+
+export interface RetryFilter {
+  readonly isInUse: Condition
+  /** Reads a retry topic for `group` with `read`, and leaves out the retries that have expired. */
+  pull(group: string, request: PullRequest, read: Read): ReturnType<Read>
+}
+
+export class RetryExpiry {
+  /** Without one, no retry expires. */
+  filter: RetryFilter | undefined
+
+  pull(group: string, request: PullRequest, read: Read): ReturnType<Read> {
+    const { filter } = this
+    return filter?.isInUse() === true && isRetryTopic(request.topic) ? filter.pull(group, request, read) : read(request)
+  }
+}
+
+/** When the message reached its topic. A retry that does not tell is at least as old as its own record. */
+export function firstStoreMs(message: Pick<StoredMessage, 'topic' | 'properties' | 'storeTimestampMs'>): number {
+  const text = isRetryTopic(message.topic) ? findProperty(message.properties, PropertyName.FIRST_STORE_MS) : undefined
+  return Math.min(/^\d{1,15}$/.test(text ?? '') ? Number(text) : Infinity, message.storeTimestampMs)
+}
+
+/** Adds the age of `message` to the `properties` of its retry. The retry of a dead letter starts anew. */
+export function withAge(properties: Buffer, message: StoredMessage, topics: Pick<Topics, 'get'>): Buffer {
+  const topic = isDlqTopic(message.topic) ? undefined : topics.get(subscribedTopicOf(message) ?? '')
+  if (topic === undefined || limitsOf(topic).maxAgeMs === undefined) return properties
+  return setPropertyIfFits(properties, PropertyName.FIRST_STORE_MS, String(firstStoreMs(message)))
+}

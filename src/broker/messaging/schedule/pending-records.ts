@@ -1,0 +1,62 @@
+/** Reads the delayed, timer and half messages that have not reached their topics. */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import { isCorruption, type MessageStore, type TimerIndex } from '../../../store/index.ts'
+import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
+import { type DelayLevels, delayQueueId, highestLevel } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+
+export interface PendingRecordsDeps {
+  readonly store: Pick<MessageStore, 'recordAt' | 'queueBounds' | 'queueIds' | 'units' | 'endOffset'>
+  readonly timerIndex: Pick<TimerIndex, 'from'>
+  readonly delayLevels: DelayLevels
+  readonly delayOffsets: Pick<DelayOffsets, 'get'>
+  readonly halfMessages: Pick<PendingHalfMessages, 'next' | 'isPending'>
+  readonly clock: Clock
+}
+
+const PAGE_MESSAGES = 1_024
+const READ_UNITS = 30
+
+/** Yields every readable message before the CommitLog offset `endOffset` that stays pending meanwhile, and some that do not. It is paced. */
+export async function* pendingMessages(deps: PendingRecordsDeps, endOffset: number): AsyncGenerator<StoredMessage> {
+  const spend = workMeter(deps.clock)
+  for await (const offsets of pendingOffsets(deps, endOffset)) {
+    for (const offset of offsets) {
+      const record = offset < endOffset ? await deps.store.recordAt(offset).catch(skipCorruption) : undefined
+      if (record === undefined) continue
+      const message = decodeRecord(record, 0)
+      yield message
+      await spend(READ_UNITS + record.length / 1_024 + message.properties.length / 64)
+    }
+  }
+}
+
+async function* pendingOffsets(deps: PendingRecordsDeps, endOffset: number): AsyncGenerator<readonly number[]> {
+  const { store, timerIndex, delayLevels, delayOffsets, halfMessages } = deps
+  for (let from = 0; from < endOffset; ) {
+    const offsets = (await timerIndex.from(from, PAGE_MESSAGES)).map(({ offset }) => offset)
+    yield offsets
+    from = (offsets.at(-1) ?? endOffset) + 1
+  }
+  for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
+    const { min, max } = store.queueBounds(SystemTopic.schedule, delayQueueId(level)) ?? { min: 0, max: 0 }
+    for (let from = min; (from = Math.max(from, delayOffsets.get(level))) < max; from += PAGE_MESSAGES) {
+      const units = await store.units(SystemTopic.schedule, delayQueueId(level), { from, count: PAGE_MESSAGES })
+      yield units.map(({ offset }) => offset)
+    }
+  }
+  const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
+  for (let at = halfMessages.next(0, end); at !== undefined; at = halfMessages.next(at + PAGE_MESSAGES, end)) {
+    const from = at
+    const units = await store.units(SystemTopic.transactionHalf, 0, { from, count: PAGE_MESSAGES })
+    yield units.filter((_unit, n) => halfMessages.isPending(from + n)).map(({ offset }) => offset)
+  }
+}
+
+function skipCorruption(error: unknown): undefined {
+  if (!isCorruption(error)) throw error
+  return undefined
+}
