@@ -21,6 +21,7 @@ const simulation = [
   { name: 'sim', args: ['--campaign', '--scope', 'node', '--seeds', '2000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'cluster', '--seeds', '2000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'tier', '--seeds', '1000'] },
+  { name: 'sim', args: ['--campaign', '--scope', 'limits', '--seeds', '300'] },
   { name: 'sim', args: ['--campaign', '--scope', 'mqtt', '--seeds', '300'] },
   { name: 'sim', args: ['--campaign', '--scope', 'mirror', '--seeds', '1000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'deletion', '--seeds', '500'] },

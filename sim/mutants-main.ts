@@ -21,14 +21,24 @@ const command = harnessCommand(
   'Each mutant first runs with the seed recorded in docs/internals/testing.md. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
 )
   .option('--only <text>', 'run only mutants whose name contains the text')
-  .option('--scope <core|node|cluster|mirror|tier|mqtt|deletion|starvation>', 'run only mutants of this scope')
+  .option('--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation>', 'run only mutants of this scope')
   .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
   .option('--write-page', 'record the detecting seeds in docs/internals/testing.md')
 
 const tree = fileURLToPath(new URL('../', import.meta.url))
 const root = fileURLToPath(new URL('../../', import.meta.url))
 const page = join(root, 'docs/internals/testing.md')
-const CHUNK_SEEDS = { core: 10, node: 2, cluster: 1, mirror: 1, tier: 1, mqtt: 1, deletion: 1, starvation: 1 } as const
+const CHUNK_SEEDS = {
+  core: 10,
+  node: 2,
+  cluster: 1,
+  mirror: 1,
+  tier: 1,
+  limits: 1,
+  mqtt: 1,
+  deletion: 1,
+  starvation: 1,
+} as const
 
 interface MutantResult {
   readonly mutant: Mutant
@@ -63,7 +73,7 @@ async function main(args: readonly string[]): Promise<number> {
 function recordedSeeds(): ReadonlyMap<string, number> {
   if (!existsSync(page)) return new Map()
   const rows = readFileSync(page, 'utf8').matchAll(
-    /^\| ([^|]+) \|[^|]*\| (?:core|node|cluster|mirror|tier|mqtt|deletion|starvation) \| seed (\d+) \|/gm,
+    /^\| ([^|]+) \|[^|]*\| (?:core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation) \| seed (\d+) \|/gm,
   )
   return new Map([...rows].map(([, name = '', seed]) => [name, Number(seed)]))
 }

@@ -39,7 +39,7 @@ const mode = argument(oneOf(['sync', 'async']))
 export const command = (): Command =>
   harnessCommand('sim')
     .option(
-      '--scope <core|node|cluster|mirror|tier|mqtt|deletion|starvation>',
+      '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation>',
       'simulate the Raft core, one broker group or several',
       argument(oneOf(scopeNames)),
       'core',
@@ -91,6 +91,7 @@ const conflicts: readonly (readonly [
   [['replication'], ({ scope }) => scope !== 'node', 'requires --scope node'],
   [['flush'], ({ scope }) => scope === 'cluster', 'cannot be combined with --scope cluster'],
   [['flush'], ({ scope }) => scope === 'tier', 'cannot be combined with --scope tier'],
+  [['flush'], ({ scope }) => scope === 'limits', 'cannot be combined with --scope limits'],
   [['flush'], ({ scope }) => scope === 'mirror', 'cannot be combined with --scope mirror'],
   [['flush'], ({ scope }) => scope === 'mqtt', 'cannot be combined with --scope mqtt'],
   [['flush'], ({ scope }) => scope === 'deletion', 'cannot be combined with --scope deletion'],

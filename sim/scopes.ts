@@ -2,6 +2,7 @@
 import { runClusterSeed } from './cluster/run-seed.ts'
 import { runCoreSeed } from './core/run-seed.ts'
 import { runDeletionSeed } from './deletion/run-seed.ts'
+import { runLimitsSeed } from './limits/run-seed.ts'
 import { runMirrorSeed } from './mirror/run-seed.ts'
 import { runMqttSeed } from './mqtt/run-seed.ts'
 import { runNodeSeed } from './node/run-seed.ts'
@@ -14,6 +15,7 @@ export const scopes = {
   node: runNodeSeed,
   cluster: runClusterSeed,
   tier: runTierSeed,
+  limits: runLimitsSeed,
   mirror: runMirrorSeed,
   mqtt: runMqttSeed,
   deletion: runDeletionSeed,

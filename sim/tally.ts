@@ -85,6 +85,7 @@ function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
     cluster: emptyTally,
     mirror: emptyTally,
     tier: emptyTally,
+    limits: emptyTally,
     mqtt: emptyTally,
     deletion: emptyTally,
     starvation: emptyTally,

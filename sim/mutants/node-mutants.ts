@@ -342,15 +342,6 @@ export const nodeMutants: readonly Mutant[] = [
     reference: 'RaftMQ code review',
   },
   {
-    name: 'a backlog limit ignores the messages that are stored',
-    file: 'broker/extensions/topic-limits/gates',
-    find: 'base[part] + arrived[part] + held[part]',
-    replace: 'held[part]',
-    scope: 'node',
-    modes: { flush: 'sync', replication: 'sync' },
-    reference: 'RaftMQ code review',
-  },
-  {
     name: 'reads skip checksum verification',
     file: 'message/entry-frame',
     find: 'crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)',

@@ -2,6 +2,7 @@ import type { Scope } from '../scopes.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { coreMutants } from './core-mutants.ts'
 import { deletionMutants } from './deletion-mutants.ts'
+import { limitsMutants } from './limits-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { nodeMutants } from './node-mutants.ts'
 import { starvationMutants } from './starvation-mutants.ts'
@@ -12,6 +13,7 @@ export const mutants: readonly Mutant[] = [
   ...nodeMutants,
   ...clusterMutants,
   ...tierMutants,
+  ...limitsMutants,
   ...deletionMutants,
   ...starvationMutants,
 ]
@@ -23,6 +25,7 @@ export const seedsMax: Readonly<Record<Scope, number>> = {
   cluster: 100,
   mirror: 100,
   tier: 30,
+  limits: 30,
   mqtt: 100,
   deletion: 100,
   starvation: 20,

@@ -29,7 +29,10 @@ interface ConvergedState {
 }
 
 /** Checks that writes succeed, replicas converge and all durability and delivery guarantees hold. */
-export async function expectRecovery(harness: Harness): Promise<void> {
+export async function expectRecovery(
+  harness: Harness,
+  onDelivered?: (harness: Harness) => Promise<void>,
+): Promise<void> {
   const { cluster, messages, tables, features, operator, victim } = harness
   const startMs = cluster.scheduler.nowMs
   const histories = [messages, ...features].flatMap(({ history }) => history ?? [])
@@ -49,6 +52,7 @@ export async function expectRecovery(harness: Harness): Promise<void> {
   const isSettled = !mayHaveLostCommitted(cluster)
   if (isSettled) await expectDelivered(harness)
   else await runWithTimeout(cluster, SETTLE_MS, 'no topic deletion is in flight', waitForDeletions(harness))
+  await onDelivered?.(harness)
   const converged = await runWithTimeout(cluster, CONVERGE_MS, 'replicas converge', waitForConvergence(harness))
   cluster.log(`recovered after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
   compareLogs(converged.members)

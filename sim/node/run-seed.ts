@@ -8,13 +8,22 @@ import type { Modes } from './node-options.ts'
 import { pollMemoryUsage } from './memory-bounds.ts'
 import { leaveUnsynced, loseMachine, shouldLoseMachine } from './missing-machine.ts'
 import { clearFaults, nodeSchedule, scheduleFaults } from './fault-schedule.ts'
-import { tearDown, createHarness, type Harness } from './harness.ts'
+import { tearDown, createHarness, type Harness, type HarnessDeps } from './harness.ts'
 import type { FaultName } from './faults.ts'
 
 const BOOTSTRAP_MS = 20_000
 const WRITES_MS = 3_000
 
-export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
+/** What another scope chooses instead of drawing it from the seed. */
+interface Variant extends Pick<HarnessDeps, 'features' | 'reservedHours' | 'hasLowLimits'> {
+  readonly schedule: typeof nodeSchedule
+  /** Runs beside the workloads. */
+  started(harness: Harness): Promise<void>
+  /** Called between the last delivery and the audit. */
+  delivered(this: void, harness: Harness): Promise<void>
+}
+
+export async function runNodeSeed(request: SeedRequest, variant?: Variant): Promise<SeedReport> {
   const { seed, trace, without = new Set() } = request
   const random = seededRandom(seed)
   const isFive = random.next() < 0.15
@@ -32,6 +41,7 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
     trace,
     victim,
     features,
+    ...variant,
   })
   const { cluster, messages, tables } = harness
   let steps: Steps<FaultName> | undefined
@@ -41,9 +51,10 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
     messages.start()
     tables.start()
     for (const feature of harness.features) feature.start()
+    void variant?.started(harness)
     void pollMemoryUsage(cluster, harness.host)
     await cluster.run(cluster.scheduler.nowMs + 300)
-    steps = scheduleFaults(nodeSchedule, { harness, seed, without })
+    steps = scheduleFaults(variant?.schedule ?? nodeSchedule, { harness, seed, without })
     await cluster.run(steps.endMs + 1)
     cluster.log('-- recovery phase')
     clearFaults(harness)
@@ -53,7 +64,7 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
       if (random.next() < 0.5) await leaveUnsynced(harness)
       loseMachine(harness, random)
     }
-    await expectRecovery(harness)
+    await expectRecovery(harness, variant?.delivered)
   } catch (error) {
     violation = error
   }

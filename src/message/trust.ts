@@ -89,7 +89,13 @@ const PROPERTIES: Readonly<Record<Source, readonly string[]>> = {
     Name.INNER_MULTI_DISPATCH,
     JmsProperty.timeToLiveMs,
   ],
-  returned: [Name.RETRY_TOPIC, Name.FIRST_POP_TIME, Name.FIRST_STORE_MS, Name.INNER_MULTI_QUEUE_OFFSET, Name.RETURNED_BY],
+  returned: [
+    Name.RETRY_TOPIC,
+    Name.FIRST_POP_TIME,
+    Name.FIRST_STORE_MS,
+    Name.INNER_MULTI_QUEUE_OFFSET,
+    Name.RETURNED_BY,
+  ],
   mqtt: [MQTT_CLIENT_ID_PROPERTY, 'MQTT_USER', MQTT_AFTER_PROPERTY],
   broker: [
     Name.REAL_TOPIC,

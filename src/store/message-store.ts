@@ -643,7 +643,11 @@ function readerOf(writer: CheckpointWriter, log: LogSource): ConsumeQueueReader 
   return new ConsumeQueueReader({ pages: writer.pages, log, derivedEnd: () => writer.position.endOffset })
 }
 
-function dispatcherOf(writer: CheckpointWriter, { timers, unrecoverable = [] }: MessageStoreDeps, store: MessageStore): Dispatcher {
+function dispatcherOf(
+  writer: CheckpointWriter,
+  { timers, unrecoverable = [] }: MessageStoreDeps,
+  store: MessageStore,
+): Dispatcher {
   const { queues, keys, logical } = writer
   const onUnitAppended: DispatcherDeps['onUnitAppended'] = (queue, grownBytes) =>
     writer.onUnitAppended(queue, grownBytes)

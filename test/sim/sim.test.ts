@@ -3,7 +3,17 @@ import { scopeNames, scopes } from '../../sim/scopes.ts'
 import type { SeedReport } from '../../sim/seed-run.ts'
 
 /** A smoke test; `npm run sim` runs thousands of seeds. */
-const seeds = { core: 120, node: 6, cluster: 2, mirror: 2, tier: 1, mqtt: 2, deletion: 2, starvation: 2 } as const
+const seeds = {
+  core: 120,
+  node: 6,
+  cluster: 2,
+  mirror: 2,
+  tier: 1,
+  limits: 1,
+  mqtt: 2,
+  deletion: 2,
+  starvation: 2,
+} as const
 
 describe('safety and liveness under random faults', () => {
   for (const scope of scopeNames) {

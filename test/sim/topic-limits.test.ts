@@ -46,7 +46,11 @@ async function limitedGroup() {
     })
   return {
     ...group,
-    run, restart, send, pull, end,
+    run,
+    restart,
+    send,
+    pull,
+    end,
     limit: (topic: string, limits: TopicLimits) => run(host.admin.createTopic({ topic, queues: 1, limits })),
     storage: async (topic: string) => (await run(host.retryForever(() => host.admin.topicStorage(topic))))[0],
     sendBack: (offset: number, delayLevel: number) =>
@@ -110,7 +114,10 @@ test('a retry expires with its original, and is counted once', async () => {
   expect(bodiesOf(await pull('%RETRY%g'))).toEqual(['bystander', 'expires', 'protected', 'expires'])
 
   await wait(2_000)
-  const follower = present(cluster.machines.find((machine) => machine !== leader()), 'a follower')
+  const follower = present(
+    cluster.machines.find((machine) => machine !== leader()),
+    'a follower',
+  )
   for (let n = 0; n < 2; n++) expect(bodiesOf(await pull('%RETRY%g', follower))).toEqual(['bystander', 'protected'])
   await wait(3_000)
   expect((await storage('orders'))?.deleted).toContainEqual(expect.objectContaining({ group: 'g', messages: 2 }))

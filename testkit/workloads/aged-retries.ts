@@ -44,7 +44,8 @@ export class AgedRetries {
   async start(): Promise<boolean> {
     const { driver } = this.#run
     const { admin, brokerName: broker } = driver
-    if ((await driver.retry(() => new BrokerStats(this.#connection).config(broker))).get('fileReservedTime') === '0') return false
+    if ((await driver.retry(() => new BrokerStats(this.#connection).config(broker))).get('fileReservedTime') === '0')
+      return false
     await driver.retry(() => admin.createTopic({ topic: AGED, broker, queues: 1, limits: { maxAgeMs: MAX_AGE_MS } }))
     for (const group of [POPPERS, RETURNERS]) await driver.retry(() => admin.createGroup(group))
     this.#loops = 2

@@ -104,7 +104,8 @@ export const limits: Workload = {
       const removed = (await admin.topicStats(topic)).reduce((sum, { minOffset }) => sum + minOffset, 0)
       const { bytes = 0, deleted = [] } = storage ?? {}
       const { messages, causes } = deleted[0] ?? { messages: 0, causes: [] as string[] }
-      if (topic === TRIMMED && bytes > MAX_BYTES) return new Violation('progress', `${topic} stays above its size limit`)
+      if (topic === TRIMMED && bytes > MAX_BYTES)
+        return new Violation('progress', `${topic} stays above its size limit`)
       const isExact = topic === UNLIMITED || causes.every((cause) => cause === 'purge' || cause === 'bytes')
       if (messages === removed || (messages > removed && !isExact)) return undefined
       return new Violation('queue', `${removed} messages of ${topic} were removed, but ${messages} were counted`)
@@ -125,13 +126,17 @@ export const limits: Workload = {
         purgeIfDue()
         return isPurging || aged.isBusy
       },
-      unfinished: () => (pendingMessages === 0 || isExempt() ? [] : [`${pendingMessages} pending messages of ${BOUNDED}`]),
+      unfinished: () =>
+        pendingMessages === 0 || isExempt() ? [] : [`${pendingMessages} pending messages of ${BOUNDED}`],
       async check(address) {
         if (isExempt()) return
         const floor = purgedTo
         const [first] = await driver.retry(() => pullStored(connection, address ?? driver.nodeAddress(), queue, 0, 1))
         if (first !== undefined && first.queueOffset < floor)
-          throw new Violation('rollback', `${address} shows ${BOUNDED} from ${first.queueOffset} after a purge to ${floor}`)
+          throw new Violation(
+            'rollback',
+            `${address} shows ${BOUNDED} from ${first.queueOffset} after a purge to ${floor}`,
+          )
         for (const topic of [BOUNDED, TRIMMED, UNLIMITED]) {
           for (let attempt = 0, problem; (problem = await driver.retry(() => unsettled(topic))); attempt++) {
             if (attempt === SETTLE_ATTEMPTS) throw problem

@@ -80,7 +80,9 @@ export class ExpiredRetries implements RetryFilter {
       return isInDoubt
     }
     const checked = (result: PullResult): ReturnType<Read> =>
-      isInDoubt ? Promise.reject(busy('this node cannot tell whether a retry has expired until it has a leader')) : result
+      isInDoubt
+        ? Promise.reject(busy('this node cannot tell whether a retry has expired until it has a leader'))
+        : result
     const result = read({ ...request, accept })
     return result instanceof Promise ? result.then(checked) : checked(result)
   }

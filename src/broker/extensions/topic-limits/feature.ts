@@ -28,7 +28,10 @@ export type TopicLimitDeps = BasicDeps &
   ContentsDeps &
   LimitPermissionsDeps &
   PendingCountsDeps &
-  Omit<RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps & ExpiredRetriesDeps, 'contents' | 'gates' | 'logGuard' | 'pendingCounts' | 'remover'> & {
+  Omit<
+    RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps & ExpiredRetriesDeps,
+    'contents' | 'gates' | 'logGuard' | 'pendingCounts' | 'remover'
+  > & {
     readonly retryExpiry: RetryExpiry
     readonly store: MessageStore
     readonly retention: RetentionService

@@ -331,7 +331,8 @@ export class WritePath implements CopyWriter {
     const { writeGuards } = this.#deps
     const { sends, command } = write
     const verdict =
-      writeGuards.refusalOfNew(sends) ?? writeGuards.roomFor(sends)?.admit(usageOf(sends, roomOf), command === undefined)
+      writeGuards.refusalOfNew(sends) ??
+      writeGuards.roomFor(sends)?.admit(usageOf(sends, roomOf), command === undefined)
     if (verdict instanceof Error) pending.onFailure(verdict)
     else if (typeof verdict === 'object') this.#submitAfter(verdict, write, pending, true)
     else {
@@ -463,7 +464,9 @@ const plainBytesOf = ({ draft }: PreparedSend): number => plainDraftLength(draft
 
 /** The room that a send needs in its topic. */
 const roomOf = ({ draft, topic }: PreparedSend): number =>
-  isPendingTopic(draft.topic) ? deliveredBytes(plainDraftLength(draft), topic?.topicName ?? '') : plainDraftLength(draft)
+  isPendingTopic(draft.topic)
+    ? deliveredBytes(plainDraftLength(draft), topic?.topicName ?? '')
+    : plainDraftLength(draft)
 
 /** Sends that share an entry are acknowledged together. */
 function strictest(sends: readonly PreparedSend[]): AckWhen {

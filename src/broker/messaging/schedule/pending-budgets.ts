@@ -57,8 +57,7 @@ const DELAYS = nameSet([
   PropertyName.TIMER_DELIVER_MS,
 ])
 
-const isPending = ({ draft: { topic } }: { readonly draft: MessagesDraft }): boolean =>
-  isPendingTopic(topic)
+const isPending = ({ draft: { topic } }: { readonly draft: MessagesDraft }): boolean => isPendingTopic(topic)
 
 /** A delayed half message counts as scheduled already, because its commit cannot be refused. */
 function kindsOf({ topic, properties }: RecordDraft): readonly Kind[] {
