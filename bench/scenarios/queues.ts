@@ -58,7 +58,7 @@ export const queues: Scenario = {
       const machine = environmentText({ environment: environmentOf(checkout, bench.dir), isQuick: bench.isQuick })
       const table = markdownTable([['', ...columns.map(([title]) => title)], ...rows])
       const markdown = `${table}\n\n${new Date().toISOString().slice(0, 10)}; ${machine}`
-      publishSection('queues', markdown, 'docs/operations/sizing.md')
+      publishSection('queues', markdown, 'docs/reference/capacity.md')
     }
     const metrics = columns.flatMap(([title, samples]) =>
       samples.metrics.map((metric) => ({ ...metric, name: `${title}: ${metric.name}` })),

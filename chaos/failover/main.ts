@@ -1,4 +1,4 @@
-/** Entry point of `npm run chaos:failover`: measures the matrix in docs/operations/failover.md. */
+/** Entry point of `npm run chaos:failover`: measures the matrix in docs/reference/failover.md. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -18,7 +18,7 @@ import { missingNamespaces } from './hosts.ts'
 import { CLIENTS, FAULTS, type Lane, planStages, type Sample } from './plan.ts'
 import { matrixTable, recordedMatrix } from './table.ts'
 
-const PAGE = join(checkout, 'docs/operations/failover.md')
+const PAGE = join(checkout, 'docs/reference/failover.md')
 const TABLE_IN_PAGE = /(?<=<!-- matrix -->\n)[^]*?(?=<!-- \/matrix -->)/
 
 /** The `given` names in their declared order; by default, all. */
@@ -54,7 +54,7 @@ const commandLine = harnessCommand(
     repeated(oneOf(TARGETS)),
   )
   .option('--smoke', 'a killed and a silent leader, with our client and stock Java behind HAProxy, as in CI')
-  .option('--record', 'replace the measured rows in docs/operations/failover.md')
+  .option('--record', 'replace the measured rows in docs/reference/failover.md')
   .option('--keep', 'keep the logs, as after a failure')
 
 /** Undefined after a failure, whose reason the lane has printed. Its PID namespace ends every process that it started. */

@@ -4,7 +4,7 @@ import { recordedMatrix } from '../../chaos/failover/table.ts'
 
 test('recording a part of the matrix replaces its rows and keeps the others', () => {
   const [, recorded = ''] =
-    /<!-- matrix -->\n([^]*)<!-- \/matrix -->/.exec(readFileSync('docs/operations/failover.md', 'utf8')) ?? []
+    /<!-- matrix -->\n([^]*)<!-- \/matrix -->/.exec(readFileSync('docs/reference/failover.md', 'utf8')) ?? []
   expect(recordedMatrix(recorded, [], 'Unused.')).toBe(recorded)
   const counts = { acknowledged: 7, failedSends: 0, duplicates: 0, lost: 0, reordered: 0 }
   const gaps = { sendGapMs: 100, deliveryGapMs: 200, isStalled: false }

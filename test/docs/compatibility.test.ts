@@ -5,7 +5,8 @@ import { unsupportedReason } from '../../src/gateway/remoting/unsupported-reques
 import { startCluster } from '../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { withRemoting } from '../cluster/support/admin-calls.ts'
-import { expectReferencePage, readPage } from './pages.ts'
+import { readPage } from './pages.ts'
+import { expectReferencePage } from './reference-page.ts'
 
 const sentToClients = new Set<number>([
   RequestCode.CHECK_TRANSACTION_STATE,

@@ -18,7 +18,8 @@ import { certificateExpiryFamily } from '../../src/net/tls/status.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
 import { proxyFamilies, workerFamilies } from '../../src/server/proxy-metrics.ts'
 import { proxyKeys, proxyOptionTable } from '../../src/server/proxy-options.ts'
-import { expectReferencePage, readPage, root } from './pages.ts'
+import { readPage, root } from './pages.ts'
+import { expectReferencePage } from './reference-page.ts'
 
 test('the options page matches the option tables', async () => {
   await expectReferencePage('options', [

@@ -1,5 +1,5 @@
 /**
- * The bounds of request fields (docs/operations/limits.md). They limit what any request can make a node hold, and admit
+ * The bounds of request fields (docs/reference/limits.md). They limit what any request can make a node hold, and admit
  * everything that stock clients send. Features apply their own, stricter rules afterwards, with RocketMQ's error texts.
  */
 import { bytesOf, recordOf, stringOf } from '../../../lib/guards.ts'

@@ -1,5 +1,5 @@
 /**
- * Finds the leases of one kind whose holder has been silent for too long, across elections (docs/operations/failover.md#leases-and-timeouts).
+ * Finds the leases of one kind whose holder has been silent for too long, across elections (docs/reference/failover.md#leases-and-timeouts).
  *
  * Renewals are not replicated, so a new leader must assume that each lease has just been renewed, and repeated elections would keep the
  * lease of a dead holder forever. From feature level 2, a leader therefore records silence instead, and the next one continues from there.

@@ -1,4 +1,4 @@
-/** The budgets of the registries that clients grow in one process's memory (docs/operations/limits.md). */
+/** The budgets of the registries that clients grow in one process's memory (docs/reference/limits.md). */
 import { limitOptions } from '../config/options-limits.ts'
 import { type Budget, Ledger } from './ledger.ts'
 

@@ -6,7 +6,7 @@ import { Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { sendRaw } from '../../../../testkit/raw-request.ts'
-import { codeBlocks } from '../../../docs/pages.ts'
+import { codeBlocks, commandsIn } from '../../../docs/pages.ts'
 import { certificatePath, tlsProperties } from '../../../support/certificates.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
@@ -15,8 +15,9 @@ import { root, SeparateGroups } from '../../support/separate-groups.ts'
 import { A, B, bodiesOf, createTopic, killLeader, kindsOf, linkTo, numbered, poll, site } from './sites.ts'
 
 const documented = codeBlocks('docs/operations/mirroring.md', 'sh')
-  .flatMap((block) => block.trim().split('\n'))
-  .map((line) => line.replace(/^raftmq | *#.*/g, ''))
+  .flatMap(commandsIn)
+  // These sites are not secured, and no shell removes the quotes.
+  .map((line) => line.replaceAll(/^raftmq |'| --source-.*/g, ''))
 
 test('copies two groups through leader failures, promotes and fails back as documented', {
   timeout: 360_000,
