@@ -43,7 +43,19 @@ test('a topic is created, edited, and deleted only after its name is typed', asy
   await expect(page.getByRole('dialog')).toContainText(/Priority\s*1/)
   await page.keyboard.press('Escape')
   await page.getByRole('link', { name: 'Settings' }).click()
-  await act(page, 'Edit', { 'Read queues': '3', 'Write queues': '3' })
+  await button(page, 'Edit').click()
+  for (const queues of ['4', '3']) {
+    await page.getByLabel('Read queues').fill(queues)
+    await page.getByLabel('Write queues').fill(queues)
+    // The warning about other values confirms nothing.
+    await button(page, 'Save').click()
+    await expect(page.getByRole('dialog').getByRole('alert')).toContainText(
+      `broker-a:${queues}, so keys will map to other queues`,
+    )
+  }
+  expect((await shared.api('getTopic', { topic: 'scratch' })).queues).toHaveLength(2)
+  await button(page, 'Apply anyway').click()
+  await expect(page.getByRole('dialog')).toBeHidden()
   await expect(stat(page, 'Queues')).toHaveText('3')
 
   await button(page, 'Delete').click()
@@ -343,7 +355,7 @@ test('users and their rules are managed', async ({ page }) => {
 
 test('quotas are managed', async ({ page }) => {
   await page.goto('/quotas')
-  await act(page, 'Set quota', { Name: 'reports', 'Messages per second': '2500', 'Bytes per second': 'unlimited' })
+  await act(page, 'Create quota', { Name: 'reports', 'Messages per second': '2500', 'Bytes per second': 'unlimited' })
   await expect(row(page, 'reports')).toContainText('Unlimited')
   await act(page, 'Edit User reports', { 'Bytes per second': '', Connections: '7' })
   await expect(row(page, 'reports')).toContainText('2,500–7')

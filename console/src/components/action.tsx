@@ -5,9 +5,9 @@ import { notifications } from '@mantine/notifications'
 import { useMutation } from '@tanstack/react-query'
 import { Check, type LucideIcon } from 'lucide-react'
 import { useState, type ReactNode } from 'react'
-import { queryClient } from '../api.ts'
+import { queryClient, RequestError } from '../api.ts'
 import { t } from '../i18n/index.ts'
-import { ErrorAlert } from './states.tsx'
+import { ErrorAlert, Warning } from './states.tsx'
 
 /** The values of a form's fields, by name. */
 export function fieldsOf(form: HTMLFormElement) {
@@ -32,8 +32,8 @@ export function fieldsOf(form: HTMLFormElement) {
 export type Fields = ReturnType<typeof fieldsOf>
 
 interface FormProps {
-  /** Makes the change and resolves with the text of the notification. */
-  readonly run: (fields: Fields) => Promise<string>
+  /** Makes the change and resolves with the text of the notification. `confirm`: the user has seen the server's warnings for these fields. */
+  readonly run: (fields: Fields, confirm: boolean) => Promise<string>
   readonly submit: string
   readonly message?: string
   readonly danger?: boolean
@@ -85,8 +85,8 @@ export function Action({ label, title, icon: Icon, iconOnly = false, button, wid
 function Form(props: FormProps & { readonly close: () => void }) {
   const { run, submit, message, danger = false, confirmName, canSubmit = true, children, close } = props
   const [typed, setTyped] = useState('')
-  const { mutate, isPending, isSuccess, error } = useMutation({
-    mutationFn: run,
+  const { mutate, reset, isPending, isSuccess, error, variables } = useMutation({
+    mutationFn: ({ fields, confirm }: { fields: Fields; values: string; confirm: boolean }) => run(fields, confirm),
     onSuccess(text) {
       notifications.show({
         message: text,
@@ -98,14 +98,20 @@ function Form(props: FormProps & { readonly close: () => void }) {
     },
     onSettled: () => void queryClient.invalidateQueries(),
   })
+  const warnings =
+    error instanceof RequestError && error.code === 'CONSOLE_UNCONFIRMED' ? error.message.split('\n') : []
+  const isWarned = warnings.length > 0
   const isReady = canSubmit && (confirmName === undefined || typed === confirmName)
   return (
     <form
       onSubmit={(event) => {
         event.preventDefault()
         event.stopPropagation()
-        if (isReady && !isPending && !isSuccess) mutate(fieldsOf(event.currentTarget))
+        const values = JSON.stringify([...new FormData(event.currentTarget)])
+        const confirm = isWarned && values === variables?.values
+        if (isReady && !isPending && !isSuccess) mutate({ fields: fieldsOf(event.currentTarget), values, confirm })
       }}
+      onChange={() => isWarned && reset()}
     >
       <Stack>
         {message && <Text size="sm">{message}</Text>}
@@ -119,13 +125,21 @@ function Form(props: FormProps & { readonly close: () => void }) {
             onChange={(event) => setTyped(event.currentTarget.value)}
           />
         )}
-        <ErrorAlert error={error} />
+        {isWarned ? (
+          <Warning title={t('Nothing has been changed yet')}>
+            {warnings.map((warning) => (
+              <p key={warning} lang="en">{`${warning.charAt(0).toUpperCase()}${warning.slice(1)}.`}</p>
+            ))}
+          </Warning>
+        ) : (
+          <ErrorAlert error={error} />
+        )}
         <Group justify="end" gap="xs" mt="xs">
           <Button variant="default" onClick={close}>
             {t('Cancel')}
           </Button>
-          <Button type="submit" color={danger ? 'red.8' : 'indigo'} loading={isPending} disabled={!isReady}>
-            {submit}
+          <Button type="submit" color={danger || isWarned ? 'red.8' : 'indigo'} loading={isPending} disabled={!isReady}>
+            {isWarned ? t('Apply anyway') : submit}
           </Button>
         </Group>
       </Stack>

@@ -34,14 +34,15 @@ interface Section {
   readonly paths: readonly string[]
 }
 
+const sectionOf = ({ label, icon, tabs }: ClusterSection): Section => ({
+  label,
+  icon,
+  paths: tabs.map(({ path }) => clusterPath(path)),
+})
+
 /** The sidebar, by task. */
 function tasksOf({ chaos }: Session): { readonly label: string; readonly sections: readonly Section[] }[] {
   const cluster = clusterSections()
-  const of = ({ label, icon, tabs }: ClusterSection): Section => ({
-    label,
-    icon,
-    paths: tabs.map(({ path }) => clusterPath(path)),
-  })
   return [
     {
       label: t('Messaging'),
@@ -49,13 +50,13 @@ function tasksOf({ chaos }: Session): { readonly label: string; readonly section
         { paths: ['/topics'], label: t('Topics'), icon: Layers },
         { paths: ['/groups'], label: t('Consumer groups'), icon: Users },
         { paths: ['/messages'], label: t('Messages'), icon: Mail },
-        of(cluster.clients),
+        sectionOf(cluster.clients),
       ],
     },
     {
       label: t('Administration'),
       sections: [
-        ...[cluster.health, cluster.capacity, cluster.maintenance, cluster.configuration].map(of),
+        ...[cluster.health, cluster.capacity, cluster.maintenance, cluster.configuration].map(sectionOf),
         { paths: ['/mirrors'], label: t('Mirrors'), icon: Copy },
         ...(chaos ? [{ paths: ['/chaos'], label: t('Chaos'), icon: Zap }] : []),
       ],
@@ -65,7 +66,7 @@ function tasksOf({ chaos }: Session): { readonly label: string; readonly section
       sections: [
         { paths: ['/users'], label: t('Users and ACLs'), icon: ShieldCheck },
         { paths: ['/quotas'], label: t('Quotas'), icon: Gauge },
-        of(cluster.audit),
+        sectionOf(cluster.audit),
       ],
     },
   ]

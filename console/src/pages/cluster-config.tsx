@@ -52,6 +52,8 @@ function readable(value: string, unit: ConfigEntry['unit']): string {
 
 const plain = (doc: string | null): string | undefined => doc?.replaceAll('`', '')
 
+const subjectsOf = (entries: readonly ConfigEntry[]) => [...new Set(entries.map(({ subject }) => subject))]
+
 export function Configuration({ broker }: { readonly broker: string }) {
   const query = useApi('getConfig', { broker }, { pollMs: 10_000 })
   const url = useUrlState()
@@ -64,7 +66,6 @@ export function Configuration({ broker }: { readonly broker: string }) {
   return (
     <Loaded query={query}>
       {({ items }) => {
-        const subjectsOf = (entries: readonly ConfigEntry[]) => [...new Set(entries.map(({ subject }) => subject))]
         const found = items.filter(matches)
         return (
           <>
@@ -145,8 +146,8 @@ function EditSetting({ broker, entry }: { readonly broker: string; readonly entr
       icon={Pencil}
       message={t('The change applies to every node of {broker} at once.', { broker })}
       submit={t('Save')}
-      run={async (fields) => {
-        await call('updateConfig', { broker, settings: { [key]: fields.text('value') } })
+      run={async (fields, confirm) => {
+        await call('updateConfig', { broker, confirm, settings: { [key]: fields.text('value') } })
         return t('Saved {name}', { name: key })
       }}
     >

@@ -17,6 +17,13 @@ export function Drain({ broker: group }: { readonly broker: Broker }) {
   // The leader counts everything that it holds, which must not take the time that it needs to move it.
   const query = useApi('getDrain', { broker }, { pollMs: isDraining ? 10_000 : 60_000 })
   const [warnings, setWarnings] = useState<readonly string[]>([])
+  const remapping = (
+    <Warning>
+      {t(
+        'In topics that are not static, keys will map to other queues, and their new messages can overtake unread ones. To keep their order, stop the producers until the consumers have caught up.',
+      )}
+    </Warning>
+  )
   const start = (
     <Action
       danger
@@ -30,12 +37,13 @@ export function Drain({ broker: group }: { readonly broker: Broker }) {
       submit={t('Start drain')}
       run={async (fields) => {
         const options = { createTopics: fields.checked('createTopics'), force: fields.checked('force') }
-        setWarnings((await call('startDrain', { broker, ...options })).warnings)
+        setWarnings((await call('startDrain', { broker, confirm: true, ...options })).warnings)
         return t('{name} is draining', { name: broker })
       }}
     >
       <Switch name="createTopics" label={t('Create the topics that only this group has in another group')} />
       <Switch name="force" label={t('Drain even if sends will fail')} />
+      {remapping}
     </Action>
   )
   const cancel = (
@@ -47,11 +55,13 @@ export function Drain({ broker: group }: { readonly broker: Broker }) {
       message={t('The group accepts sends again. What has moved away stays there.')}
       submit={t('Cancel drain')}
       run={async () => {
-        await call('cancelDrain', { broker })
+        await call('cancelDrain', { broker, confirm: true })
         setWarnings([])
         return t('{name} is active', { name: broker })
       }}
-    />
+    >
+      {remapping}
+    </Action>
   )
   const remove = (
     <Action

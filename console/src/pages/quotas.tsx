@@ -115,8 +115,8 @@ function EditQuota({ quota }: { readonly quota?: Quota }) {
   return (
     <Action
       iconOnly={quota !== undefined}
-      label={quota ? t('Edit') : t('Set quota')}
-      title={quota ? t('Edit {name}', { name: titleOf(quota) }) : t('Set quota')}
+      label={quota ? t('Edit') : t('Create quota')}
+      title={quota ? t('Edit {name}', { name: titleOf(quota) }) : t('Create quota')}
       icon={quota ? Pencil : Plus}
       button={PRIMARY}
       submit={t('Save')}
@@ -127,6 +127,7 @@ function EditQuota({ quota }: { readonly quota?: Quota }) {
           messagesPerSecond: limitOf(fields, 'messagesPerSecond'),
           bytesPerSecond: limitOf(fields, 'bytesPerSecond'),
           connections: limitOf(fields, 'connections'),
+          only: quota ? 'update' : 'create',
         })
         return t('Quota saved')
       }}

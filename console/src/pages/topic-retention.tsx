@@ -139,8 +139,8 @@ function EditLimits({ topic, current }: { readonly topic: string; readonly curre
       button={SMALL}
       message={t('A lower limit that discards removes messages at once, whether or not they were consumed.')}
       submit={t('Save')}
-      run={async (fields) => {
-        await call('updateTopic', { topic, broker: current.broker, limits: changesOf(fields) })
+      run={async (fields, confirm) => {
+        await call('updateTopic', { topic, confirm, broker: current.broker, limits: changesOf(fields) })
         return t('Saved {name}', { name: topic })
       }}
     >

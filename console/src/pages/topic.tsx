@@ -13,7 +13,7 @@ import { bytes, count, dateTime, duration, NONE, percent, relativeTime } from '.
 import { t } from '../i18n/index.ts'
 import { groupPath, topicPath } from '../url-state.ts'
 import { LagAge } from './groups.tsx'
-import { KindBadge, permissionLabel, TopicFields, topicSettingsOf } from './topics.tsx'
+import { KindBadge, permissionLabel, TopicFields, topicChangesOf } from './topics.tsx'
 import { PurgeTopic, Retention } from './topic-retention.tsx'
 
 export function TopicPage() {
@@ -193,8 +193,13 @@ function Settings({ topic, kind, settings }: Topic) {
                     'To remove queues, lower the write queues first, and the read queues once they are drained.',
                   )}
                   submit={t('Save')}
-                  run={async (fields) => {
-                    await call('updateTopic', { topic, broker: current.broker, ...topicSettingsOf(fields) })
+                  run={async (fields, confirm) => {
+                    await call('updateTopic', {
+                      topic,
+                      confirm,
+                      broker: current.broker,
+                      ...topicChangesOf(fields, current),
+                    })
                     return t('Saved {name}', { name: topic })
                   }}
                 >

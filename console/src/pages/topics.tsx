@@ -91,7 +91,7 @@ const QUEUE_COUNT = { type: 'number', max: 1_024, required: true }
 export const permissionLabel = (permission: (typeof PERMISSIONS)[number] | null): string =>
   ({ rw: t('Read and write'), r: t('Read only'), w: t('Write only'), none: t('None') })[permission ?? 'none']
 
-export const topicSettingsOf = (fields: Fields) => ({
+const topicSettingsOf = (fields: Fields) => ({
   readQueues: fields.number(fields.checked('queues') ? 'queues' : 'readQueues'),
   writeQueues: fields.number(fields.checked('queues') ? 'queues' : 'writeQueues'),
   permission: fields.oneOf('permission', PERMISSIONS),
@@ -99,6 +99,22 @@ export const topicSettingsOf = (fields: Fields) => ({
   ordered: fields.checked('ordered'),
   deduplicationWindowMs: Math.round(fields.number('deduplication') * 1_000),
 })
+
+/** Only what the user has changed, so that an edit has no other effect. */
+export function topicChangesOf(fields: Fields, current: Topic['settings'][number]) {
+  const edited = topicSettingsOf(fields)
+  const changed = <Name extends keyof typeof edited>(name: Name) =>
+    edited[name] === current[name] ? undefined : edited[name]
+  const [readQueues, writeQueues] = [changed('readQueues'), changed('writeQueues')]
+  return {
+    // A static topic has only one number of queues.
+    ...(readQueues === writeQueues && readQueues !== 0 ? { queues: readQueues } : { readQueues, writeQueues }),
+    permission: changed('permission'),
+    messageType: changed('messageType'),
+    ordered: changed('ordered'),
+    deduplicationWindowMs: changed('deduplicationWindowMs'),
+  }
+}
 
 export function TopicFields({ current }: { readonly current?: Topic['settings'][number] }) {
   const type = MESSAGE_TYPES.find((one) => one === current?.messageType)

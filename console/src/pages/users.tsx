@@ -257,6 +257,7 @@ function EditRule({ username, rule }: { readonly username: string; readonly rule
           actions,
           decision,
           sourceIps: fields.list('sourceIps'),
+          only: rule ? 'update' : 'create',
         })
         return t('Rule saved')
       }}

@@ -78,8 +78,14 @@ const topicSettings = {
     .partial()
     .optional()
     .describe('Each broker group applies them to its part of the topic. 0 removes a limit.'),
-  broker: broker.optional().describe('Default: every broker group.'),
+  broker: broker.optional().describe('Default: every active broker group or, for a change, those that have the topic.'),
 }
+
+const confirm = z
+  .boolean()
+  .default(false)
+  .describe('Accepts the warnings with which the request otherwise fails as CONSOLE_UNCONFIRMED.')
+const only = z.enum(['create', 'update']).optional().describe('Fail if it already exists, or if it does not.')
 
 const done = z.object({})
 /** The result of a cluster-wide change. */
@@ -183,14 +189,19 @@ const brokers = {
   updateConfig: route(
     ['PATCH', '/brokers/:broker/foundation/config', 'destructive'],
     'Change settings on every node',
-    { broker, settings: z.record(z.string().regex(/^[\w.]{1,255}$/), z.string().regex(/^.{0,4096}$/)) },
+    { broker, settings: z.record(z.string().regex(/^[\w.]{1,255}$/), z.string().regex(/^.{0,4096}$/)), confirm },
     done,
   ),
 }
 
 const topics = {
   listTopics: route(['GET', '/topics'], 'List topics by name', paging, page(s.TopicSummary)),
-  createTopic: route(['POST', '/topics', 'audited'], 'Create a topic', { topic, ...topicSettings }, changed),
+  createTopic: route(
+    ['POST', '/topics', 'audited'],
+    'Create a topic that no broker group has',
+    { topic, ...topicSettings },
+    changed,
+  ),
   getTopic: route(['GET', '/topics/:topic'], 'Get the settings, queues and groups of a topic', { topic }, s.Topic),
   getTopicSeries: route(
     ['GET', '/topics/:topic/series'],
@@ -198,7 +209,12 @@ const topics = {
     { topic, sinceMs },
     s.Traffic,
   ),
-  updateTopic: route(['PATCH', '/topics/:topic', 'audited'], 'Change a topic', { topic, ...topicSettings }, changed),
+  updateTopic: route(
+    ['PATCH', '/topics/:topic', 'audited'],
+    'Change the given settings of a topic, without creating it or adding it to broker groups',
+    { topic, ...topicSettings, confirm },
+    changed,
+  ),
   purgeTopic: route(
     ['POST', '/topics/:topic/purge', 'destructive'],
     'Remove messages up to a time or queue offset; by default, all',
@@ -441,7 +457,7 @@ const users = {
   setAclRule: route(
     ['PUT', '/users/:username/acl', 'audited'],
     'Add or replace the rule for a resource',
-    { username, ...s.AclRule.shape, sourceIps: s.AclRule.shape.sourceIps.default([]) },
+    { username, ...s.AclRule.shape, sourceIps: s.AclRule.shape.sourceIps.default([]), only },
     changed,
   ),
   deleteAclRule: route(
@@ -468,7 +484,7 @@ const quotas = {
   setQuota: route(
     ['PATCH', '/quotas/:type/:name', 'audited'],
     'Set limits of a quota on every broker group',
-    { ...quota, messagesPerSecond: quotaChange, bytesPerSecond: quotaChange, connections: quotaChange },
+    { ...quota, messagesPerSecond: quotaChange, bytesPerSecond: quotaChange, connections: quotaChange, only },
     changed,
   ),
   deleteQuota: route(['DELETE', '/quotas/:type/:name', 'destructive'], 'Delete a quota', quota, changed),
@@ -514,13 +530,14 @@ const drains = {
       broker,
       createTopics: z.boolean().default(false).describe('First create the topics that only this group has in another.'),
       force: force.describe('Drain even if sends will fail.'),
+      confirm,
     },
     z.object({ warnings: z.array(z.string()) }),
   ),
   cancelDrain: route(
     ['DELETE', '/brokers/:broker/extensions/drain', 'audited'],
     'Let a draining group accept writes',
-    { broker },
+    { broker, confirm },
     done,
   ),
   removeBroker: route(

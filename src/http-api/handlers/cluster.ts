@@ -6,13 +6,14 @@ import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts
 import { setGroupMode } from '../../client/admin/group-modes.ts'
 import type { GroupChange } from '../../client/admin/brokers/member-admin.ts'
 import { Usage } from '../../client/admin/access/usage.ts'
+import { keyMappingWarning } from '../../client/admin/topics/key-mapping.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
 import { type Option, unitOf } from '../../lib/options.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
 import type { ParsedInput } from '../api/routes.ts'
 import { ConfigEntry, ProtocolConnection } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
-import { detail, type Handlers, sum } from './context.ts'
+import { detail, type Handlers, requireConfirmation, sum } from './context.ts'
 
 export const brokerOptions: ReadonlyMap<string, Option<unknown>> = new Map(Object.entries(brokerOptionTable))
 
@@ -122,7 +123,9 @@ export const clusterHandlers = {
     return { items: described }
   },
 
-  async updateConfig({ broker, settings }, { client }) {
+  async updateConfig({ broker, settings, confirm }, { client }) {
+    if (Object.hasOwn(settings, 'brokerPermission'))
+      requireConfirmation([keyMappingWarning(`this changes which queues of ${broker} are writable`)], confirm)
     await client.admin.updateConfig(broker, settings)
     return {}
   },

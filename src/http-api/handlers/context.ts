@@ -2,7 +2,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Output, ParsedInput, RouteName } from '../api/routes.ts'
 import { type ConsoleClient, within } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
-import { isDenied, lacksOperation } from '../core/errors.ts'
+import { consoleError, isDenied, lacksOperation } from '../core/errors.ts'
 import type { TrafficMonitor } from '../core/traffic-monitor.ts'
 
 export interface Context {
@@ -43,6 +43,22 @@ export async function numbersOf<Numbers>(
     new Map(await Promise.all(names.map(async (name) => [name, await detail(context, ofOne(name))] as const)))
   const numbers = summary.catch((error: unknown) => (lacksOperation(error) ? ofEach() : Promise.reject(error)))
   return (await within(context.clock, SUMMARY_TIMEOUT_MS, numbers)) ?? new Map()
+}
+
+/** Refuses a change that has warnings, one for each line of the error, until the requester has confirmed it. */
+export function requireConfirmation(warnings: readonly string[], isConfirmed: boolean): void {
+  if (warnings.length > 0 && !isConfirmed) throw consoleError('CONSOLE_UNCONFIRMED', warnings.join('\n'))
+}
+
+/** Limits a request that stores a value, such as a quota, to creating it or to changing it. */
+export async function requireOnly(
+  only: 'create' | 'update' | undefined,
+  name: string,
+  exists: () => Promise<boolean>,
+): Promise<void> {
+  if (only === undefined || (await exists()) === (only === 'update')) return
+  if (only === 'create') throw consoleError('CONSOLE_EXISTS', `${name} already exists; edit it instead`)
+  throw consoleError('CONSOLE_NOT_FOUND', `${name} does not exist`)
 }
 
 export { sum } from '../core/traffic.ts'

@@ -1,7 +1,12 @@
 import type { Remainder } from '../../client/admin/brokers/drain.ts'
-import type { Handlers } from './context.ts'
+import { keyMappingWarning } from '../../client/admin/topics/key-mapping.ts'
+import { type Handlers, requireConfirmation } from './context.ts'
 
 const remainderOf = ({ kind, name, count, remedy }: Remainder) => ({ kind, name, count, remedy: remedy ?? null })
+
+const remapping = (change: 'lose' | 'regain', broker: string): string[] => [
+  keyMappingWarning(`the topics that are not static ${change} their write queues on ${broker}`),
+]
 
 export const drainHandlers = {
   async getDrain({ broker }, { client }) {
@@ -9,9 +14,13 @@ export const drainHandlers = {
     return { state, remains: remains.map(remainderOf), notes: [...notes] }
   },
 
-  startDrain: ({ broker, ...options }, { client }) => client.admin.drainBrokerGroup(broker, options),
+  startDrain({ broker, confirm, ...options }, { client }) {
+    requireConfirmation(remapping('lose', broker), confirm)
+    return client.admin.drainBrokerGroup(broker, options)
+  },
 
-  async cancelDrain({ broker }, { client }) {
+  async cancelDrain({ broker, confirm }, { client }) {
+    requireConfirmation(remapping('regain', broker), confirm)
     await client.admin.undrainBrokerGroup(broker)
     return {}
   },

@@ -101,13 +101,9 @@ export const groupHandlers = {
   },
 
   async createGroup({ lite, ...input }, context) {
-    const { admin, connection } = context.client
-    const settings = new GroupSettings(connection)
-    const isNew =
-      lite === undefined
-        ? await settings.create(input.group)
-        : !(await admin.groups()).some(({ group }) => group === input.group)
-    if (!isNew) throw consoleError('CONSOLE_EXISTS', `consumer group ${input.group} already exists; update it instead`)
+    const settings = new GroupSettings(context.client.connection)
+    if ((await settings.exists(input.group)) || (lite === undefined && !(await settings.create(input.group))))
+      throw consoleError('CONSOLE_EXISTS', `consumer group ${input.group} already exists; update it instead`)
     if (lite !== undefined) await settings.bind(input.group, lite)
     return updateGroup(input, context)
   },

@@ -1,6 +1,6 @@
 import { Admin } from '../../client/admin/admin.ts'
 import type { Quota } from '../api/schemas.ts'
-import type { Handlers } from './context.ts'
+import { type Handlers, requireOnly } from './context.ts'
 
 export const quotaHandlers = {
   async listQuotas({ search, offset, limit }, { client }) {
@@ -19,8 +19,12 @@ export const quotaHandlers = {
     return { items, total: found.length }
   },
 
-  async setQuota(change, { client }) {
-    await new Admin(client.connection).setQuota(change)
+  async setQuota({ only, ...change }, { client }) {
+    const admin = new Admin(client.connection)
+    await requireOnly(only, `the quota of ${change.type} ${change.name}`, async () =>
+      (await admin.quotas()).some(({ type, name }) => type === change.type && name === change.name),
+    )
+    await admin.setQuota(change)
     return {}
   },
 

@@ -1,17 +1,13 @@
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
-import { OrderedTopics } from '../../client/admin/topics/ordered-topics.ts'
-import { applyToEach } from '../../client/admin/base/apply-to-each.ts'
-import { Semaphore } from '../../lib/semaphore.ts'
-import { settingsByGroup, type TopicSettings, topicSettings } from '../../client/admin/topics/topic-configs.ts'
+import { planTopicCreation, planTopicUpdate } from '../../client/admin/topics/topic-changes.ts'
+import { topicSettings } from '../../client/admin/topics/topic-configs.ts'
 import { topicConsumers } from '../../client/admin/topics/topic-consumers.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { Topic } from '../api/schemas.ts'
-import { consoleError } from '../core/errors.ts'
 import { summarizeTopics, type TopicNumbers } from '../core/summaries.ts'
 import { lagAgeOf, readTopic, recordedOfTopic } from '../core/traffic.ts'
-import { type Context, detail, type Handlers, numbersOf, pageOfNames, sum } from './context.ts'
+import { type Context, detail, type Handlers, numbersOf, pageOfNames, requireConfirmation, sum } from './context.ts'
 import { moveProgress } from '../../client/admin/topics/static-topics.ts'
-import { missingGroups, missingTarget } from '../../client/admin/base/change-groups.ts'
 import { type TopicStorage, topicStorage } from '../../client/admin/topics/topic-limits.ts'
 import { kindOfTopic } from '../../client/admin/topics/topic-kinds.ts'
 
@@ -108,44 +104,18 @@ export const topicHandlers = {
       recorded: () => recordedOfTopic(client, topic),
     }),
 
-  async createTopic(input, context) {
-    const { topic, broker } = input
-    const { admin, connection } = context.client
-    // Brokers would update the topic, which can hide queues that still hold messages.
-    if ((await settingsByGroup(connection, topic, { broker })).size > 0)
-      throw consoleError('CONSOLE_EXISTS', `topic ${topic} already exists; update it instead`)
-    await routed(context, topic, await admin.createTopic(input))
+  async createTopic({ topic, ...settings }, context) {
+    const plan = await planTopicCreation(context.client.connection, topic, settings)
+    await routed(context, topic, await plan.apply())
     return {}
   },
 
-  async updateTopic({ topic, broker, queues, ...change }, { client: { admin, connection } }) {
-    await connection.requireRoute(topic)
-    const byGroup = await settingsByGroup(connection, topic, { broker })
-    if (byGroup.size === 0) throw consoleError('CONSOLE_NOT_FOUND', `topic ${topic} does not exist on ${broker}`)
-    const settings = [...byGroup.values()]
-    if (change.permission === undefined && settings.some(({ permission }) => permission === undefined))
-      throw consoleError('CONSOLE_BAD_REQUEST', `permission is required: ${topic} is neither readable nor writable`)
-    const update = (name: string, current: TopicSettings): Promise<unknown> =>
-      admin.createTopic({
-        topic,
-        broker: name,
-        readQueues: change.readQueues ?? queues ?? current.readQueues,
-        writeQueues: change.writeQueues ?? queues ?? current.writeQueues,
-        ordered: change.ordered ?? current.ordered,
-        permission: change.permission ?? current.permission,
-        messageType: change.messageType,
-        deduplicationWindowMs: change.deduplicationWindowMs,
-        limits: change.limits,
-      })
-    // One at a time, because each update rewrites the queue list of an ordered topic.
-    const turns = new Semaphore(1)
-    const missing = broker === undefined ? await missingGroups(connection, { topic }) : []
-    await applyToEach([
-      ...[...byGroup].map(([name, current]) => [name, () => turns.run(() => update(name, current))] as const),
-      ...missing.map(missingTarget),
-    ])
-    if (change.ordered === false && broker === undefined && settings.some(({ ordered }) => ordered))
-      await new OrderedTopics(connection).delete(topic)
+  async updateTopic({ topic, confirm, ...changes }, { client }) {
+    const plan = await planTopicUpdate(client.connection, topic, changes)
+    // Nobody should have to confirm what the brokers then refuse.
+    if (plan.warnings.length > 0 && !confirm) await plan.check()
+    requireConfirmation(plan.warnings, confirm)
+    await plan.apply()
     return {}
   },
 

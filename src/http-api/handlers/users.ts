@@ -1,6 +1,6 @@
 import { Access, usernameOf } from '../../client/admin/access/access.ts'
 import type { AclRule, User } from '../api/schemas.ts'
-import type { Handlers } from './context.ts'
+import { type Handlers, requireOnly } from './context.ts'
 
 export const userHandlers = {
   async listUsers(_, { client }) {
@@ -44,8 +44,14 @@ export const userHandlers = {
     return {}
   },
 
-  async setAclRule({ username, ...rule }, { client }) {
-    await new Access(client.connection).setAcl(username, [rule])
+  async setAclRule({ username, only, ...rule }, { client }) {
+    const access = new Access(client.connection)
+    await requireOnly(only, `the rule of ${username} for ${rule.resource}`, async () =>
+      (await access.acl(username)).policies.some(({ entries }) =>
+        entries.some(({ resource }) => resource === rule.resource),
+      ),
+    )
+    await access.setAcl(username, [rule])
     return {}
   },
 

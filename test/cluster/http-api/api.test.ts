@@ -78,6 +78,39 @@ test('creates, pages, changes and deletes topics', async () => {
   expect((await api.call('listAudit', {})).items[0]).toMatchObject({ summary: 'topic deleted', error: null })
 })
 
+test('neither creates by editing nor edits by creating, and warns before keys change their queues', async () => {
+  const [topic, group, username] = ['keyed', 'keyed', 'keyed']
+  const rule = { username, resource: 'Topic:keyed', actions: ['Pub'], decision: 'Allow' as const }
+  const quota = { type: 'topic', name: topic, messagesPerSecond: 5 } as const
+  const user = { username, password: 'a-long-password' }
+  expect(await api.status('updateUser', user)).toBe(403)
+  await api.call('createUser', user)
+  const edits = () => [
+    api.status('updateTopic', { topic, limits: { maxAgeMs: 3_600_000 } }),
+    api.status('updateGroup', { group, retryMaxTimes: 3 }),
+    api.status('setAclRule', { only: 'update', ...rule }),
+    api.status('setQuota', { only: 'update', ...quota }),
+  ]
+  const creations = () => [
+    api.status('createTopic', { topic, queues: 2 }),
+    api.status('createGroup', { group }),
+    api.status('setAclRule', { only: 'create', ...rule }),
+    api.status('setQuota', { only: 'create', ...quota }),
+  ]
+  expect(await Promise.all(edits())).toEqual([404, 404, 404, 404])
+  expect(await Promise.all(creations())).toEqual([200, 200, 200, 200])
+  expect(await Promise.all(creations())).toEqual([409, 409, 409, 409])
+  expect(await api.status('createUser', { username, password: 'another-password' })).not.toBe(200)
+  expect(await Promise.all(edits())).toEqual([200, 200, 200, 200])
+
+  await expect(api.call('updateTopic', { topic, queues: 3 })).rejects.toThrow('keys will map to other queues')
+  expect(await api.status('updateConfig', { broker, settings: { brokerPermission: '4' } })).toBe(409)
+  expect((await api.call('getTopic', { topic })).queues).toHaveLength(2)
+  await api.call('updateTopic', { topic, queues: 3, confirm: true })
+  expect((await api.call('getTopic', { topic })).queues).toHaveLength(3)
+  await api.call('deleteUser', { username })
+})
+
 test('searches, pages, tails and traces messages', async () => {
   const topic = 'search'
   const [, id = ''] = await fill(topic, 7)
@@ -239,12 +272,22 @@ test('charts, scans and drains a topic in two broker groups', async () => {
   expect(await scan({ topic, filter: "$body <> 'c'", limit: 1 }, both)).toMatchObject({ found: 'abd', unavailable: [] })
   expect((await both.call('listMqttSessions', {})).total).toBe(0)
 
+  await both.call('createTopic', { topic: 'local', broker, queues: 1 })
+  await both.call('updateTopic', { topic: 'local', limits: { maxAgeMs: 48 * 3_600_000 } })
+  expect(await both.status('updateTopic', { topic: 'local', broker: 'broker-b', confirm: true })).toBe(404)
+  expect(await both.status('createTopic', { topic: 'local', broker: 'broker-b' })).toBe(409)
+  expect((await both.call('getTopic', { topic: 'local' })).storage).toMatchObject([
+    { broker, maxAgeMs: 48 * 3_600_000 },
+  ])
+
   const other = { broker: 'broker-b' }
   expect(await both.call('getRetention', other)).toMatchObject({ full: [], pinnedBy: null })
   expect(await both.status('removeBroker', other)).not.toBe(200)
-  await both.call('startDrain', other)
+  expect(await both.status('startDrain', other)).toBe(409)
+  expect((await both.call('getDrain', other)).state).toBe('active')
+  await both.call('startDrain', { confirm: true, ...other })
   await until('it is draining', async () => (await both.call('getDrain', other)).state === 'draining')
-  await both.call('cancelDrain', other)
+  await both.call('cancelDrain', { confirm: true, ...other })
   await until('it is active', async () => (await both.call('getDrain', other)).state === 'active')
 
   for (const node of two.nodes) if (node.broker === other.broker) await two.stop(node)

@@ -261,7 +261,7 @@ describe('with a secured cluster', () => {
     for (const [group, topic] of [
       ['list-open', 'mine'],
       ['list-other-topic', 'theirs'],
-      ['list-secret', 'mine'],
+      ['list-private', 'mine'],
     ] as const) {
       await root.call('createGroup', { group })
       await root.call('resetOffsets', { group, topic, to: 'first' })
@@ -304,7 +304,8 @@ describe('with a secured cluster', () => {
       app.status('scanMessages', { topic: 'mine', filter: 'TRUE' }),
       app.status('listMqttSessions', {}),
       app.status('endMqttSession', { broker: 'broker-a', key: 'x' }),
-      ...(['getDrain', 'startDrain', 'getRetention'] as const).map((name) => app.status(name, { broker: 'broker-a' })),
+      app.status('startDrain', { broker: 'broker-a', confirm: true }),
+      ...(['getDrain', 'getRetention'] as const).map((name) => app.status(name, { broker: 'broker-a' })),
       app.status('listTopics', { search: 'theirs' }),
       app.status('sendMessage', { topic: 'theirs', body: 'x' }),
     ])

@@ -25,6 +25,9 @@ const SUMMARY_COST_MAX = 50_000
 /** For each topic of a history. */
 const HISTORY_UNITS = 200
 
+const toView = (group: string, names: readonly string[]) =>
+  names.flatMap((topic) => onSubscription({ topic, group }, 'Get'))
+
 export const trafficFeature = defineFeature({
   directory: 'management/traffic',
   featureLevel: 2,
@@ -35,8 +38,6 @@ export const trafficFeature = defineFeature({
   handlers(deps: TrafficDeps) {
     const { trafficHistory, authorizer, topics, clients, progress, store, leadership, clock } = deps
     const { getTrafficHistory, summarizeGroups, summarizeTopics } = trafficOperations
-    const toView = (group: string, names: readonly string[]) =>
-      names.flatMap((topic) => onSubscription({ topic, group }, 'Get'))
     const topicsOf = (group: string, listed: readonly string[]): string[] =>
       listed.length > 0 ? [...new Set(listed)] : consumedTopics(deps, group)
     const retained = (topic: string): number => sumOf(progress.spans(topic), ({ min, max }) => max - min)
