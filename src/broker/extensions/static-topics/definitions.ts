@@ -34,7 +34,7 @@ import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.ts'
 import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Tasks, PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
@@ -51,7 +51,7 @@ export interface DefinitionsDeps {
   readonly options: { readonly enableMixedMessageType: boolean }
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
 type Update = RequestOf<typeof operations.updateStaticTopic>
@@ -71,6 +71,7 @@ const SYNC_TIMEOUT_MS = 800
 const MAPPING_WAIT_MS = 1_000
 const POLL_MS = 25
 const PLAN_PERIOD_MS = 1_000
+const DELETION_PERIOD_MS = 5_000
 
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
 
@@ -137,9 +138,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
 
     async deleteStaticTopic({ topic }) {
       await proposals.command(commands.delete(topic))
-      const marker = staticTopics.get(topic)
-      const { unreachable } = await syncGroups(topic)
-      if (marker !== undefined && unreachable.length === 0) await proposals.command(commands.purge(topic, marker.id))
+      await finishDeletion(deps, topic)
     },
 
     async confirmQueueHome({ id, generation, brokerName, ...queue }) {
@@ -152,7 +151,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     const command = await definitionOf(request)
     if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command))))
       throw busy(`topic ${topic} was changed at the same time; retry`)
-    await syncGroups(topic)
+    await syncGroups(deps, topic)
   }
 
   /** The command fails if the topic changes before it is applied. */
@@ -267,7 +266,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
    * topic would hide that topic and its messages.
    */
   async function findOrdinary(topic: string) {
-    const [found, listed] = await Promise.all([syncGroups(topic), deps.brokersOf(topic)])
+    const [found, listed] = await Promise.all([syncGroups(deps, topic), deps.brokersOf(topic)])
     const members = brokerGroups.namesIn('active', 'draining')
     const foreign = listed?.find((name) => !members.includes(name))
     if (foreign !== undefined)
@@ -276,12 +275,13 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`)
     return found
   }
+}
 
   /** Asks every group to apply the current definition of the topic. A group that does not respond applies it later on its own. */
-  async function syncGroups(topic: string) {
+  async function syncGroups(deps: DefinitionsDeps, topic: string) {
     const [ordinary, unreachable]: [(readonly [name: string, TopicConfig, obstacle: string | undefined])[], string[]] =
       [[], []]
-    const names = brokerGroups.namesIn('active', 'draining')
+    const names = deps.brokerGroups.namesIn('active', 'draining')
     const ask = (name: string) => deps.otherGroups.call(name, operations.syncStaticTopic, { topic }, SYNC_TIMEOUT_MS)
     for (const [at, result] of (await Promise.allSettled(names.map(ask))).entries()) {
       const name = names[at] ?? ''
@@ -290,6 +290,13 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     }
     return { ordinary, unreachable }
   }
+
+/** Removes the marker of a deleted topic if every group has deleted its part. Returns whether they have. */
+async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boolean> {
+  const marker = deps.staticTopics.get(topic)
+  if ((await syncGroups(deps, topic)).unreachable.length > 0) return false
+  if (marker?.isDeleted === true) await deps.proposals.command(commands.purge(topic, marker.id))
+  return true
 }
 
 function checkedQueueCount({ topic, queueCount: requested }: Update, current: TopicConfig | undefined): number {
@@ -306,6 +313,27 @@ const isPlaced = (topic: string): boolean => topic === MQTT_TOPIC || topic.start
 
 const notStatic = (topic: string): Error =>
   brokerError('BROKER_TOPIC_NOT_EXIST', `${topic} is not a static topic; see raftmq topic set --static`)
+
+/** On the leader of the metadata group, finishes the deletions that a group has missed or an election has interrupted. */
+export class Deletions implements Lifecycle {
+  readonly #deps: DefinitionsDeps
+  readonly #task: PeriodicTask
+
+  constructor(deps: DefinitionsDeps) {
+    this.#deps = deps
+    const spec = { name: 'static-topic-deletion', periodMs: DELETION_PERIOD_MS, isLeaderOnly: true, startsStopped: true }
+    this.#task = deps.tasks.every({ ...spec, isDue: () => deps.cluster.isMetadataGroup }, async () => {
+      // A group that does not respond would delay each of the others too.
+      for (const topic of deps.staticTopics.deleted()) if (!(await finishDeletion(deps, topic))) return
+    })
+    deps.cluster.watch(STATIC_TOPICS_TABLE, () => this.roleChanged())
+  }
+
+  roleChanged(): void {
+    if (this.#task.isActive && this.#deps.staticTopics.deleted().length > 0) this.#task.start()
+    else this.#task.stop()
+  }
+}
 
 /** On the leader of the metadata group, finds new homes for the queues of groups that are draining or removed. */
 export class Evacuation implements Lifecycle {

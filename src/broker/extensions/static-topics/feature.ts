@@ -10,7 +10,8 @@ import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import { onlyWhile } from '../../foundation/api/operation.ts'
-import { definitionHandlers, type DefinitionsDeps, describe, Evacuation } from './definitions.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import { definitionHandlers, type DefinitionsDeps, Deletions, describe, Evacuation } from './definitions.ts'
 import { staticTopicOperations, type StaticTopicHandlers } from './operations.ts'
 import { QueueHomes, type QueueHomesDeps } from './queue-homes.ts'
 import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
@@ -52,6 +53,7 @@ export const staticTopicFeature = defineFeature({
   services(deps: Pick<BasicDeps, 'listen'> & StaticTopicDeps) {
     const { listen } = deps
     listen(new Evacuation(deps))
+    listen(new Deletions(deps))
     const deleteHere = (topic: string) => deleteLocalTopic(deps, topic, BROKER_OWNER)
     return {
       queueRouter: listen(new QueueRouter(deps)),
@@ -143,6 +145,9 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
     async syncStaticTopic({ topic }) {
       await deps.cluster.sync()
       await reconciler.settle(topic)
+      // A step that has just failed is not repeated at once, and success here lets the metadata group remove the marker.
+      if (staticTopics.get(topic)?.isDeleted === true && queueHomes.adoption(topic) !== undefined)
+        throw busy(`this group has not deleted its part of topic ${topic} yet`)
       return {
         ordinary: queueHomes.isStatic(topic) ? undefined : topics.get(topic),
         obstacle: deps.topicDependents.ask('immovableState', topic),

@@ -227,6 +227,7 @@ export class Reconciler implements Lifecycle {
   #topicStep(topic: string): Step | undefined {
     const { staticTopics, queueHomes, topics, store, identity, deleteHere } = this.#deps
     const [defined, adoption] = [staticTopics.get(topic), queueHomes.adoption(topic)]
+    if (staticTopics.live(topic) === undefined) this.#unregistered.delete(topic)
     // A missing definition does not delete the topic, because a group with outdated metadata may have taken over as the metadata group.
     if (defined === undefined || defined.id < (adoption?.id ?? 0) || this.#failed.has(topic)) return undefined
     if (adoption !== undefined && (defined.isDeleted || defined.id > adoption.id)) return () => deleteHere(topic)

@@ -114,6 +114,7 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
   readonly byHome = this.stored.indexBy((row) => asQueue(row)?.home)
   readonly settledByHome = this.stored.indexBy((row) => (asQueue(row)?.target === '' ? asQueue(row)?.home : undefined))
   readonly byTarget = this.stored.indexBy((row) => asQueue(row)?.target || undefined)
+  readonly #markers = this.stored.indexBy((row) => ('config' in row && row.isDeleted ? 'deleted' : undefined))
 
   constructor() {
     super({ name: 'staticTopics', bytes: bytesOf }, { decode })
@@ -123,6 +124,11 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
   get(topic: string): StaticTopic | undefined {
     const row = this.stored.get(topic)
     return row !== undefined && 'config' in row ? row : undefined
+  }
+
+  /** The topics that have a marker, because some group may not have deleted its part yet. */
+  deleted(): string[] {
+    return this.#markers.get('deleted')
   }
 
   live(topic: string): StaticTopic | undefined {
