@@ -11,7 +11,7 @@ import { lite } from './lite.ts'
 import { logicalQueues } from './logical-queues.ts'
 import { migrate } from './migrate.ts'
 import { micro } from './micro.ts'
-import { mirror } from './mirror.ts'
+import { mirror, promotion } from './mirror.ts'
 import { modes } from './modes.ts'
 import { namesrv } from './namesrv.ts'
 import { mqttFleet, mqttResume } from './mqtt-fleet.ts'
@@ -54,6 +54,7 @@ export const scenarios: readonly Scenario[] = [
   migrate,
   tier,
   mirror,
+  promotion,
   namesrv,
   failover,
   hop,

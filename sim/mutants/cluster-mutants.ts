@@ -37,10 +37,18 @@ export const clusterMutants: readonly Mutant[] = [
   {
     name: 'a promotion leaves the scheduled messages behind',
     file: 'broker/extensions/mirror/fenced-source',
-    find: 'yield* this.#messages(isFenced)',
+    find: 'yield* this.#messages(isFenced, next)',
     replace: 'void 0',
     scope: 'mirror',
     reference: 'RocketMQ: a timer exists only in the store of its broker',
+  },
+  {
+    name: 'a promotion carries over the timers that have fired since its early copy',
+    file: 'broker/extensions/mirror/staging',
+    find: 'of pending.timers)',
+    replace: 'of this.#messages.get(0)?.keys() ?? [])',
+    scope: 'mirror',
+    reference: 'pre-copy live migration: what changes during the copy must be sent again',
   },
   {
     name: 'an MQTT subscriber reads its shards independently',

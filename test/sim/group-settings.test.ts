@@ -2,26 +2,12 @@
 import { describe, expect, test } from 'vitest'
 import { addressOf, BROKER, type Machine } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
-import { defineFeature } from '../../src/broker/foundation/api/feature.ts'
-import type { FeatureLevel } from '../../src/broker/foundation/metadata/feature-level.ts'
-import type { Peers } from '../../src/broker/foundation/peers/peers.ts'
 import { present } from '../../src/lib/assert.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { idleGroup, sendHeader } from './scripted-requests.ts'
+import { atLevel1, idleGroup, sendHeader } from './scripted-requests.ts'
 
 type File = Readonly<Record<string, string | number>>
-
-/** Makes a new group start at feature level 1. */
-const atLevel1 = defineFeature({
-  directory: 'extensions/level-1',
-  featureLevel: 1,
-  services({ peers, featureLevel }: { readonly peers: Peers; readonly featureLevel: FeatureLevel }) {
-    const levelOf = peers.supportedLevelOf.bind(peers)
-    peers.supportedLevelOf = (peer) => (featureLevel.isInitialized ? levelOf(peer) : 1)
-    return {}
-  },
-})
 
 async function groupWith(level: number, files: readonly File[] = [{}, {}, {}]) {
   const written = new Map(files.map((file, at) => [`n${at}`, file]))

@@ -4,12 +4,26 @@ import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import type { Cluster, ClusterDeps } from '../../sim/node/cluster.ts'
 import { addressOf, type Machine } from '../../sim/node/machine.ts'
 import { tearDown, createHarness } from '../../sim/node/harness.ts'
+import { defineFeature } from '../../src/broker/foundation/api/feature.ts'
+import type { FeatureLevel } from '../../src/broker/foundation/metadata/feature-level.ts'
+import type { Peers } from '../../src/broker/foundation/peers/peers.ts'
 import { present } from '../../src/lib/assert.ts'
 import { decodeRecords } from '../../src/message/record.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../src/remoting/command.ts'
 
 type Header = Readonly<Record<string, string | number | boolean>>
+
+/** Makes a new group start at feature level 1. */
+export const atLevel1 = defineFeature({
+  directory: 'extensions/level-1',
+  featureLevel: 1,
+  services({ peers, featureLevel }: { readonly peers: Peers; readonly featureLevel: FeatureLevel }) {
+    const levelOf = peers.supportedLevelOf.bind(peers)
+    peers.supportedLevelOf = (peer) => (featureLevel.isInitialized ? levelOf(peer) : 1)
+    return {}
+  },
+})
 
 export async function idleGroup(
   deps: Pick<ClusterDeps, 'nodes'> & Partial<ClusterDeps>,

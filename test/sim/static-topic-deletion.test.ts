@@ -39,7 +39,12 @@ async function twoGroups() {
     ...group,
     other,
     create: (topic: string) => run(host.admin.createStaticTopic(topic, { queueCount: 2 })),
-    remove: (topic: string) => run(callAsync(present(cluster.leader?.process?.broker, 'a leader').api, adminOperations.deleteTopic, context, { topic })),
+    remove: (topic: string) =>
+      run(
+        callAsync(present(cluster.leader?.process?.broker, 'a leader').api, adminOperations.deleteTopic, context, {
+          topic,
+        }),
+      ),
     keysIn: (brokerName: string) =>
       (tables.get(brokerName) ?? []).flatMap((table) => Array.from(table.rows(), ([key]) => key)),
   }

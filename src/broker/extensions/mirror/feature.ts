@@ -24,7 +24,7 @@ import { mirrorOperations } from './operations.ts'
 import { MirroredQueues } from './queue-history.ts'
 import { RunningMirror, type RunningMirrorDeps } from './running-mirror.ts'
 import { reasonOf } from './session.ts'
-import { stagingQueue } from './staging.ts'
+import { earlyQueue, stagingQueue } from './staging.ts'
 import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } from './tables.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
@@ -38,7 +38,7 @@ export type MirrorDeps = Pick<BasicDeps, 'listen'> &
     readonly logHolds: Pick<LogHolds, 'addPin'>
     readonly writeGuards: Pick<WriteGuards, 'add'>
     readonly topicDependents: Pick<TopicDependents, 'add'>
-    readonly store: Pick<MessageStore, 'units'>
+    readonly store: Pick<MessageStore, 'oldestOffset'>
   }
 
 /** Runs each mirror while this node is the leader. */
@@ -191,13 +191,13 @@ function refusalOfWrite(closedTopics: ClosedTopics, { topic, draft }: PreparedSe
   return closedTopics.refusal(closedTopics.get(origin)?.kind === 'fence' ? origin : destination)
 }
 
-/** The CommitLog offset of the oldest message that a promotion has staged and still needs (`staging.ts`), or Infinity. */
-async function stagedOffset({ mirrors, store }: MirrorDeps): Promise<number> {
+/** The CommitLog offset of the oldest message that a promotion has staged (`staging.ts`), or Infinity. */
+function stagedOffset({ mirrors, store }: MirrorDeps): number {
   let offset = Infinity
   for (const mirror of mirrors.all()) {
-    if (mirror.phase !== 'fencing' && mirror.phase !== 'opening') continue
-    const [unit] = await store.units(stagingQueue(mirror).topic, 0, { from: mirror.staged, count: 1 })
-    offset = Math.min(offset, unit?.offset ?? Infinity)
+    if (mirror.phase !== 'preparing' && mirror.phase !== 'fencing' && mirror.phase !== 'opening') continue
+    for (const { topic, queueId } of [stagingQueue(mirror), earlyQueue(mirror)])
+      offset = Math.min(offset, store.oldestOffset(topic, queueId))
   }
   return offset
 }

@@ -65,6 +65,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         throw brokerError('BROKER_INVALID_PARAMETER', 'a mirror needs a topic and a name server')
       await withSource(source, sourceBroker, checkIsOther)
       await leadership.readBarrier()
+      await dropRemains(name)
       const previous = mirrors.get(name)
       if (previous === undefined && mustExist === true) throw refused(`there is no mirror ${name}`)
       if (previous !== undefined && previous.phase !== 'copying')
@@ -79,12 +80,11 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     async deleteMirror({ name }) {
       await leadership.readBarrier()
       const mirror = mirrors.get(name)
-      if (mirror === undefined) return false
-      await propose(mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
-      if (mirrors.byId(mirror.id) !== undefined)
+      if (mirror !== undefined) await propose(mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
+      if (mirrors.byId(mirror?.id) !== undefined)
         throw refused(`mirror ${name} is being promoted; wait, or run raftmq mirror cancel ${name}`)
-      await propose(mirrorCommands.restart(stagingQueue(mirror), 0, false))
-      return true
+      await dropRemains(name)
+      return mirror !== undefined
     },
 
     async listMirrors() {
@@ -178,6 +178,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       return {
         nonce: mirrorRunner.nonce,
         canPreview: true,
+        version: fencedSource.version,
         unretiredIds: mirrors.all().flatMap(({ id, needsRetirement }) => (needsRetirement ? id : [])),
         reducedTopics: await collectPaced(deps.clock, deps.topics.namesWithPrefix(''), (topic) => {
           const queues = deps.topics.get(topic)?.peakQueueNums
@@ -191,6 +192,14 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     unfenceTopics: ({ name, id }) => fencedSource.unfence(name, id),
     readFencedPending: (request) => fencedSource.read(request),
     retireFencedPending: ({ id }) => fencedSource.retire(id),
+  }
+
+  /** Removes what a deleted mirror has left. A new one of its name would otherwise deliver its staged messages when it is forced. */
+  async function dropRemains(name: string): Promise<void> {
+    const { topic } = stagingQueue({ name })
+    if (mirrors.get(name) === undefined && deps.store.queueIds(topic).length > 0)
+      await propose(deps.topics.commands.delete(topic, []))
+    for (const chunk of chunksOf(closedTopics.abandonedLightQueues(), 1_000)) await propose(mirrorCommands.open(chunk))
   }
 
   async function existing(name: string): Promise<Mirror> {

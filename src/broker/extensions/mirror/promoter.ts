@@ -23,7 +23,7 @@ import { type Handover, isDestinedFor, type Pending, raftmqHandover, retriedTopi
 import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, scan, type SourceOffsets } from './source.ts'
-import { Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
+import { EarlyCopy, Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
 import { StockHandover } from './stock-handover.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
@@ -75,6 +75,8 @@ export class Promoter {
   readonly #session: MirrorSession
   readonly #copy: Copy
   #handover: Handover | undefined
+  /** From the end of the preparation until the end of the fencing. */
+  #early: EarlyCopy | undefined
   #failingSinceMs: number | undefined
   #counted: PendingCount | undefined
   /** The source keeps one preview for each mirror. */
@@ -180,9 +182,7 @@ export class Promoter {
     const session = this.#session
     const described = await describeSource(session.source)
     return (this.#handover ??=
-      described === undefined
-        ? new StockHandover(session, this.#isSelected)
-        : raftmqHandover(session, described.canPreview === true))
+      described === undefined ? new StockHandover(session) : raftmqHandover(session, described.canPreview === true))
   }
 
   readonly #isSelected = (topic: string): boolean => this.#deps.closedTopics.get(topic)?.id === this.#session.mirror.id
@@ -199,20 +199,36 @@ export class Promoter {
       const obstacles = await this.#rehearse()
       if (obstacles.length > 0 && !this.#session.mirror.isForced) return this.#refuse(obstacles)
     }
-    await (await this.#connect()).prepare()
+    const handover = await this.#connect()
+    await handover.prepare()
+    const early = await this.#beginEarlyCopy(handover)
     for (let round = 0, tookMs = Infinity; round < CATCH_UPS_MAX && tookMs > CAUGHT_UP_MS; round++) {
       const startMs = clock.monotonicMs()
+      if (early !== undefined) await this.#counts.run(() => early.extend(handover))
       await this.#catchUp()
       tookMs = clock.monotonicMs() - startMs
     }
+    this.#early = early
     await this.#session.change(this.#session.mirror.isForced ? ['preparing', 'cancelling'] : ['preparing'], {
       phase: 'fencing',
     })
   }
 
+  /** A forced promotion fences at once, because it may be about to lose the source. */
+  async #beginEarlyCopy(handover: Handover): Promise<EarlyCopy | undefined> {
+    const session = this.#session
+    this.#early = undefined
+    if (session.mirror.isForced || !this.#copy.history.isReplicated) return undefined
+    const version = await handover.version()
+    return version === undefined ? undefined : new EarlyCopy(this.#deps, session, version)
+  }
+
   async #cutOver(): Promise<void> {
     const session = this.#session
     const { source } = session
+    // An earlier attempt may have timed out while it entered the next phase, and what it has staged must not be replaced then.
+    await session.propose(mirrorCommands.barrier())
+    if (session.mirror.phase !== 'fencing') return
     const { epoch } = source
     const handover = await this.#connect()
     const unreadable = await handover.obstacles()
@@ -221,7 +237,13 @@ export class Promoter {
     await handover.fence(fenced)
     const offsets = await source.offsets()
     const stager = new Stager(this.#deps, session, false)
-    await this.#stage(handover.pending(offsets), offsets, stager, handover.keepsDelivering)
+    if (this.#early?.isIntact === false) this.#early = undefined
+    // A topic that is not fenced, such as one that has been deleted or has become static, keeps its messages in the source.
+    const names = new Set(fenced.map(({ topicName }) => topicName))
+    await this.#stage(handover.pending(offsets, this.#early?.end), offsets, stager, {
+      mayBeCopied: handover.keepsDelivering,
+      isWanted: (topic) => names.has(topic),
+    })
     await stager.flush()
     await this.#catchUp()
     await this.#copy.offsets.apply(offsets)
@@ -230,12 +252,20 @@ export class Promoter {
       throw busy('the source has created a topic during the promotion')
     await source.locate()
     if (source.epoch !== epoch) throw busy('the master of the source has changed during the promotion')
+    if (this.#early?.isIntact === false) throw busy('retention has deleted a part of the early copy')
     const obstacles = this.#obstacles(unreadable, stager.unfit)
     if (obstacles.length > 0 && !session.mirror.isForced) return this.#refuse(obstacles)
+    const { carried, copiedEarly } = stager
     await session.change(['fencing'], {
       phase: 'opening',
       progress: this.#copy.progress(),
-      promotion: { atMs: this.#deps.clock.nowMs(), obstacles, isComplete: true, carried: stager.carried },
+      promotion: {
+        atMs: this.#deps.clock.nowMs(),
+        obstacles,
+        isComplete: true,
+        carried,
+        ...(copiedEarly > 0 && { copiedEarly }),
+      },
       needsRetirement: !handover.keepsDelivering,
     })
   }
@@ -244,7 +274,7 @@ export class Promoter {
     items: AsyncIterable<Pending>,
     offsets: SourceOffsets,
     stager: Stager,
-    mayBeCopied = false,
+    { mayBeCopied = false, isWanted = this.#isSelected } = {},
   ): Promise<void> {
     /** The unacknowledged messages of POP retry queues, by `topic@group@queueId`, with the time at which each is visible again. */
     const popped = new Map<string, Map<number, number>>()
@@ -252,9 +282,11 @@ export class Promoter {
       if (!stager.isDryRun && this.#session.mirror.phase !== 'fencing') throw busy('the promotion was cancelled')
       if ('message' in item) {
         const destination = realDestination(item.message)
-        if (destination === undefined || !isDestinedFor(this.#isSelected, item.message)) continue
+        if (destination === undefined || !isDestinedFor(isWanted, item.message)) continue
         await stager.addMessage(draftFrom(item.message, destination), item.dueMs, mayBeCopied)
-      } else if (this.#isSelected(item.queue.topic)) await stager.addRows(item.queue)
+      } else if ('stillPending' in item) await stager.addEarly(this.#early?.find(item.stillPending) ?? [], isWanted)
+      else if (!('queue' in item)) continue
+      else if (this.#isSelected(item.queue.topic)) await stager.addRows(item.queue)
       else {
         for (const row of item.queue.rows) {
           if (row.kind !== 'pop') continue
@@ -319,6 +351,7 @@ export class Promoter {
   }
 
   #refuse(obstacles: readonly string[]): Promise<void> {
+    this.#early = undefined
     const promotion = { atMs: this.#deps.clock.nowMs(), obstacles, isComplete: false }
     const { phase } = this.#session.mirror
     return this.#session.change([phase], { phase: phase === 'preparing' ? 'copying' : 'cancelling', promotion })
@@ -326,7 +359,7 @@ export class Promoter {
 
   async #cancel(): Promise<void> {
     const session = this.#session
-    this.#failingSinceMs = undefined
+    ;[this.#failingSinceMs, this.#early] = [undefined, undefined]
     await this.#copy.topics.sync()
     await (await this.#connect()).unfence(this.#configs)
     await session.propose(mirrorCommands.restart(stagingQueue(session.mirror), 0, false))
@@ -361,6 +394,7 @@ export class Promoter {
   async #open(): Promise<void> {
     const session = this.#session
     const { name, promotion } = session.mirror
+    this.#early = undefined
     await this.#resetConsumers(promotion?.isComplete === true && promotion.obstacles.length === 0)
     await unstage(this.#deps, session)
     await session.change(['opening'], { phase: 'promoted' })

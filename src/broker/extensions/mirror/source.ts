@@ -79,8 +79,14 @@ export interface StockBroker {
   runtime(): Promise<ReadonlyMap<string, string>>
   /** By delay level, the next queue offset to deliver. */
   delayOffsets(): Promise<ReadonlyMap<number, number>>
-  /** Timers that are due before `readTimeMs` and stored before `queueOffset` are delivered. Undefined without a timer wheel. */
-  timerCheckpoint(): Promise<{ readonly readTimeMs: number; readonly queueOffset: number } | undefined>
+  /** Undefined without a timer wheel. */
+  timerCheckpoint(): Promise<TimerCheckpoint | undefined>
+}
+
+/** Timers that are due before `readTimeMs` and stored before `queueOffset` are delivered. */
+export interface TimerCheckpoint {
+  readonly readTimeMs: number
+  readonly queueOffset: number
 }
 
 /** Connects on first use. Throws `BROKER_INVALID_PARAMETER` if the TLS settings are invalid. */

@@ -22,11 +22,12 @@ import { clampQueueCount, type TopicConfig } from '../../foundation/metadata/top
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { originalQueueOffset } from '../../messaging/transaction/half-messages.ts'
+import type { CopyEnd } from './operations.ts'
 import { type Handover, isDestinedFor, type Pending } from './pending.ts'
 import { findUnreadableState } from './preflight.ts'
 import type { MirrorSession } from './session.ts'
-import { scan, type SourceOffsets, unreadable } from './source.ts'
-import { chunksOf } from './tables.ts'
+import { scan, type SourceOffsets, type TimerCheckpoint, unreadable } from './source.ts'
+import { chunksOf, selects } from './tables.ts'
 
 /** A send that was accepted just before the fence is in the log after this time. */
 const SETTLE_MS = 300
@@ -44,24 +45,29 @@ const HALVES: Queue = { topic: SystemTopic.transactionHalf, queueId: 0 }
 
 /** The part of the timer topic that has been read. It holds days of delivered timers, so most of it is read before the fence. */
 interface TimerScan {
-  readonly checkpoint: { readonly readTimeMs: number; readonly queueOffset: number }
+  readonly checkpoint: TimerCheckpoint
   next: number
-  readonly queueOffsets: number[]
-  /** `dueMs` and a key of `recallKeysOf`. */
-  readonly recalls: Set<string>
+  /** By queue offset, the due time. */
+  readonly pending: Map<number, number>
+  /** By due time, keys of `recallKeysOf`. */
+  readonly recalls: Map<number, Set<string>>
   readonly pops: StockPops
 }
+
+const isDelivered = (checkpoint: TimerCheckpoint, queueOffset: number, dueMs: number): boolean =>
+  dueMs < checkpoint.readTimeMs - TIMER_MARGIN_MS && queueOffset < checkpoint.queueOffset
 
 export class StockHandover implements Handover {
   readonly keepsDelivering = true
   readonly #session: MirrorSession
-  readonly #isSelected: (topic: string) => boolean
-  #prepared: { readonly epoch: number; readonly timers: TimerScan | undefined } | undefined
+  #prepared: { readonly version: string; readonly timers: TimerScan | undefined } | undefined
 
-  constructor(session: MirrorSession, isSelected: (topic: string) => boolean) {
+  constructor(session: MirrorSession) {
     this.#session = session
-    this.#isSelected = isSelected
   }
+
+  /** Includes the topics that the mirror has not found yet, because no timer is scanned twice. */
+  readonly #isSelected = (topic: string): boolean => selects(this.#session.mirror.topics, topic)
 
   async obstacles(): Promise<string[]> {
     const settings = await this.#session.source.settings()
@@ -80,12 +86,27 @@ export class StockHandover implements Handover {
 
   /** Another instance reads, so that what `prepare` has read is kept for `pending`. */
   preview(offsets: SourceOffsets): AsyncGenerator<Pending> {
-    return new StockHandover(this.#session, this.#isSelected).pending(offsets)
+    return new StockHandover(this.#session).pending(offsets, undefined)
   }
 
   async prepare(): Promise<void> {
-    const { epoch } = this.#session.source
-    this.#prepared = { epoch, timers: await this.#scanTimers(undefined) }
+    this.#prepared = { version: await this.version(), timers: await this.#scanTimers(undefined) }
+  }
+
+  /** A broker that restarts may have lost the end of its log, and then reuses queue offsets. */
+  async version(): Promise<string> {
+    const { source } = this.#session
+    const { epoch } = source
+    const [runtime, settings] = await Promise.all([source.stock.runtime(), source.settings()])
+    return `${epoch} ${runtime.get('bootTimestamp')} ${settings.get('messageDelayLevel')}`
+  }
+
+  async *scheduled({ next }: CopyEnd): AsyncGenerator<Pending> {
+    yield* this.#delayed(await this.#session.source.settings(), next)
+    const timers = await this.#scanTimers(this.#prepared?.timers)
+    if (timers === undefined) return
+    const unread = [...timers.pending.keys()].filter((queueOffset) => queueOffset >= (next[0] ?? 0))
+    yield* this.#readTimers(timers, unread)
   }
 
   async fence(configs: readonly TopicConfig[]): Promise<void> {
@@ -105,14 +126,15 @@ export class StockHandover implements Handover {
     await this.#update(configs.filter(isFenced))
   }
 
-  async *pending(offsets: SourceOffsets): AsyncGenerator<Pending> {
-    const settings = await this.#session.source.settings()
+  async *pending(offsets: SourceOffsets, copied: CopyEnd | undefined): AsyncGenerator<Pending> {
+    const [settings, version] = await Promise.all([this.#session.source.settings(), this.version()])
+    const next = copied?.version === version ? copied.next : []
     yield* this.#halves(offsets)
-    yield* this.#delayed(settings)
-    const prepared = this.#prepared?.epoch === this.#session.source.epoch ? this.#prepared.timers : undefined
+    yield* this.#delayed(settings, next)
+    const prepared = this.#prepared?.version === version ? this.#prepared.timers : undefined
     this.#prepared = undefined
     const timers = await this.#scanTimers(prepared)
-    if (timers !== undefined) yield* this.#timers(timers)
+    if (timers !== undefined) yield* this.#timers(timers, next[0] ?? 0)
     await this.#dispatched()
     yield* this.#popped(timers?.pops ?? new StockPops(), offsets, settings)
     await this.#dispatched()
@@ -152,20 +174,20 @@ export class StockHandover implements Handover {
       if (!ended.has(message.queueOffset) && !ended.has(originalQueueOffset(message))) yield { message }
   }
 
-  async *#delayed(settings: ReadonlyMap<string, string>): AsyncGenerator<Pending> {
+  async *#delayed(settings: ReadonlyMap<string, string>, next: CopyEnd['next']): AsyncGenerator<Pending> {
     const { source } = this.#session
     const text = settings.get('messageDelayLevel') ?? ''
     const delaysMs = delays.fromText(text)
     if (delaysMs === undefined)
       throw brokerError('BROKER_REJECTED', `the source has the invalid messageDelayLevel "${text}"`)
     const progress = await source.stock.delayOffsets()
-    for (const [queueId, delayMs] of delaysMs.entries())
-      for await (const message of scan(
-        source,
-        { topic: SystemTopic.schedule, queueId },
-        progress.get(queueId + 1) ?? 0,
-      ))
-        yield { message, dueMs: message.storeTimestampMs + delayMs }
+    for (const [queueId, delayMs] of delaysMs.entries()) {
+      const level = queueId + 1
+      const [from, unread] = [progress.get(level) ?? 0, next[level] ?? 0]
+      if (from < unread) yield { stillPending: { level, from } }
+      for await (const message of scan(source, { topic: SystemTopic.schedule, queueId }, Math.max(from, unread)))
+        yield { message, dueMs: message.storeTimestampMs + delayMs, place: { level, position: message.queueOffset } }
+    }
   }
 
   /** Continues `before`, if there is one. Undefined if the broker has no timers. */
@@ -173,22 +195,43 @@ export class StockHandover implements Handover {
     const { source } = this.#session
     const checkpoint = before?.checkpoint ?? (await source.stock.timerCheckpoint())
     if (checkpoint === undefined) return undefined
-    const timers = before ?? { checkpoint, next: 0, queueOffsets: [], recalls: new Set(), pops: new StockPops() }
+    const timers: TimerScan = before ?? {
+      checkpoint,
+      next: 0,
+      pending: new Map(),
+      recalls: new Map(),
+      pops: new StockPops(),
+    }
     await this.#dispatched()
     for await (const message of scan(source, TIMERS, timers.next)) {
       const { queueOffset, properties } = message
       const timer = stockTimerOf(properties)
       timers.next = queueOffset + 1
-      if (timer === undefined) continue
-      if (timer.dueMs < checkpoint.readTimeMs - TIMER_MARGIN_MS && queueOffset < checkpoint.queueOffset) continue
-      if (timer.recalls !== undefined) timers.recalls.add(`${timer.dueMs} ${timer.recalls}`)
+      if (timer === undefined || isDelivered(checkpoint, queueOffset, timer.dueMs)) continue
+      if (timer.recalls !== undefined)
+        timers.recalls.set(timer.dueMs, (timers.recalls.get(timer.dueMs) ?? new Set<string>()).add(timer.recalls))
       else if (realDestination(message)?.topic.startsWith(REVIVE_TOPIC_PREFIX) === true) timers.pops.add(message)
-      else if (isDestinedFor(this.#isSelected, message)) timers.queueOffsets.push(queueOffset)
+      else if (isDestinedFor(this.#isSelected, message)) timers.pending.set(queueOffset, timer.dueMs)
     }
     return timers
   }
 
-  async *#timers({ queueOffsets, recalls }: TimerScan): AsyncGenerator<Pending> {
+  /** Those before the queue offset `unread` are in the early copy. */
+  async *#timers(timers: TimerScan, unread: number): AsyncGenerator<Pending> {
+    // The checkpoint of the scan is as old as the early copy.
+    const checkpoint = (await this.#session.source.stock.timerCheckpoint()) ?? timers.checkpoint
+    const [copied, others]: [number[], number[]] = [[], []]
+    for (const [queueOffset, dueMs] of timers.pending) {
+      if (isDelivered(checkpoint, queueOffset, dueMs)) continue
+      // Only the message itself shows whether a recall is meant for it.
+      if (queueOffset < unread && !timers.recalls.has(dueMs)) copied.push(queueOffset)
+      else others.push(queueOffset)
+    }
+    if (copied.length > 0) yield { stillPending: { timers: copied } }
+    yield* this.#readTimers(timers, others)
+  }
+
+  async *#readTimers({ recalls }: TimerScan, queueOffsets: readonly number[]): AsyncGenerator<Pending> {
     const { source } = this.#session
     const wanted = new Set(queueOffsets)
     let next = 0
@@ -206,9 +249,10 @@ export class StockHandover implements Handover {
         const [destination, timer] = [realDestination(message), stockTimerOf(message.properties)]
         if (!wanted.has(message.queueOffset) || destination === undefined || timer === undefined) continue
         const isRecalled = recallKeysOf(message.properties, destination).some((key) =>
-          recalls.has(`${timer.dueMs} ${key}`),
+          recalls.get(timer.dueMs)?.has(key),
         )
-        if (!isRecalled) yield { message, dueMs: timer.dueMs + STOCK_TIMER_SLOT_MS }
+        const place = { level: 0, position: message.queueOffset }
+        if (!isRecalled) yield { message, dueMs: timer.dueMs + STOCK_TIMER_SLOT_MS, place }
       }
     }
   }

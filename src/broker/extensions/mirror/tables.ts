@@ -26,12 +26,13 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { command, commandHandlers, commandReader, defineCommands, trusted } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
-import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
+import { keyPart, keyParts, RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { QueueRow, type QueueState } from '../../messaging/queue-state/queue-state.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
+import { isLmq } from '../../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 
@@ -211,6 +212,14 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
     return this.stored.has(`${topic}@${group}`)
   }
 
+  /** The light message queues that were consumed here under a mirror that no longer exists. They have no row of their own to go with. */
+  abandonedLightQueues(): string[] {
+    const names = new Set<string>()
+    for (const [key, { id }] of this.stored.entries())
+      if (isLmq(key) && this.mirrorOf(id) === undefined) names.add(keyParts(key)[0])
+    return [...names]
+  }
+
   /** The error for a client's message. */
   refusal(topic: string): Error | undefined {
     const closure = this.get(topic)
@@ -294,7 +303,10 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
 
   readonly featureLevelOf = commandReader(
     ofMirrors,
-    { change: ([, , change]) => ('pending' in change || 'failedMs' in change ? 2 : 1) },
+    {
+      change: ([, , change]) =>
+        'pending' in change || 'failedMs' in change || change.promotion?.copiedEarly !== undefined ? 2 : 1,
+    },
     1,
   )
 

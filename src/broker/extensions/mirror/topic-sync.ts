@@ -48,7 +48,10 @@ export function obstacleTo(
   const invalid = topicNameError(topic)
   if (invalid !== undefined) return problem('unsupported', `has an invalid name: ${invalid}`)
   if (source.staticTopics.has(topic) || staticTopics.live(topic) !== undefined)
-    return problem('unsupported', 'is static, and static topics cannot be mirrored; leave it out of the selection')
+    return problem(
+      'unsupported',
+      'is static, and static topics cannot be mirrored; select only the other topics, by name or prefix',
+    )
   const closure = closedTopics.get(topic)
   if (closure?.kind === 'mirror')
     return closure.id === id ? undefined : problem('conflict', `belongs to mirror ${closure.name}; select it only once`)

@@ -277,19 +277,21 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
   }
 }
 
-  /** Asks every group to apply the current definition of the topic. A group that does not respond applies it later on its own. */
-  async function syncGroups(deps: DefinitionsDeps, topic: string) {
-    const [ordinary, unreachable]: [(readonly [name: string, TopicConfig, obstacle: string | undefined])[], string[]] =
-      [[], []]
-    const names = deps.brokerGroups.namesIn('active', 'draining')
-    const ask = (name: string) => deps.otherGroups.call(name, operations.syncStaticTopic, { topic }, SYNC_TIMEOUT_MS)
-    for (const [at, result] of (await Promise.allSettled(names.map(ask))).entries()) {
-      const name = names[at] ?? ''
-      if (result.status === 'rejected') unreachable.push(name)
-      else if (result.value.ordinary !== undefined) ordinary.push([name, result.value.ordinary, result.value.obstacle])
-    }
-    return { ordinary, unreachable }
+/** Asks every group to apply the current definition of the topic. A group that does not respond applies it later on its own. */
+async function syncGroups(deps: DefinitionsDeps, topic: string) {
+  const [ordinary, unreachable]: [(readonly [name: string, TopicConfig, obstacle: string | undefined])[], string[]] = [
+    [],
+    [],
+  ]
+  const names = deps.brokerGroups.namesIn('active', 'draining')
+  const ask = (name: string) => deps.otherGroups.call(name, operations.syncStaticTopic, { topic }, SYNC_TIMEOUT_MS)
+  for (const [at, result] of (await Promise.allSettled(names.map(ask))).entries()) {
+    const name = names[at] ?? ''
+    if (result.status === 'rejected') unreachable.push(name)
+    else if (result.value.ordinary !== undefined) ordinary.push([name, result.value.ordinary, result.value.obstacle])
   }
+  return { ordinary, unreachable }
+}
 
 /** Removes the marker of a deleted topic if every group has deleted its part. Returns whether they have. */
 async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boolean> {
@@ -321,7 +323,12 @@ export class Deletions implements Lifecycle {
 
   constructor(deps: DefinitionsDeps) {
     this.#deps = deps
-    const spec = { name: 'static-topic-deletion', periodMs: DELETION_PERIOD_MS, isLeaderOnly: true, startsStopped: true }
+    const spec = {
+      name: 'static-topic-deletion',
+      periodMs: DELETION_PERIOD_MS,
+      isLeaderOnly: true,
+      startsStopped: true,
+    }
     this.#task = deps.tasks.every({ ...spec, isDue: () => deps.cluster.isMetadataGroup }, async () => {
       // A group that does not respond would delay each of the others too.
       for (const topic of deps.staticTopics.deleted()) if (!(await finishDeletion(deps, topic))) return

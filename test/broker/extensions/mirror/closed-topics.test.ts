@@ -14,3 +14,14 @@ test('a fence covers the POP retries of its own topic only, once pops can be app
   await log.command(featureLevelCommands.finalize(2))
   expect(fenced()).toEqual(['g_eu'])
 })
+
+test('finds the light message queues that were consumed under a mirror once it is deleted', async () => {
+  const { log, closedTopics } = createHarness()
+  const definition = { source: { namesrvs: [] }, sourceBroker: 'a', otherBrokers: [], topics: ['*'], adopts: false }
+  await log.command(mirrorCommands.define('dr', 'id', definition))
+  await log.command(mirrorCommands.close({ kind: 'mirror', id: 'id', name: 'dr' }, ['orders', 'orders@g', '%LMQ%a@g']))
+  expect(closedTopics.abandonedLightQueues()).toEqual([])
+  await log.command(mirrorCommands.delete('id', ['copying']))
+  await log.command(mirrorCommands.open(closedTopics.abandonedLightQueues()))
+  expect([...closedTopics.rows()]).toEqual([])
+})

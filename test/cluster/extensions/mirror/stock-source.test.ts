@@ -1,5 +1,6 @@
 /** A promotion from a fake of RocketMQ 5.5. The interop suite runs the same against the real one. */
 import { expect, test } from 'vitest'
+import { SystemTopic } from '../../../../src/message/topic-name.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import type { Call, Reply } from '../../../../src/remoting/route.ts'
 import { FakeCluster } from '../../../support/fake-broker.ts'
@@ -19,6 +20,7 @@ async function stockSource(settings: Readonly<Record<string, string>> = {}) {
   for (const topic of [
     'SCHEDULE_TOPIC_XXXX',
     'SELF_TEST_TOPIC',
+    SystemTopic.timer,
     'RMQ_SYS_TRANS_HALF_TOPIC',
     'RMQ_SYS_TRANS_OP_HALF_TOPIC',
   ])
@@ -28,7 +30,8 @@ async function stockSource(settings: Readonly<Record<string, string>> = {}) {
   for (const topic of ['orders', 'eu_orders'])
     for (let at = 0; at < 30; at++)
       fake.put('SCHEDULE_TOPIC_XXXX', 17, `delayed${at}`, `REAL_TOPIC\x01${topic}\x02REAL_QID\x010\x02`)
-  const stock = { fake, fenced: new Array<string>(), refused: new Set<number>() }
+  const [fenced, refused] = [new Array<string>(), new Set<number>()]
+  const stock = { fake, fenced, refused, delayOffsets: {}, timerReadMs: 0, onFence() {} }
   const configs = () =>
     Array.from(queueNums, ([topicName, count]) => [
       topicName,
@@ -43,6 +46,7 @@ async function stockSource(settings: Readonly<Record<string, string>> = {}) {
       return { code: ResponseCode.SYSTEM_ERROR, remark: `delete attribute format is wrong: ${attributes}` }
     queueNums.set(topic, Number(text(call, 'writeQueueNums')))
     stock.fenced.push(topic)
+    stock.onFence()
     return { code: 0 }
   }
   const replies: Readonly<Record<number, (call: Call) => Reply>> = {
@@ -50,7 +54,13 @@ async function stockSource(settings: Readonly<Record<string, string>> = {}) {
     [RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_BROKER]: () => json({ topicList: SYSTEM_TOPICS }),
     [RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG]: () => json({ subscriptionGroupTable: {} }),
     [RequestCode.GET_ALL_CONSUMER_OFFSET]: () => json({ offsetTable: { 'orders@G': { 0: 1 } } }),
-    [RequestCode.GET_ALL_DELAY_OFFSET]: () => json({ offsetTable: {} }),
+    [RequestCode.GET_ALL_DELAY_OFFSET]: () => json({ offsetTable: stock.delayOffsets }),
+    [RequestCode.GET_TIMER_CHECK_POINT]() {
+      const body = Buffer.alloc(24)
+      body.writeBigInt64BE(BigInt(stock.timerReadMs), 0)
+      body.writeBigInt64BE(1_000n, 16)
+      return { code: 0, body }
+    },
     [RequestCode.GET_BROKER_CONFIG]: () => ({
       code: 0,
       body: Buffer.from(properties.map((row) => row.join('=')).join('\n')),
@@ -76,6 +86,43 @@ test('a mirror of all topics leaves out those that the source lists as system to
   expect(stock.fenced).toEqual([])
   expect((await standby.succeed('mirror promote move --yes')).out).toContain('carried over: 30 scheduled')
   expect(stock.fenced).toEqual(['orders'])
+})
+
+test('a promotion leaves out what the source has delivered or recalled since the early copy', async () => {
+  const stock = await stockSource({ timerWheelEnable: 'true' })
+  const pastMs = Date.now() - 600_000
+  const timer = (body: string, dueMs: number, more = `UNIQ_KEY\x01${body}`) =>
+    stock.fake.put(
+      SystemTopic.timer,
+      0,
+      body,
+      `REAL_TOPIC\x01orders\x02REAL_QID\x010\x02TIMER_OUT_MS\x01${dueMs}\x02${more}`,
+    )
+  timer('fired', pastMs)
+  timer('kept', pastMs + 10_000)
+  timer('recalled', pastMs + 20_000)
+  timer('beside the recalled one', pastMs + 20_000)
+  stock.onFence = () => {
+    stock.timerReadMs = pastMs + 5_000
+    stock.fake.put('orders', 0, 'fired')
+    stock.delayOffsets = { 18: 28 }
+    timer('recall', pastMs + 20_000, 'TIMER_DEL_UNIQKEY\x01recalled')
+    timer('late', pastMs + 30_000)
+  }
+  const standby = await mirrorOf(stock)
+  await standby.succeed('mirror promote move')
+  // Two of the delayed messages and one timer have not been read again.
+  expect((await standby.mirrors.list()).mirrors[0]?.promotion).toMatchObject({
+    carried: { scheduled: 5 },
+    copiedEarly: 3,
+  })
+  await poll(async () => (await bodiesOf(standby, 'orders')).filter((body) => !body.startsWith('delayed'))).toEqual([
+    'first',
+    'fired',
+    'kept',
+    'beside the recalled one',
+    'late',
+  ])
 })
 
 test.each([

@@ -1,0 +1,257 @@
+/** What happens to scheduled messages between the early copy of a promotion and its fence, in simulated time. */
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { Sites, STANDBY } from '../../sim/mirror/sites.ts'
+import { addressOf, BROKER } from '../../sim/node/machine.ts'
+import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
+import { call, senderTo } from '../../sim/cluster/row-kinds.ts'
+import { FencedSource } from '../../src/broker/extensions/mirror/fenced-source.ts'
+import { MirrorSession } from '../../src/broker/extensions/mirror/session.ts'
+import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
+import { brokerError } from '../../src/broker/foundation/common/errors.ts'
+import type { Command } from '../../src/broker/foundation/common/ports.ts'
+import { checkedResult } from '../../src/client/admin/base/cluster.ts'
+import { present } from '../../src/lib/assert.ts'
+import { deferred } from '../../src/lib/deferred.ts'
+import { arrayOf, shape } from '../../src/lib/guards.ts'
+import { MirrorState } from '../../src/lib/mirrors.ts'
+import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
+import { atLevel1, bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
+
+const [topic, bystander, name] = ['tasks', 'eu_tasks', 'out']
+const inSeconds = (seconds: number): string => `TIMER_DELAY_SEC\x01${seconds}`
+const LEVELS = { '5 s': 'DELAY\x012', '1 min': 'DELAY\x015' }
+
+async function twoSites(level = 2) {
+  const group = await idleGroup({ nodes: 3 }, (cluster) => {
+    if (level === 1) cluster.moreFeaturesOf = () => [atLevel1]
+  })
+  const { cluster, host, sendRequest, wait } = group
+  const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a request completes', work)
+  const sites = new Sites(cluster, host, 3)
+  await sites.standbyNamesrv.start()
+  for (const machine of cluster.machinesOf(STANDBY)) cluster.boot(machine)
+  const leaderOf = (site: string) => present(cluster.leaderOf(site), 'a leader')
+  for (const one of [topic, bystander]) await run(host.admin.createTopic({ topic: one, queues: 1 }))
+  await run(sites.createMirror(name, [`${topic}*`]))
+  await wait(2_000)
+  onTestFinished(() => void vi.restoreAllMocks())
+  const ask = (operation: string, request: object = { name }) =>
+    run(call(senderTo(host.invoke, addressOf(leaderOf(STANDBY))), operation, request))
+
+  const state = async (): Promise<MirrorState> => {
+    const { mirrors } = checkedResult(
+      shape({ mirrors: arrayOf(MirrorState) }),
+      'listMirrors',
+      await ask('listMirrors', {}),
+    )
+    return present(mirrors[0], 'the mirror')
+  }
+
+  async function schedule(bodies: readonly string[], when: string, to = topic) {
+    const sends = bodies.map((body) => {
+      const header = { ...sendHeader(to), properties: `${when}\x02UNIQ_KEY\x01${body}` }
+      return host.invoke(addressOf(leaderOf(BROKER)), {
+        code: RequestCode.SEND_MESSAGE,
+        header,
+        body: Buffer.from(body),
+      })
+    })
+    const responses = await run(Promise.all(sends))
+    expect(new Set(responses.map(({ code }) => code))).toEqual(new Set([ResponseCode.SUCCESS]))
+    return responses
+  }
+
+  return {
+    ...group,
+    run,
+    sites,
+    leaderOf,
+    ask,
+    schedule,
+    state,
+    promotion: async () => (await state()).promotion,
+    /** Begins a promotion and stops it before its fence. Returns the function that lets it continue. */
+    async untilFence(): Promise<() => void> {
+      const [reached, released] = [deferred<void>(), deferred<void>()]
+      const fence = vi.spyOn(FencedSource.prototype, 'fence')
+      fence.mockImplementation(async function (this: FencedSource, ...args) {
+        if (args[3]) return
+        reached.resolve()
+        await released.promise
+        fence.mockRestore()
+        return this.fence(...args)
+      })
+      await ask('promoteMirror')
+      await run(reached.promise)
+      return () => released.resolve()
+    },
+    /** In the standby. */
+    async delivered(this: void, from = topic): Promise<string[]> {
+      const bodies: string[] = []
+      for (;;) {
+        const position = { consumerGroup: 'TOOLS_CONSUMER', topic: from, queueId: 0, queueOffset: bodies.length }
+        const filter = { sysFlag: 4, subscription: '*', subVersion: 0 }
+        const header = { ...position, ...filter, maxMsgNums: 1_024, commitOffset: 0, suspendTimeoutMillis: 0 }
+        const page = bodiesOf(await sendRequest(RequestCode.PULL_MESSAGE, header, undefined, leaderOf(STANDBY)))
+        if (page.length === 0) return bodies
+        bodies.push(...page)
+      }
+    },
+  }
+}
+type TwoSites = Awaited<ReturnType<typeof twoSites>>
+
+const FIRED = ['fired timer', 'fired delay']
+const WAITING = ['delay', 'late delay', 'late timer', 'timer']
+
+/** Leaves a promotion before its fence. Since the early copy, the source has delivered `FIRED`, and recalled a timer. */
+async function changedSource(level = 2) {
+  const all = await twoSites(level)
+  const { schedule, sendRequest, wait } = all
+  await schedule(['fired timer'], inSeconds(3))
+  await schedule(['fired delay'], LEVELS['5 s'])
+  await schedule(['timer'], inSeconds(60))
+  await schedule(['delay'], LEVELS['1 min'])
+  const [recalled] = await schedule(['recalled'], inSeconds(60))
+  for (const when of [inSeconds(60), LEVELS['1 min']]) await schedule(['other'], when, bystander)
+  const release = await all.untilFence()
+  const recallHandle = recalled?.fields.get('recallHandle') ?? ''
+  expect((await sendRequest(RequestCode.RECALL_MESSAGE, { topic, producerGroup: 'p', recallHandle })).code).toBe(0)
+  await schedule(['late timer'], inSeconds(60))
+  await schedule(['late delay'], LEVELS['1 min'])
+  await wait(6_000)
+  return { ...all, release }
+}
+
+const killLeaderOf = (site: string) => (all: TwoSites) => Promise.resolve(all.cluster.kill(all.leaderOf(site)))
+
+test.each([
+  ['undisturbed', 2, () => Promise.resolve(), 2],
+  ['at feature level 1', 1, () => Promise.resolve(), undefined],
+  ['forced', 2, ({ ask }: TwoSites) => ask('promoteMirror', { name, force: true }), 2],
+  ['cancelled and repeated', 2, ({ ask }: TwoSites) => ask('cancelMirrorPromotion'), 4],
+  ['after an election in the source', 2, killLeaderOf(BROKER), undefined],
+  ['after an election in the standby', 2, killLeaderOf(STANDBY), undefined],
+])('a promotion carries over exactly what is pending at its fence: %s', async (_name, level, disturb, copiedEarly) => {
+  const all = await changedSource(level)
+  const { run, sites, wait, delivered } = all
+  await disturb(all)
+  all.release()
+  await run(sites.promote(name, {}))
+  const promotion = await all.promotion()
+  expect([promotion?.carried?.scheduled, promotion?.copiedEarly]).toEqual([WAITING.length, copiedEarly])
+  await wait(25_000)
+  expect(await delivered()).toEqual(FIRED)
+  await wait(40_000)
+  expect((await delivered()).slice(FIRED.length).sort()).toEqual(WAITING)
+  expect(await delivered(bystander)).toEqual([])
+})
+
+test('a forced promotion that has lost its source delivers nothing from the early copy', async () => {
+  const { cluster, ask, run, sites, wait, delivered, promotion } = await changedSource()
+  for (const machine of cluster.machinesOf(BROKER)) cluster.kill(machine)
+  await ask('promoteMirror', { name, force: true })
+  await run(sites.promote(name, {}))
+  await wait(65_000)
+  expect(await delivered()).toEqual(FIRED)
+  expect((await promotion())?.obstacles.join()).toContain('these pending messages stay in the source')
+})
+
+test('a topic that is deleted after the early copy blocks the promotion, and force leaves its timers', async () => {
+  const { host, ask, run, state, wait, delivered, release } = await changedSource()
+  await run(host.admin.deleteTopic(topic))
+  release()
+  await wait(3_000)
+  expect(await state()).toMatchObject({
+    phase: 'copying',
+    promotion: { obstacles: [expect.stringContaining('was deleted in the source')] },
+  })
+  await ask('promoteMirror', { name, force: true })
+  await wait(65_000)
+  expect([(await state()).phase, await delivered()]).toEqual(['promoted', FIRED])
+})
+
+test('a topic that becomes static blocks the dry run and the promotion, and force reports it', async () => {
+  const { host, ask, run, state, wait, promotion } = await twoSites()
+  await run(host.admin.createStaticTopic(topic))
+  const obstacle: unknown = expect.stringContaining(`topic ${topic} is static`)
+  expect(await ask('checkMirrorPromotion')).toEqual([obstacle])
+  for (const force of [false, true]) {
+    await ask('promoteMirror', { name, force })
+    await wait(3_000)
+    expect([(await state()).phase, (await promotion())?.obstacles]).toEqual([
+      force ? 'promoted' : 'copying',
+      [obstacle],
+    ])
+  }
+})
+
+/** Several entries of timers that are due at the same time. */
+async function manyTimers({ host, schedule }: TwoSites): Promise<string[]> {
+  const bodies = Array.from({ length: 2_200 }, (_, at) => `t${at}`)
+  await schedule(bodies, `TIMER_DELIVER_MS\x01${Math.ceil(host.clock.nowMs()) + 20_000}`)
+  return bodies
+}
+
+/** Lets `handle` decide about each proposal of a mirror. */
+function onProposal(handle: (command: Command, propose: (command?: Command) => Promise<void>) => Promise<void>): void {
+  const original = present(Object.getOwnPropertyDescriptors(MirrorSession.prototype).propose.value, 'a method')
+  vi.spyOn(MirrorSession.prototype, 'propose').mockImplementation(function (this: MirrorSession, command, drafts) {
+    return handle(command, (other) => original.call(this, other ?? command, other === undefined ? drafts : []))
+  })
+}
+
+test('the next leader continues to open a mirror in the middle of the early copy, and keeps its order', async () => {
+  const all = await twoSites()
+  const bodies = await manyTimers(all)
+  const firstPage = deferred<void>()
+  onProposal(async (command, propose) => {
+    await propose()
+    if (mirrorCommands.advance.argsOf(command)?.[1] !== 1) return
+    firstPage.resolve()
+    await all.host.sleep(1_000)
+  })
+  await all.ask('promoteMirror')
+  await all.run(firstPage.promise)
+  all.cluster.kill(all.leaderOf(STANDBY))
+  await all.wait(25_000)
+  expect((await all.promotion())?.copiedEarly).toBe(bodies.length)
+  expect(await all.delivered()).toEqual(bodies)
+})
+
+test('a promotion keeps what it has staged if the entry that opens the mirror commits after its timeout', async () => {
+  const all = await twoSites(1)
+  const bodies = await manyTimers(all)
+  let late: Command | undefined
+  onProposal(async (command, propose) => {
+    if (mirrorCommands.change.argsOf(command)?.[2].phase === 'opening') {
+      late = command
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', 'the entry has not committed in time')
+    }
+    if (late !== undefined) await propose(late)
+    late = undefined
+    await propose()
+  })
+  await all.ask('promoteMirror')
+  await all.wait(25_000)
+  expect(await all.delivered()).toEqual(bodies)
+})
+
+test('a mirror does not inherit the staged messages of a deleted one, and leaves no queue behind', async () => {
+  const { cluster, ask, run, sites, state, wait, schedule, delivered, sendRequest, leaderOf } = await twoSites()
+  await schedule(['timer'], inSeconds(5))
+  await run(sites.promote(name, {}))
+  await ask('deleteMirror')
+  await wait(6_000)
+  for (const queueId of [0, 1]) {
+    const header = { topic: `rmq_sys_mirror_${name}`, queueId }
+    const { fields } = await sendRequest(RequestCode.GET_MAX_OFFSET, header, undefined, leaderOf(STANDBY))
+    expect(fields.get('offset')).toBe('0')
+  }
+  sites.active = BROKER
+  await run(sites.createMirror(name, [bystander]))
+  for (const machine of cluster.machinesOf(BROKER)) cluster.kill(machine)
+  await ask('promoteMirror', { name, force: true })
+  await wait(10_000)
+  expect([(await state()).phase, await delivered()]).toEqual(['promoted', ['timer']])
+})
