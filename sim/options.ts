@@ -51,7 +51,7 @@ export const command = (): Command =>
     .option('--trace', 'print every event of the seed')
     .option('--nodes <3|5>', 'group size (default: drawn from the seed)', argument(oneOf(['3', '5'])))
     .option('--flush <sync|async>', 'flush mode (default: drawn from the seed)', mode)
-    .option('--replication <sync|async>', 'replication mode, node scope only (default: drawn from the seed)', mode)
+    .option('--replication <sync|async>', 'replication mode, node and cluster scopes only (default: drawn from the seed)', mode)
     .option('--jobs <n>', 'number of worker processes (default: one per CPU)', argument(integer(1)))
     .option('--campaign', 'resume after the last recorded seed; update sim/tally.json and docs/internals/testing.md')
 
@@ -88,8 +88,7 @@ const conflicts: readonly (readonly [
     ({ campaign }) => campaign === true,
     'cannot be combined with --campaign, which resumes after the last recorded seed',
   ],
-  [['replication'], ({ scope }) => scope !== 'node', 'requires --scope node'],
-  [['flush'], ({ scope }) => scope === 'cluster', 'cannot be combined with --scope cluster'],
+  [['replication'], ({ scope }) => scope !== 'node' && scope !== 'cluster', 'requires --scope node or cluster'],
   [['flush'], ({ scope }) => scope === 'tier', 'cannot be combined with --scope tier'],
   [['flush'], ({ scope }) => scope === 'limits', 'cannot be combined with --scope limits'],
   [['flush'], ({ scope }) => scope === 'mirror', 'cannot be combined with --scope mirror'],

@@ -6,6 +6,7 @@ import { bootLater, environmentFaults, type Fault, healLater, pick } from '../no
 import { CLIENT_HOST, type Machine, nameOf } from '../node/machine.ts'
 import { NAMESRV_HOSTS } from '../node/name-server.ts'
 import type { Harness } from './harness.ts'
+import { damageFaults } from './variant.ts'
 
 const hostsOf = (machines: readonly Machine[]): string[] => machines.map(({ host }) => host)
 
@@ -126,6 +127,12 @@ const frequencies = {
   hideLeader: [0.2, 0.4],
 } as const
 
-export type FaultName = keyof typeof frequencies
+type FaultName = keyof typeof frequencies
 
 export const clusterSchedule: Schedule<Harness, FaultName> = { faults, frequencies, runLongSteps: environmentSteps }
+
+export const damageSchedule: Schedule<Harness, FaultName | keyof typeof damageFaults> = {
+  faults: { ...faults, ...damageFaults },
+  frequencies: { ...frequencies, corruptDisk: [0.8, 3], wipe: [0.7, 1.5] },
+  runLongSteps: environmentSteps,
+}

@@ -16,6 +16,7 @@ import { COMBINATION_STEP, combinationOf } from '../node/features/combination.ts
 import type { Feature } from '../node/features/feature.ts'
 import { sharedWorkload } from '../node/features/shared-workload.ts'
 import { addressOf } from '../node/machine.ts'
+import type { Modes } from '../node/node-options.ts'
 import { stepRandom } from '../runtime/steps.ts'
 import type { SeedRequest } from '../seed-run.ts'
 import { MetadataWorkload } from './metadata-workload.ts'
@@ -38,8 +39,7 @@ export const WORKLOAD_STEPS: readonly number[] = [...Object.keys(workloads).map(
 const WORKLOAD_SHARE = 0.4
 
 /** Builds the harness without starting anything. */
-export function createHarness({ seed, nodes = 3, without, trace }: SeedRequest): Harness {
-  const modes = { flush: 'sync', replication: 'sync' } as const
+export function createHarness({ seed, nodes = 3, without, trace }: SeedRequest, modes: Modes = { flush: 'sync', replication: 'sync' }): Harness {
   const cluster = new Cluster({ seed: seed ^ 0xc1a5, nodes, modes, tracesLogs: true, trace })
   const host = new ClientHost(cluster)
   const operator = new Operator(cluster, host, nodes)

@@ -1,9 +1,11 @@
 /** The operator of a cluster-scope run. */
+import { present } from '../../src/lib/assert.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import type { CreateTopic } from '../node/base-workload.ts'
 import type { ClientHost } from '../node/client-host.ts'
 import type { Cluster } from '../node/cluster.ts'
+import { type DeclaredLoss, declaredLossOf, noLoss } from '../node/declared-loss.ts'
 import { bootLater, pick } from '../node/faults.ts'
 import { addressOf, BROKER, type Machine, nameOf } from '../node/machine.ts'
 import type { Queue } from '../node/read-queue.ts'
@@ -26,6 +28,8 @@ export class Operator {
   readonly #host: ClientHost
   readonly #nodes: number
   readonly #queues: Queue[] = []
+  /** The bound that each group has declared on its losses. */
+  readonly #lostBytes = new Map<string, number>()
   #leaving: string | undefined
   #groups: readonly string[] = FIRST_GROUPS
 
@@ -139,9 +143,20 @@ export class Operator {
       })
       return [`the removal of ${name}`]
     })
+    await this.declaredLoss()
     this.#groups = this.#groups.filter((group) => group !== name)
     this.#cluster.counts.add('group removed')
     for (const machine of this.#cluster.machinesOf(name)) this.#cluster.kill(machine)
+  }
+
+  /** What all groups have declared together, including a removed one. No run gives a group a reason to rely on untrusted logs. */
+  async declaredLoss(): Promise<DeclaredLoss> {
+    const [cluster, host] = [this.#cluster, this.#host]
+    for (const group of cluster.modes.wasAsync.replication ? this.#groups : []) {
+      const read = () => host.admin.runtimeInfo(addressOf(present(cluster.leaderOf(group), 'a leader')))
+      this.#lostBytes.set(group, declaredLossOf(await host.retryForever(async () => read())).maxBytes)
+    }
+    return { ...noLoss, maxBytes: [...this.#lostBytes.values()].reduce((sum, bytes) => sum + bytes, 0) }
   }
 
   /** Resolves once no queue is moving and no group reports a problem. */

@@ -1,17 +1,16 @@
 /** Runs one seed of the cluster scope: several broker groups, from startup to the final audit. */
 import { compareLogs, convergedIndex } from '../node/audit.ts'
 import { QUEUES, TOPIC } from '../node/base-workload.ts'
-import { noLoss } from '../node/declared-loss.ts'
 import { clearFaults, scheduleFaults } from '../node/fault-schedule.ts'
 import { tearDown } from '../node/harness.ts'
 import { nameOf } from '../node/machine.ts'
 import { readQueue } from '../node/read-queue.ts'
 import { expectDelivered, expectDrained, runWithTimeout } from '../node/recovery-phase.ts'
 import { reportOf } from '../node/run-seed.ts'
-import type { Steps } from '../runtime/steps.ts'
 import type { SeedReport, SeedRequest } from '../seed-run.ts'
-import { clusterSchedule, type FaultName } from './faults.ts'
+import { clusterSchedule, damageSchedule } from './faults.ts'
 import { createHarness, type Harness } from './harness.ts'
+import { isVictim, variantOf } from './variant.ts'
 
 const BOOTSTRAP_MS = 20_000
 /** A healthy cluster must accept writes again within this time. */
@@ -21,15 +20,18 @@ const POLL_MS = 100
 
 export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> {
   const { seed, without = new Set() } = request
-  const harness = createHarness(request)
+  const { isDamaged, ...modes } = variantOf(request)
+  const harness = createHarness(request, modes)
   const { cluster, messages, offsets, metadata, features } = harness
-  let steps: Steps<FaultName> | undefined
+  if (modes.flush === 'async') cluster.hasBattery = (machine) => !isVictim(machine)
+  let steps: { readonly last: number; readonly endMs: number } | undefined
   let violation: unknown
   try {
     await cluster.startNameServers()
     await runWithTimeout(cluster, BOOTSTRAP_MS, 'the cluster starts and creates its topics', bootstrap(harness))
     for (const workload of [messages, offsets, metadata, ...features]) workload.start()
-    steps = scheduleFaults(clusterSchedule, { harness, seed, without })
+    const options = { harness, seed, without }
+    steps = isDamaged ? scheduleFaults(damageSchedule, options) : scheduleFaults(clusterSchedule, options)
     await cluster.run(steps.endMs + 1)
     cluster.log('-- recovery phase')
     clearFaults(harness)
@@ -82,17 +84,18 @@ async function waitForConvergence({ cluster, host, operator }: Harness): Promise
 
 /** Every node must serve every queue: those of its home from their own logs, and the others by passing the requests on. */
 async function audit({ host, operator, messages, offsets, metadata, features }: Harness): Promise<void> {
+  const declared = await operator.declaredLoss()
   for (const machine of operator.machines) {
     for (let queueId = 0; queueId < QUEUES; queueId++) {
       const queue = { topic: TOPIC, queueId }
       messages.history.read(nameOf(machine), queue, await readQueue(host, machine, queue))
     }
-    messages.history.checkReplicas(noLoss)
+    messages.history.checkReplicas(declared)
   }
   for (const group of operator.groups) {
     const machine = operator.randomMachine(group)
     await metadata.check(machine)
     await offsets.check(machine)
-    for (const feature of features) await feature.check(machine, { isSettled: true, declared: noLoss })
+    for (const feature of features) await feature.check(machine, { isSettled: true, declared })
   }
 }

@@ -85,6 +85,8 @@ export class Cluster {
   moreFeaturesOf: (machine: Machine) => readonly AnyFeature[] = () => []
   /** Further settings of a machine. They take effect at the next start. */
   propertiesOf: (machine: Machine) => Readonly<Record<string, string | number>> = () => ({})
+  /** A power loss only kills the process of such a machine. */
+  hasBattery: (machine: Machine) => boolean = () => false
   objectStoreOf: ((machine: Machine, clock: ProcessClock) => NodeContext['openObjectStore']) | undefined
   readonly #settings: NodeSettings
   readonly #tracesLogs: boolean
@@ -280,6 +282,7 @@ export class Cluster {
    * `isClean`.
    */
   powerLoss(machine: Machine, isClean = false): void {
+    if (this.hasBattery(machine)) return this.kill(machine)
     const { process: running } = machine
     if (running !== undefined) {
       this.#terminate(machine, running)

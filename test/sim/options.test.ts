@@ -18,7 +18,7 @@ test.each([
   ['--seed 3 --seeds 5', '--seeds cannot be combined with --seed'],
   ['--seed 3 --campaign', '--campaign cannot be combined with --seed'],
   ['--campaign --from 7', '--from cannot be combined with --campaign'],
-  ['--replication async', '--replication requires --scope node'],
+  ['--replication async', '--replication requires --scope node or cluster'],
 ])('rejects %s', (line, message) => {
   expect(() => readOptions(line.split(' '))).toThrow(message)
 })

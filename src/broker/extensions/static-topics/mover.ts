@@ -7,15 +7,16 @@ import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
-import type { Operation } from '../../foundation/api/operation.ts'
+import type { Operation, RequestOf } from '../../foundation/api/operation.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
+import type { FlushBarrier } from '../../foundation/replication/flush-barrier.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
-import type { QueueRow } from '../../messaging/queue-state/queue-state.ts'
+import type { OffsetRow, QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { keyOfQueue, type StaticTopics } from './static-topics.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
@@ -24,6 +25,7 @@ export interface QueueMoveDeps {
   readonly staticTopics: StaticTopics
   readonly queueHomes: QueueHomes
   readonly queueCopier: QueueCopier
+  readonly flushBarrier: FlushBarrier
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly commits: Pick<OffsetCommits, 'flushed'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'localMin'>
@@ -39,6 +41,8 @@ const TAIL_MESSAGES = 256
 /** While the queue is sealed, a call to the target times out after this long, and the source opens the queue again. */
 const SEALED_CALL_MS = 1_000
 const ROWS_WHILE_SEALED = 200
+/** Each round before the seal sends what has changed during the previous one. */
+const EARLY_ROUNDS = 3
 const PAGE_BYTES = 512 * 1024
 
 /** One attempt to move a queue. It ends with the term of this leader. */
@@ -51,6 +55,8 @@ export class QueueMove {
   readonly #term: number
   /** The consumer groups whose settings the target has. */
   readonly #knownGroups = new Set<string>()
+  /** The attempt in which the target is collecting the consumers' state, and the offsets that it has got. */
+  #staged: { readonly attempt: string; pages: number; readonly offsets: Map<string, OffsetRow> } | undefined
   /** The target has the deduplication keys that were stored before this time. */
   #keysFromMs = -Infinity
   /** `QueueCopier.markersFrom` when this attempt began. If compaction advances it past the copy, the copy has missed deletion markers. */
@@ -71,7 +77,8 @@ export class QueueMove {
     const { topic, queueId, id, generation } = this.#move
     if (!(await this.#open())) throw busy(`${this.target} has a later generation of the queue`)
     await this.#catchUp()
-    if (this.#isWanted && (await this.#copyEarlyState())) await this.#catchUp()
+    for (let round = 0; round < EARLY_ROUNDS && this.#isWanted && (await this.#copyEarlyState()); round++)
+      await this.#catchUp()
     if (!this.#isWanted || queueHomes.closesQueue(topic, queueId)) return
     const sealedMs = clock.monotonicMs()
     this.#timeoutMs = SEALED_CALL_MS
@@ -80,8 +87,7 @@ export class QueueMove {
     this.#requireState('sealed')
     await this.#propose(queueHomeCommands.set(this.#move, { id, state: 'released', generation, peer: this.target }))
     this.#timeoutMs = undefined
-    this.#requireState('released')
-    await this.#call(operations.activateQueue, delivered)
+    await this.#activate(delivered)
     await this.#drop()
     log.info(
       { topic, queueId, to: this.target, pausedMs: Math.round(clock.monotonicMs() - sealedMs) },
@@ -91,8 +97,15 @@ export class QueueMove {
 
   /** Finishes the move of a queue that has been released. */
   async resume(): Promise<void> {
-    if (await this.#open()) await this.#call(operations.activateQueue, await this.#deliver())
+    if (await this.#open()) await this.#activate(await this.#deliver())
     await this.#drop()
+  }
+
+  async #activate(delivered: RequestOf<typeof operations.activateQueue>): Promise<void> {
+    // If a power loss undid the release, the queue would have two homes.
+    await this.#deps.flushBarrier.wait()
+    this.#requireState('released')
+    await this.#call(operations.activateQueue, delivered)
   }
 
   get #end(): number {
@@ -144,42 +157,65 @@ export class QueueMove {
     const end = this.#end
     while (this.position < end) await this.#copyPage()
     if (this.position > end) throw busy(`the copy ends at ${this.position}, after the queue, and starts again`)
-    return this.#copyState(queueHomes.state.rows(this.#move, clock.nowMs(), this.#keysFromMs))
+    return this.#copyState(this.#unsentOffsets(), queueHomes.state.otherRows(this.#move, clock.nowMs(), this.#keysFromMs))
   }
 
-  /** Sends rows as a new attempt, which replaces those of any earlier one. */
-  async #copyState(all: Iterable<QueueRow>) {
-    const request = { end: this.position, attempt: this.#deps.uniqueId(), ...this.#move }
-    let [rows, bytes, pages]: [QueueRow[], number, number] = [[], 0, 0]
-    for (const found of all) {
-      const row =
-        found.kind === 'offset' && this.#knownGroups.has(found.group) ? { ...found, settings: undefined } : found
-      rows.push(row)
-      if ((bytes += dataBytes(row)) < PAGE_BYTES && rows.length < ROWS_PER_PAGE) continue
-      await this.#call(operations.copyQueueState, { page: pages++, rows, ...request })
-      ;[rows, bytes] = [[], 0]
-    }
-    await this.#call(operations.copyQueueState, { page: pages++, rows, ...request })
-    return { pages, ...request }
+  /** The offsets that the target lacks. A later page cannot remove one or undo its reset, so that needs a new attempt. */
+  #unsentOffsets(): OffsetRow[] {
+    const all = [...this.#deps.queueHomes.state.offsetRows(this.#move)]
+    const sent = this.#staged?.offsets ?? new Map<string, OffsetRow>()
+    let kept = 0
+    const changed = all.filter(({ group, queueOffset, isReset }) => {
+      const before = sent.get(group)
+      if (before !== undefined && (isReset || !before.isReset || queueOffset > 0)) kept++
+      return before?.queueOffset !== queueOffset || before.isReset !== isReset
+    })
+    if (kept === sent.size) return changed
+    this.#staged = undefined
+    return all
   }
 
   /**
-   * If the queue has many consumer groups and deduplication keys, sends them before it is sealed, to shorten the pause. Returns whether it
-   * did.
+   * Adds rows to the attempt, whose first page replaces those of any earlier one. Offsets come first, because resetting one drops the
+   * ordered pop of its group.
+   */
+  async #copyState(offsets: readonly OffsetRow[], others: Iterable<QueueRow>) {
+    const staged = (this.#staged ??= { attempt: this.#deps.uniqueId(), pages: 0, offsets: new Map() })
+    const request = { end: this.position, attempt: staged.attempt, ...this.#move }
+    const slim = offsets.map((row) => (this.#knownGroups.has(row.group) ? { ...row, settings: undefined } : row))
+    let [rows, bytes]: [QueueRow[], number] = [[], 0]
+    for (const part of [slim, others]) {
+      for (const row of part) {
+        rows.push(row)
+        if ((bytes += dataBytes(row)) < PAGE_BYTES && rows.length < ROWS_PER_PAGE) continue
+        await this.#call(operations.copyQueueState, { page: staged.pages++, rows, ...request })
+        ;[rows, bytes] = [[], 0]
+      }
+    }
+    await this.#call(operations.copyQueueState, { page: staged.pages++, rows, ...request })
+    for (const row of offsets) {
+      staged.offsets.set(row.group, row)
+      this.#knownGroups.add(row.group)
+    }
+    return { pages: staged.pages, ...request }
+  }
+
+  /**
+   * If many offsets and deduplication keys have not been sent, sends them before the queue is sealed, so that its pause is needed only for
+   * those that change afterwards. Returns whether it did.
    */
   async #copyEarlyState(): Promise<boolean> {
     const { queueHomes, clock } = this.#deps
-    const offsets = [...queueHomes.state.offsetRows(this.#move)]
     const keys = await collectPaced(
       clock,
-      queueHomes.state.keyRows(this.#move, clock.nowMs(), -Infinity),
+      queueHomes.state.keyRows(this.#move, clock.nowMs(), this.#keysFromMs),
       (row) => row,
       0.25,
     )
+    const offsets = this.#unsentOffsets()
     if (offsets.length + keys.length <= ROWS_WHILE_SEALED) return false
-    await this.#copyState([...offsets, ...keys])
-    for (const { group } of offsets) this.#knownGroups.add(group)
-    this.#keysFromMs = keys.at(-1)?.storedMs ?? -Infinity
+    await this.#copyState(offsets, keys)
+    this.#keysFromMs = keys.at(-1)?.storedMs ?? this.#keysFromMs
     return true
   }
 

@@ -128,6 +128,9 @@ export class OffsetCommits {
     await new Promise<void>((resolve, reject) => {
       this.#checkOpen()
       this.#wait((error) => (error === undefined ? resolve() : reject(error)))
+      // A queue may be closed until then, so the rest of the period is not waited for.
+      this.#timer?.cancel()
+      ;[this.#timer, this.#nextFlushMs] = [undefined, 0]
       this.#schedule()
     })
   }

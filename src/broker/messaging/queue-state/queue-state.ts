@@ -61,6 +61,7 @@ const OffsetRow = shape({
   isReset: isBoolean,
   settings: maybe(isSubscriptionGroup),
 })
+export type OffsetRow = Guarded<typeof OffsetRow>
 /** The floor of the queue. A limit or a purge may have removed messages at the source after they were copied. */
 const RemovedRow = shape({ kind: literal('removed'), owner, queueOffset: isCount })
 const LockRow = shape({ kind: literal('lock'), ...ofGroup, clientId: field.clientId })
@@ -119,9 +120,13 @@ export class QueueState {
   }
 
   /** The rows of a queue that is closed. Offsets come first, because resetting one drops the ordered pop of its group. */
-  *rows({ topic, queueId }: Queue, nowMs: number, keysFromMs = -Infinity): Generator<QueueRow> {
+  *rows(queue: Queue, nowMs: number): Generator<QueueRow> {
+    yield* this.offsetRows(queue)
+    yield* this.otherRows(queue, nowMs, -Infinity)
+  }
+
+  *otherRows({ topic, queueId }: Queue, nowMs: number, keysFromMs: number): Generator<QueueRow> {
     const { locks, sends, owners } = this.#deps
-    yield* this.offsetRows({ topic, queueId })
     const queueOffset = this.#deps.queueFloors.get(topic, queueId)
     if (queueOffset > 0) yield { kind: 'removed', owner: owners.ownerOf('topics', topic), queueOffset }
     for (const { key, ...lock } of locks.ofQueue({ topic, queueId }))
@@ -177,7 +182,7 @@ export class QueueState {
     }
   }
 
-  *offsetRows({ topic, queueId }: Queue): Generator<Guarded<typeof OffsetRow>> {
+  *offsetRows({ topic, queueId }: Queue): Generator<OffsetRow> {
     const { groups, offsets, owners } = this.#deps
     for (const group of offsets.groupsOfTopic(topic)) {
       const queueOffset = offsets.get(topic, group, queueId)

@@ -1,0 +1,42 @@
+/** What `--flush` and `--replication` change in the cluster scope: an async mode, damaged disks or both. */
+import type { Random } from '../../src/lib/prng.ts'
+import type { Cluster } from '../node/cluster.ts'
+import { injectCorruption } from '../node/corruption.ts'
+import { bootLater, type Fault, pick } from '../node/faults.ts'
+import { type Machine, nameOf } from '../node/machine.ts'
+import type { Modes } from '../node/node-options.ts'
+import { stepRandom } from '../runtime/steps.ts'
+import type { SeedRequest } from '../seed-run.ts'
+import type { Harness } from './harness.ts'
+
+/** Above every fault step. */
+const DAMAGE_STEP = 1042
+
+/** A run that names neither mode has the default one, and intact disks. Of the others, half have damaged disks. */
+export function variantOf({ seed, without, flush, replication }: SeedRequest): Modes & { readonly isDamaged: boolean } {
+  const mayDamage = (flush ?? replication) !== undefined && without?.has(DAMAGE_STEP) !== true
+  return {
+    flush: flush ?? 'sync',
+    replication: replication ?? 'sync',
+    isDamaged: mayDamage && stepRandom(seed, DAMAGE_STEP).next() < 0.5,
+  }
+}
+
+/** Only one member of each group gets a log that may lack what it acknowledged, so no committed entry may be lost. */
+export const isVictim = ({ id }: Machine): boolean => id === 'n0'
+
+const onVictim =
+  (damage: (cluster: Cluster, victim: Machine, random: Random) => void): Fault<Harness> =>
+  ({ cluster, operator }, random) =>
+    damage(cluster, pick(operator.machines.filter(isVictim), random), random)
+
+export const damageFaults = {
+  corruptDisk: onVictim((cluster, victim, random) => {
+    injectCorruption(victim.disk, random)
+    cluster.log(`the disk of ${nameOf(victim)} is corrupted`)
+  }),
+  wipe: onVictim((cluster, victim, random) => {
+    cluster.wipe(victim)
+    bootLater(cluster, victim, random.next() * 1500)
+  }),
+}
