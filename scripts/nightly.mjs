@@ -20,12 +20,19 @@ const simulation = [
   { name: 'sim', args: ['--campaign', '--seeds', '100000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'node', '--seeds', '2000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'cluster', '--seeds', '2000'] },
+  ...['sync', 'async'].flatMap((flush) =>
+    ['sync', 'async'].map((replication) => ({
+      name: 'sim',
+      args: ['--scope', 'cluster', '--flush', flush, '--replication', replication, '--seeds', '100'],
+    })),
+  ),
   { name: 'sim', args: ['--campaign', '--scope', 'tier', '--seeds', '1000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'limits', '--seeds', '300'] },
   { name: 'sim', args: ['--campaign', '--scope', 'mqtt', '--seeds', '300'] },
   { name: 'sim', args: ['--campaign', '--scope', 'mirror', '--seeds', '1000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'deletion', '--seeds', '500'] },
   { name: 'sim', args: ['--campaign', '--scope', 'starvation', '--seeds', '100'] },
+  { name: 'test', args: ['test/sim/tier-objects'], env: { TIER_OBJECTS: '100000' } },
   { name: 'test', args: ['test/sim/regression-seeds'], env: { REGRESSION_SEEDS: 'all' } },
   { name: 'sim-mutants', args: [] },
 ]

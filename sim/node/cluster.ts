@@ -51,6 +51,8 @@ export interface ClusterDeps {
   readonly reservedHours?: number
   /** Lowers the memory limits so that the overload workload reaches them. */
   readonly hasLowLimits?: boolean
+  /** Lowers the size of the tier's objects, so that a run has many. */
+  readonly tierPackBytes?: number
   /** Adds the logs of the nodes to the trace. */
   readonly tracesLogs?: boolean
   readonly trace?: ((line: string) => void) | undefined
@@ -99,7 +101,7 @@ export class Cluster {
 
   constructor(deps: ClusterDeps) {
     this.memory = memoryBoundsOf(deps.hasLowLimits === true)
-    this.#settings = { ...deps.modes, reservedHours: deps.reservedHours ?? RESERVED_HOURS, memory: this.memory }
+    this.#settings = { ...deps.modes, reservedHours: deps.reservedHours ?? RESERVED_HOURS, memory: this.memory, tierPackBytes: deps.tierPackBytes }
     this.expired = new ExpiredMessages(this.counts, this.scheduler, this.#settings.reservedHours * 3_600_000)
     this.modes = new ModeTracker(deps.modes)
     this.random = seededRandom(deps.seed)

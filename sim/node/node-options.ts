@@ -1,5 +1,5 @@
 /** Configuration of a simulated node: a local cluster with short timeouts and small segments. */
-import type { FixedLimits } from '../../src/broker/foundation/config/fixed-limits.ts'
+import { type FixedLimits, fixedLimits } from '../../src/broker/foundation/config/fixed-limits.ts'
 import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/foundation/config/options.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import type { Mode } from '../seed-run.ts'
@@ -42,6 +42,7 @@ export interface NodeSettings extends Modes {
   /** Retention time after a segment's last write (`fileReservedTime`). With 0, any cleanup request deletes it. */
   readonly reservedHours: number
   readonly memory: MemoryBounds
+  readonly tierPackBytes?: number | undefined
 }
 
 export const RESERVED_HOURS = 72
@@ -53,7 +54,7 @@ export function nodeConfiguration(
     ...self
   }: Pick<Machine, 'id' | 'host' | 'group'> &
     Partial<Pick<Machine, 'brokerName' | 'metadataBrokerName' | 'properties'>>,
-  { flush, replication, reservedHours, memory }: NodeSettings,
+  { flush, replication, reservedHours, memory, tierPackBytes = fixedLimits.tierPackBytes }: NodeSettings,
   more: Readonly<Record<string, string | number>> = {},
 ): BrokerConfiguration {
   const { raftMaxInflightBytes, forwardMaxInFlightBytes, maxWaitingSends, ...limits } = memory
@@ -105,6 +106,7 @@ export function nodeConfiguration(
     raftMaxInflightBytes,
     forwardMaxInFlightBytes,
     maxWaitingSends,
+    tierPackBytes,
   }
   return { ...configuration, options: { ...configuration.options, ...fixed } }
 }

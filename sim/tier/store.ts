@@ -10,10 +10,23 @@ import {
 import type { Cluster } from '../node/cluster.ts'
 import type { Machine } from '../node/machine.ts'
 
+/** A request without latency cannot time out, and the scheduler would keep each cancelled timer until it is due. */
+const withoutTimers = (clock: Clock): Clock => ({
+  nowMs: () => clock.nowMs(),
+  monotonicMs: () => clock.monotonicMs(),
+  after: () => ({ cancel() {} }),
+  every: (periodMs, run) => clock.every(periodMs, run),
+  endOfTurn: (run) => clock.endOfTurn(run),
+  keepAlive: () => clock.keepAlive(),
+})
+
 export class SimulatedStore {
   readonly objects: StoredObjects = new Map()
   readonly calls: Record<StoreCall, number> = { put: 0, get: 0, list: 0, delete: 0 }
   fault: (call: StoreCall, key: string, machine: Machine) => StoreFault | undefined = () => undefined
+  hasLatency = true
+  /** Without latency: the most objects of a listing that a process has taken in one turn of its event loop. */
+  listedPerTurn = 0
   /** What lies beneath the mount point, or while the store is unmounted, the store. */
   #hidden: StoredObjects = new Map()
   #isMounted = true
@@ -24,10 +37,16 @@ export class SimulatedStore {
     cluster.objectStoreOf =
       (machine: Machine, clock: Clock) =>
       (url, { timeoutMs }) => {
-        const store = new MemoryStore(clock, { timeoutMs, ...(url === '/tier' && { objects: this.objects }) })
+        const store = new MemoryStore(this.hasLatency ? clock : withoutTimers(clock), { timeoutMs, ...(url === '/tier' && { objects: this.objects }) })
         store.fault = (call, key) => {
           this.calls[call]++
-          return { delayMs: 1 + random.next() * 10, ...this.fault(call, key, machine) }
+          return { ...(this.hasLatency && { delayMs: 1 + random.next() * 10 }), ...this.fault(call, key, machine) }
+        }
+        let listed = 0
+        store.onListed = () => {
+          if (this.hasLatency) return
+          if (listed++ === 0) clock.endOfTurn(() => (listed = 0))
+          this.listedPerTurn = Math.max(this.listedPerTurn, listed)
         }
         return Promise.resolve(store)
       }

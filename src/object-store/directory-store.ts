@@ -100,11 +100,11 @@ export class DirectoryStore implements ObjectStore {
     const path = join(this.url, directory)
     const names = (await this.#request(`list ${path}`, options, () => unlessMissing(readdir(path)))) ?? []
     this.#hasSeenRoot ||= names.length > 0
-    const keys = names.map((name) => directory + name).filter(isKey)
-    for (let first = 0; first < keys.length; first += FILES_PER_REQUEST) {
+    for (let first = 0; first < names.length; first += FILES_PER_REQUEST) {
+      const keys = names.slice(first, first + FILES_PER_REQUEST).map((name) => directory + name)
       const page = await this.#request(`list ${path}`, options, async () => {
         const found = []
-        for (const key of keys.slice(first, first + FILES_PER_REQUEST))
+        for (const key of keys.filter(isKey))
           found.push({ key, stats: await unlessMissing(stat(join(this.url, key))) })
         return found
       })

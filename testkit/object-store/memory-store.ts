@@ -31,6 +31,8 @@ export class MemoryStore implements ObjectStore {
   readonly objects: StoredObjects
   /** Decides the fault of each request. */
   fault: (call: StoreCall, key: string) => StoreFault | undefined = () => undefined
+  /** Called before each object of a listing. */
+  onListed = (): void => {}
   readonly calls: Record<StoreCall, number> = { put: 0, get: 0, list: 0, delete: 0 }
   readonly #deps: { readonly clock: Clock; readonly timeoutMs: number }
 
@@ -64,11 +66,15 @@ export class MemoryStore implements ObjectStore {
 
   async *list(directory: string, options?: CallOptions): AsyncGenerator<ObjectInfo> {
     checkDirectory(directory)
-    yield* await this.#request('list', directory, options, () =>
+    const objects = await this.#request('list', directory, options, () =>
       [...this.objects]
         .filter(([key]) => key.startsWith(directory))
         .map(([key, { data, modifiedMs }]) => ({ key, bytes: data.length, modifiedMs })),
     )
+    for (const object of objects) {
+      this.onListed()
+      yield object
+    }
   }
 
   async delete(key: string, options?: CallOptions): Promise<void> {

@@ -36,6 +36,8 @@ export type Claim = Guarded<typeof Claim>
 
 const CACHED_CATALOGS = 256
 const PARALLEL_DELETIONS = 8
+/** The work of looking for a listed object in the trees (`pacing.ts`). */
+const OBJECT_UNITS = 20
 
 /**
  * The claim starts from the oldest backup hold, if there is one. That covers every state of the manifest since that backup, and so all
@@ -138,10 +140,12 @@ export async function collectGarbage(
   let deleted = 0
   let missing = sumOf(roots, ({ objects }) => objects)
   const garbage: string[] = []
+  const spend = remote.workMeter()
   const flush = async (): Promise<void> => {
     deleted += (await Promise.all(garbage.splice(0).map((key) => store.delete(key, { signal })))).length
   }
   for await (const { key } of store.list(objectsDirectory(prefix), { signal })) {
+    await spend(OBJECT_UNITS)
     if (!mayContinue()) return { deleted, missing: 0 }
     const name = parseObjectKey(key)
     if (name === undefined) continue

@@ -6,7 +6,7 @@ import { setMaxListeners } from 'node:events'
 import type { Clock } from '../../../lib/clock.ts'
 import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
-import { pace } from '../../../lib/pacing.ts'
+import { pace, workMeter } from '../../../lib/pacing.ts'
 import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { ByteRange, ObjectStore } from '../../../object-store/object-store.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -98,6 +98,11 @@ export class Remote {
     if (activity === 'read') this.#deps.warnings.warn({ reason }, 'tiered storage: read failed, and will be retried')
     if (activity === 'verification')
       this.#deps.warnings.warn({ reason }, 'tiered storage: cannot verify the objects, so their segments are kept')
+  }
+
+  /** For a loop over a listing, whose pages arrive with many objects at once. */
+  workMeter(): ReturnType<typeof workMeter> {
+    return workMeter(this.#deps.clock)
   }
 
   succeeded(activity: Activity): void {

@@ -10,7 +10,7 @@ import { rewritePack } from './pruner.ts'
 import { isDamagedObject, type Remote } from './remote.ts'
 import type { Session } from './session.ts'
 import { childrenOf, directoryOf, type Read } from './tree.ts'
-import { STEP_BYTES, type UploaderDeps, writePacks } from './uploader.ts'
+import { stepBytes, type UploaderDeps, writePacks } from './uploader.ts'
 
 export interface RepairDeps extends UploaderDeps {
   readonly remote: Pick<Remote, 'read' | 'confirm'>
@@ -28,8 +28,8 @@ export async function repairStep(
 ): Promise<ObjectRef[]> {
   const { remote, logStart } = deps
   const end = missing.reduce((highest, { to }) => Math.max(highest, to), 0)
-  const first = missing.reduce((lowest, { from, to }) => (to > end - STEP_BYTES ? Math.min(lowest, from) : lowest), end)
-  const start = Math.max(first, end - STEP_BYTES, logStart.offset)
+  const first = missing.reduce((lowest, { from, to }) => (to > end - stepBytes(deps) ? Math.min(lowest, from) : lowest), end)
+  const start = Math.max(first, end - stepBytes(deps), logStart.offset)
   if (start >= end) return []
   const missingKeys = new Set(missing.map(({ key }) => key))
   const read: Read = (...range) => remote.read(...range).catch(() => remote.read(...range))

@@ -36,7 +36,7 @@ export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state'
   readonly store: UploaderDeps['store'] &
     Pick<MessageStore, 'logStart' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset'>
   readonly logStart: Pick<LogStartTable, 'offset'>
-  readonly options: { readonly tierUrl: string | undefined; readonly maxUnflushedMs: number }
+  readonly options: UploaderDeps['options'] & { readonly tierUrl: string | undefined; readonly maxUnflushedMs: number }
   readonly log: Log
   readonly tasks: Pick<Tasks, 'define' | 'every'>
 }

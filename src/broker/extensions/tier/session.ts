@@ -7,6 +7,7 @@ import type { Random } from '../../../lib/prng.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { fixedLimits } from '../../foundation/config/fixed-limits.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type Claim, claimOf, writeClaim } from './claims.ts'
 import { type Change, type Manifest, manifestCommands, type ManifestTable } from './manifest.ts'
@@ -26,8 +27,6 @@ export interface SessionDeps {
   readonly clock: Clock
 }
 
-/** The memory of the packs that are being built. An encoded pack needs as much again. */
-export const PACK_BYTES = 8 * 1024 * 1024
 /** Background work is metered at this multiple of its cost. It then yields after about a millisecond, and hardly delays sends. */
 const WORK_WEIGHT = 4
 /** Keeps a change far below the size limit of a command, however many topics there are. */
@@ -49,7 +48,7 @@ export class Session {
   readonly #deps: SessionDeps
   readonly #term: number
   readonly #epoch: number
-  readonly #pool = new BufferPool(PACK_BYTES)
+  readonly #pool = new BufferPool(fixedLimits.tierPackBytes)
   #output: Buffer | undefined
   #isPublished = false
   #isEnded = false

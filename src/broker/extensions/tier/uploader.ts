@@ -9,11 +9,12 @@ import { recordOffset, recordQueueId, recordSize, recordSysFlag, recordTopic } f
 import { takesQueueOffset } from '../../../message/sys-flag.ts'
 import type { CommitLog, MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { FixedLimits } from '../../foundation/config/fixed-limits.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { type Change, seriesOf, type TieredTopics } from './manifest.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
 import type { PackBuilder } from './pack-builder.ts'
-import { PACK_BYTES, type Session } from './session.ts'
+import type { Session } from './session.ts'
 import { messagesInRecord, plainRecordSize } from '../../../message/batch-record.ts'
 
 export interface UploaderDeps {
@@ -23,12 +24,13 @@ export interface UploaderDeps {
   }
   readonly store: Pick<MessageStore, 'endOffset' | 'isQueued'>
   readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable'>
+  readonly options: Pick<FixedLimits, 'tierPackBytes'>
   /** How long the messages of a topic are kept. */
   readonly periodMs: (topic: string) => number
 }
 
 /** A step commits after this much of the log, so that a failure or an election repeats little. */
-export const STEP_BYTES = CHILDREN_MAX * PACK_BYTES
+export const stepBytes = ({ options }: UploaderDeps): number => CHILDREN_MAX * options.tierPackBytes
 /** Periods within a factor of 2^(1/4), or 19%, share packs. */
 const CLASSES_PER_DOUBLING = 4
 /**
@@ -63,7 +65,7 @@ export async function uploadStep(deps: UploaderDeps, session: Session): Promise<
   const start = Math.max(from, deps.state.log.start.offset)
   const { to, packs, sizes } = await writePacks(deps, session, {
     start,
-    end: Math.min(sealedOffset(deps), start + STEP_BYTES),
+    end: Math.min(sealedOffset(deps), start + stepBytes(deps)),
     includes: (uploadedOffset, offset) => uploadedOffset >= from && offset >= uploadedOffset,
   })
   await session.commit({ upload: { from, to, packs }, sizes })
@@ -118,7 +120,7 @@ export async function writePacks(
     for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at)) {
       const turn = session.spend(1 + (plainRecordSize(frame, at) >>> 10))
       if (turn !== undefined) await turn
-      while (cost > 0 && cost + recordSize(frame, at) > PACK_BYTES) await writeLargest()
+      while (cost > 0 && cost + recordSize(frame, at) > deps.options.tierPackBytes) await writeLargest()
       const [topic, queueId, offset] = [recordTopic(frame, at), recordQueueId(frame, at), recordOffset(frame, at)]
       const row = tieredTopics.get(topic)
       if (row?.uploadedOffset === undefined || !includes(row.uploadedOffset, offset)) continue

@@ -11,6 +11,8 @@ export const fixedLimits = {
   maxWaitingSends: 200_000,
   /** Bytes of forwarded requests in flight. A single request is always allowed. */
   forwardMaxInFlightBytes: 16 * 1024 * 1024,
+  /** The memory of the packs of tiered storage that are being built. An encoded pack needs as much again. */
+  tierPackBytes: 8 * 1024 * 1024,
 }
 
 export type FixedLimits = Readonly<typeof fixedLimits>
