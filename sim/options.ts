@@ -51,7 +51,11 @@ export const command = (): Command =>
     .option('--trace', 'print every event of the seed')
     .option('--nodes <3|5>', 'group size (default: drawn from the seed)', argument(oneOf(['3', '5'])))
     .option('--flush <sync|async>', 'flush mode (default: drawn from the seed)', mode)
-    .option('--replication <sync|async>', 'replication mode, node and cluster scopes only (default: drawn from the seed)', mode)
+    .option(
+      '--replication <sync|async>',
+      'replication mode, node and cluster scopes only (default: drawn from the seed)',
+      mode,
+    )
     .option('--jobs <n>', 'number of worker processes (default: one per CPU)', argument(integer(1)))
     .option('--campaign', 'resume after the last recorded seed; update sim/tally.json and docs/internals/testing.md')
 

@@ -39,7 +39,10 @@ export const WORKLOAD_STEPS: readonly number[] = [...Object.keys(workloads).map(
 const WORKLOAD_SHARE = 0.4
 
 /** Builds the harness without starting anything. */
-export function createHarness({ seed, nodes = 3, without, trace }: SeedRequest, modes: Modes = { flush: 'sync', replication: 'sync' }): Harness {
+export function createHarness(
+  { seed, nodes = 3, without, trace }: SeedRequest,
+  modes: Modes = { flush: 'sync', replication: 'sync' },
+): Harness {
   const cluster = new Cluster({ seed: seed ^ 0xc1a5, nodes, modes, tracesLogs: true, trace })
   const host = new ClientHost(cluster)
   const operator = new Operator(cluster, host, nodes)

@@ -12,9 +12,9 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without its consumer offsets',
-    file: 'broker/messaging/queue-state/queue-state',
-    find: 'yield* this.offsetRows({ topic, queueId })',
-    replace: 'void 0',
+    file: 'broker/extensions/static-topics/mover',
+    find: '[...this.#deps.queueHomes.state.offsetRows(this.#move)]',
+    replace: '[]',
     scope: 'cluster',
     reference: 'RocketMQ RIP-21: offsets stay on the old broker',
   },

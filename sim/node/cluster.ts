@@ -101,7 +101,12 @@ export class Cluster {
 
   constructor(deps: ClusterDeps) {
     this.memory = memoryBoundsOf(deps.hasLowLimits === true)
-    this.#settings = { ...deps.modes, reservedHours: deps.reservedHours ?? RESERVED_HOURS, memory: this.memory, tierPackBytes: deps.tierPackBytes }
+    this.#settings = {
+      ...deps.modes,
+      reservedHours: deps.reservedHours ?? RESERVED_HOURS,
+      memory: this.memory,
+      tierPackBytes: deps.tierPackBytes,
+    }
     this.expired = new ExpiredMessages(this.counts, this.scheduler, this.#settings.reservedHours * 3_600_000)
     this.modes = new ModeTracker(deps.modes)
     this.random = seededRandom(deps.seed)

@@ -32,7 +32,15 @@ export async function measureManyObjects(
   onCost: (activity: Activity, cost: Cost) => void,
 ): Promise<void> {
   const modes = { flush: 'sync', replication: 'sync' } as const
-  const harness = createHarness({ seed: 1, nodes: 3, modes, reservedHours: 0, tierPackBytes: 256, victim: 0, features: [] })
+  const harness = createHarness({
+    seed: 1,
+    nodes: 3,
+    modes,
+    reservedHours: 0,
+    tierPackBytes: 256,
+    victim: 0,
+    features: [],
+  })
   const { cluster, host, operator } = harness
   const store = new SimulatedStore(cluster, seededRandom(1))
   store.hasLatency = false
@@ -93,14 +101,20 @@ export async function measureManyObjects(
     for (const machine of cluster.machines) cluster.boot(machine)
     await measure('upload', upload)
     await measure('verification', async () => {
-      const { offset } = present((await pullStored(connection, addressOf(leader()), queue, messages - 1, 1))[0], 'a message')
+      const { offset } = present(
+        (await pullStored(connection, addressOf(leader()), queue, messages - 1, 1))[0],
+        'a message',
+      )
       await until(async () => {
         operator.deleteExpired()
         return (await state()).logStart > offset
       })
     })
     await measure('start-up', async () => {
-      const follower = present(cluster.machines.find((machine) => machine !== leader()), 'a follower')
+      const follower = present(
+        cluster.machines.find((machine) => machine !== leader()),
+        'a follower',
+      )
       cluster.kill(follower)
       cluster.boot(follower)
       await expectMessage(follower, 0)

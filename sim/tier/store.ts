@@ -37,7 +37,10 @@ export class SimulatedStore {
     cluster.objectStoreOf =
       (machine: Machine, clock: Clock) =>
       (url, { timeoutMs }) => {
-        const store = new MemoryStore(this.hasLatency ? clock : withoutTimers(clock), { timeoutMs, ...(url === '/tier' && { objects: this.objects }) })
+        const store = new MemoryStore(this.hasLatency ? clock : withoutTimers(clock), {
+          timeoutMs,
+          ...(url === '/tier' && { objects: this.objects }),
+        })
         store.fault = (call, key) => {
           this.calls[call]++
           return { ...(this.hasLatency && { delayMs: 1 + random.next() * 10 }), ...this.fault(call, key, machine) }

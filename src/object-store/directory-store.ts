@@ -104,8 +104,7 @@ export class DirectoryStore implements ObjectStore {
       const keys = names.slice(first, first + FILES_PER_REQUEST).map((name) => directory + name)
       const page = await this.#request(`list ${path}`, options, async () => {
         const found = []
-        for (const key of keys.filter(isKey))
-          found.push({ key, stats: await unlessMissing(stat(join(this.url, key))) })
+        for (const key of keys.filter(isKey)) found.push({ key, stats: await unlessMissing(stat(join(this.url, key))) })
         return found
       })
       for (const { key, stats } of page) {

@@ -25,7 +25,10 @@ async function start(onLine: (line: string) => void = () => {}) {
   await cluster.startNameServers()
   await run(operator.startCluster())
   const home = present((await run(host.admin.describeCluster()))?.metadataGroup, 'the metadata group')
-  const other = present(operator.groups.find((name) => name !== home), 'another group')
+  const other = present(
+    operator.groups.find((name) => name !== home),
+    'another group',
+  )
   await run(host.admin.createStaticTopic(topic, { queueCount: 1, brokerNames: [home] }))
   const [queue, address] = [{ topic, brokerName: home, queueId: 0 }, () => addressOf(leaderOf(home))]
   return {
@@ -43,9 +46,11 @@ async function start(onLine: (line: string) => void = () => {}) {
 
 test('with async flush, a power loss on either side of a move loses nothing that was flushed before', async () => {
   let onMoved: (() => void) | undefined
-  const { cluster, host, operator, run, retry, leaderOf, home, other, request, commit, offsetOf } = await start((line) => {
-    if (line.includes('moved a static queue')) onMoved?.()
-  })
+  const { cluster, host, operator, run, retry, leaderOf, home, other, request, commit, offsetOf } = await start(
+    (line) => {
+      if (line.includes('moved a static queue')) onMoved?.()
+    },
+  )
   await run(host.admin.updateConfig(other, { flushDiskType: 'ASYNC_FLUSH' }))
   await run(host.admin.createGroup('readers'))
   const sent: string[] = []
@@ -88,7 +93,8 @@ test('the pause of a move does not grow with the consumer groups, whose offsets 
     await request({ code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, header: { group } })
     await commit(group, queueOffset)
   }
-  for (let from = 0; from < offsets.size; from += 250) await run(Promise.all([...offsets].slice(from, from + 250).map(create)))
+  for (let from = 0; from < offsets.size; from += 250)
+    await run(Promise.all([...offsets].slice(from, from + 250).map(create)))
 
   let isMoving = true
   const keepCommitting = async (): Promise<void> => {

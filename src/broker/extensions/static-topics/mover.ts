@@ -157,7 +157,10 @@ export class QueueMove {
     const end = this.#end
     while (this.position < end) await this.#copyPage()
     if (this.position > end) throw busy(`the copy ends at ${this.position}, after the queue, and starts again`)
-    return this.#copyState(this.#unsentOffsets(), queueHomes.state.otherRows(this.#move, clock.nowMs(), this.#keysFromMs))
+    return this.#copyState(
+      this.#unsentOffsets(),
+      queueHomes.state.otherRows(this.#move, clock.nowMs(), this.#keysFromMs),
+    )
   }
 
   /** The offsets that the target lacks. A later page cannot remove one or undo its reset, so that needs a new attempt. */

@@ -28,7 +28,10 @@ export async function repairStep(
 ): Promise<ObjectRef[]> {
   const { remote, logStart } = deps
   const end = missing.reduce((highest, { to }) => Math.max(highest, to), 0)
-  const first = missing.reduce((lowest, { from, to }) => (to > end - stepBytes(deps) ? Math.min(lowest, from) : lowest), end)
+  const first = missing.reduce(
+    (lowest, { from, to }) => (to > end - stepBytes(deps) ? Math.min(lowest, from) : lowest),
+    end,
+  )
   const start = Math.max(first, end - stepBytes(deps), logStart.offset)
   if (start >= end) return []
   const missingKeys = new Set(missing.map(({ key }) => key))
