@@ -42,6 +42,7 @@ export const GROUP_REASONS = [
   'uncommitted',
   'broadcasting',
   'untraceable',
+  'sharedId',
   'incomplete',
 ] as const
 

@@ -46,6 +46,7 @@ const reasonLabel = (reason: NonNullable<GroupMessageStatus['reason']>): string 
     uncommitted: t('The group has read past it, and not committed it'),
     broadcasting: t('Broadcasting consumers keep their own offsets'),
     untraceable: t('It was delivered, but a retry of it could not be traced'),
+    sharedId: t('Its latest retry may be of another message that has the same ID'),
     incomplete: t('The search for its retries is incomplete'),
   })[reason]
 

@@ -276,6 +276,7 @@ export const zh = {
   'JMS subscriptions': 'JMS 订阅',
   'It has been removed since': '它此后已被删除',
   'It was delivered, but a retry of it could not be traced': '已投递，但无法追踪它的重试',
+  'Its latest retry may be of another message that has the same ID': '最近一次重试可能属于另一条 ID 相同的消息',
   'JavaScript function': 'JavaScript 函数',
   Joining: '加入中',
   'Keeping up': '消费正常',

@@ -151,7 +151,10 @@ export function AuditSentence({ summary, input, outcome }: AuditEntry) {
   )
   // A consumer group is recorded with all of its settings, most of which RaftMQ only stores.
   const isOfGroup = all.some(([name]) => name === 'consumeEnable')
+  // A reset to an offset carries a time too, which the broker ignores.
+  const hasOffset = all.some(([name, value]) => name === 'queueOffset' && value !== -1)
   const details = all.filter(([name, value]) => {
+    if (name === 'timestampMs' && hasOffset) return false
     if (named.includes(name) || name === 'policyType' || (value === -1 && name.startsWith('queue'))) return false
     return !isOfGroup || /^(consume(Enable|BroadcastEnable|MessageOrderly)$|retryMaxTimes$|[+-])/.test(name)
   })

@@ -294,6 +294,20 @@ describe('in one node', { timeout }, () => {
     expect((await app.run('message status evil')).out).toMatch(/^x\S+forged \(events/)
   })
 
+  test('confuses a message with none that has its ID as a key or as its own ID', async () => {
+    const [app, other] = [await Application.start(cluster, 'invoices'), await Application.start(cluster, 'invoices2')]
+    const { messageId } = await app.send('good')
+    for (let count = 0; count < 8; count++) await Promise.all([app.send(messageId), other.send(messageId)])
+    const { messages } = await messageStatus(app.connection, { key: messageId, maxCount: 1 })
+    expect(messages).toMatchObject([{ messageId, topic: 'invoices', queueOffset: 0 }])
+
+    await app.send('twin', { properties: { UNIQ_KEY: messageId } })
+    await app.consume('payers', ({ body }) => String(body) === 'twin' && fail(), { maxReconsumeTimes: 0 })
+    await app.reaches('twin', 'payers', { state: 'deadLettered' })
+    expect(await app.status('good', 'payers')).toMatchObject({ state: 'unknown', reason: 'sharedId' })
+    expect(String((await app.run('message status good -g payer')).error)).toContain('group payer does not exist')
+  })
+
   test.each(['push', 'pop'])('explains a stuck ordered %s consumer, with a remedy that works', async (kind) => {
     const app = await Application.start(cluster, `ledger-${kind}`)
     const name = `auditors-${kind}`

@@ -74,8 +74,10 @@ function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
     return permitted(context, all, (name) => onTopic(name, 'Get'))
   }
 
-  function readersOf(context: RequestContext, topic: string): Promise<string[]> {
+  /** A named group counts as soon as it exists, because it may subscribe later. */
+  function readersOf(context: RequestContext, topic: string, named: string | undefined): Promise<string[]> | string[] {
     const all = new Set([...offsets.groupsOfTopic(topic), ...clients.consumerGroups(topic)])
+    if (named !== undefined) return all.has(named) || deps.groups.has(named) ? [named] : []
     const groups = [...all].filter((group) => !isSystemGroup(group) && groupNameError(group) === undefined)
     return permitted(context, groups.sort(), (group) => onGroup(group, 'Get'))
   }
@@ -91,10 +93,9 @@ function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
       const readers = new Map<string, string[]>()
       const messages: MessageStatus[] = []
       for (const { status, message, record } of located) {
-        const all =
-          readers.get(status.topic) ?? (group === undefined ? await readersOf(context, status.topic) : [group])
+        const all = readers.get(status.topic) ?? (await readersOf(context, status.topic, group))
         readers.set(status.topic, all)
-        const listed = message === undefined || search.isOver ? [] : all.slice(0, STATUS_GROUPS_MAX)
+        const listed = all.slice(0, STATUS_GROUPS_MAX)
         const groups = message === undefined ? [] : await states.ofMessage(search, message, record, listed)
         messages.push({ ...status, groups, omittedGroups: message === undefined ? 0 : all.length - listed.length })
       }

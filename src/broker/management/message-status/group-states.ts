@@ -32,7 +32,7 @@ import { FilterCache } from '../../messaging/consume/filter-cache.ts'
 import { isRetryOf } from '../../messaging/consume/retry-topics.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { PopCheckpoints } from '../../messaging/pop/checkpoints.ts'
-import { type Found, isSurvivor, retryIdOf, SCHEDULE_TOPICS, type Search } from './search.ts'
+import { type Found, idOf, isSurvivor, retryIdOf, SCHEDULE_TOPICS, type Search } from './search.ts'
 import { type Position, unlessBug, type Witnesses } from './witnesses.ts'
 
 export interface GroupStatesDeps {
@@ -81,6 +81,14 @@ const positionOf = (group: string, { topic, queueId, queueOffset }: Found): Posi
   queueOffset,
 })
 
+/** Whether its topic may have a message with the same ID and another body. */
+async function mayShareId(search: Search, message: Found): Promise<boolean> {
+  const key = idOf(message) ?? ''
+  let isShared = false
+  const visit = (other: Found): boolean => (isShared = idOf(other) === key && other.bodyCrc !== message.bodyCrc)
+  return !(await search.each({ topic: message.topic, key, visit })) || isShared
+}
+
 export class GroupStates {
   readonly #deps: GroupStatesDeps
   readonly #filters = new FilterCache()
@@ -102,11 +110,16 @@ export class GroupStates {
   async #follow(search: Search, subject: Subject, groups: readonly string[]): Promise<GroupStatus[]> {
     const trails = groups.map((group): Trail => ({ group, latest: subject.message, state: undefined }))
     let open = trails
-    for (let round = 0; round < ROUNDS_MAX && open.length > 0; round++) {
+    for (let round = 0; round < ROUNDS_MAX && open.length > 0 && !search.isOver; round++) {
       await this.#judge(search, subject, open)
       open = await this.#advance(search, subject, open)
     }
     for (const trail of open) trail.state = unknown('incomplete')
+    // Producers choose IDs. A copy with another body may be of another message, or may have been compressed differently.
+    const { message } = subject
+    const doubtful = trails.filter(({ latest }) => latest?.bodyCrc !== message?.bodyCrc)
+    if (message !== undefined && doubtful.length > 0 && (await mayShareId(search, message)))
+      for (const trail of doubtful) trail.state = unknown('sharedId')
     return trails.flatMap(({ group, latest, state }) => {
       const copiedAtMs = latest === subject.message ? undefined : latest?.storeTimestampMs
       return state === undefined ? [] : { group, copiedAtMs, ...state }
@@ -135,7 +148,8 @@ export class GroupStates {
             ? this.#ahead(subject, position, place.committed, witness)
             : { client: place.state === 'inFlight' ? this.#holderOf(position, witness) : undefined, ...place }
       const isRetry = isCopy && state.state === 'waiting'
-      const isCounted = isCopy || state.state === 'inFlight'
+      // A pulling consumer may repeat a message without the broker's knowledge.
+      const isCounted = isCopy || (place !== 'passed' && place.state === 'inFlight')
       const attempt = state.attempt ?? (isCounted ? Math.max(0, latest.reconsumeTimes) + 1 : undefined)
       trail.state = { ...state, attempt, state: isRetry ? 'retrying' : state.state }
     }

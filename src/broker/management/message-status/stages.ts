@@ -51,25 +51,33 @@ const STEPS_MAX = 4
 const isStaged = ({ topic }: Found): boolean => STAGING_TOPICS.includes(topic)
 const destinationOf = (message: Found) => (isStaged(message) ? realDestination(message) : undefined) ?? message
 
-/** The newest messages, newest first. */
+/** The newest messages, newest first. Those that have `key` as their ID come first, so that keys cannot hide them. */
 export async function locate(deps: StagesDeps, search: Search, { key, topics, maxCount, mayRead }: KeySearch) {
   const wanted = new Set(topics)
+  const mayBeId = /^[0-9A-F]{32,}$/i.test(key)
+  const hasId = (message: Found): number => Number(idOf(message) === key)
   let isCutShort = false
   let found: Found[] = []
   for (const topic of [...STAGING_TOPICS, ...topics]) {
     const own = new Map<string, Found>()
+    let needsId = mayBeId
     const visit = (message: Found): boolean => {
+      if (own.size > maxCount && !hasId(message)) return false
       const destination = destinationOf(message).topic
       // Half messages and timers are appended again, and compaction or the return of a static queue repeats a position.
       const identity = isStaged(message) ? identityOf(message) : `${message.queueId} ${message.queueOffset}`
       if (!wanted.has(destination) || own.has(identity) || !mayRead(message, destination)) return false
-      if (isStaged(message) || isOfThisQueue(deps, message)) own.set(identity, message)
-      return own.size > maxCount
+      if (!isStaged(message) && !isOfThisQueue(deps, message)) return false
+      own.set(identity, message)
+      needsId &&= !hasId(message)
+      return own.size > maxCount && !needsId
     }
     if (!(await search.each({ topic, key, visit }))) isCutShort = true
     // A message appears once for each topic that it has passed.
     if (own.size > 0)
-      found = newestFirst([...found, ...own.values()]).slice(0, (STAGING_TOPICS.length + 1) * (maxCount + 1))
+      found = newestFirst([...found, ...own.values()])
+        .sort((a, b) => hasId(b) - hasId(a))
+        .slice(0, (STAGING_TOPICS.length + 1) * (maxCount + 1))
     if (search.isOver) break
   }
   const seen = new Set<string>()

@@ -47,6 +47,7 @@ const REASONS: Readonly<Record<NonNullable<GroupStatus['reason']>, string>> = {
   uncommitted: 'the group has read past it, and not committed it',
   broadcasting: 'broadcasting consumers keep their own offsets',
   untraceable: 'it was delivered, but a retry of it could not be traced',
+  sharedId: 'the latest retry or dead letter with its ID may be of another message that has the same ID',
   incomplete: 'the search for its retries is incomplete',
 }
 
@@ -62,6 +63,9 @@ export function addStatusCommand(message: Command, io: ClientIo): void {
         if (flags.json === true) await printJson(io, report)
         else await print(io, report.messages.map(describe).join('\n'))
         for (const note of notesOf(report)) printStatus(io, note)
+        const arrived = report.messages.filter(({ queueOffset }) => queueOffset !== undefined)
+        if (group !== undefined && arrived.length > 0 && arrived.every(({ groups }) => groups.length === 0))
+          throw new Error(`consumer group ${group} does not exist on ${arrived[0]?.broker}; see raftmq group list`)
         if (report.messages.length > 0) return
         const isComplete = !report.isCutShort && report.stale.length + report.unavailable.length === 0
         const reason = isComplete ? 'it was not stored, or retention has deleted it' : 'the search was incomplete'
@@ -78,7 +82,8 @@ function* notesOf({ hasMore, isCutShort, stale, unavailable }: StatusReport): Ge
   for (const broker of unavailable) yield `warning: the output lacks data of ${broker}, which is unavailable`
   if (isCutShort)
     yield 'warning: the search has reached its limit, so messages may be missing; specify --topic and an ID'
-  if (hasMore) yield 'older messages match too; raise --count, or look up their IDs with raftmq message find'
+  if (hasMore)
+    yield 'older messages match too; raise --count, specify --topic, or look up their IDs with raftmq message find'
 }
 
 function describe(message: MessageStatus): string {

@@ -221,7 +221,9 @@ async function carryOut(run: Run, plan: TopicPlan, verb: 'create' | 'change' | '
   const line =
     isUnchanged && verb === 'spread'
       ? `${topic} is already on ${flags.broker ?? 'every active broker group'}`
-      : `${topic}: ${queues} on ${brokers.join(', ')} (${outcome})`
+      : brokers.length === 0
+        ? `${topic}: ${queues} on ${plan.brokers.join(', ') || 'its broker groups'} (pending)`
+        : `${topic}: ${queues} on ${brokers.join(', ')} (${outcome})`
   const { queueType, cleanupPolicy, deleteRetentionMs, deduplicationWindowMs } = flags
   await reportChange(io, flags, line, {
     command,

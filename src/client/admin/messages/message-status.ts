@@ -98,7 +98,10 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
 
   const answers = await askEach(undefined, ['getMessageStatus', query, MessageStatuses])
   if (answers.length === 0) throw failure ?? clientErrors.create('CLIENT_NO_LEADER', 'no broker group is registered')
-  const all = answers.flatMap(({ messages }) => messages).sort((a, b) => b.storedAtMs - a.storedAtMs)
+  const hasId = ({ messageId }: MessageStatus): number => Number(messageId === query.key)
+  const all = answers
+    .flatMap(({ messages }) => messages)
+    .sort((a, b) => hasId(b) - hasId(a) || b.storedAtMs - a.storedAtMs)
   const isContinued = (one: MessageStatus): boolean =>
     all.some(
       ({ messageId, topic, stage, storedAtMs }) =>
