@@ -35,6 +35,7 @@ export function runLimitsSeed(request: SeedRequest): Promise<SeedReport> {
       hasLowLimits: false,
       schedule: { ...nodeSchedule, frequencies: { ...nodeSchedule.frequencies, changeMode: [0, 0] } },
       async started({ host, operator }) {
+        // oxlint-disable-next-line no-unmodified-loop-condition -- `delivered` ends it
         for (; isCleaning; await host.sleep(CLEAN_PERIOD_MS)) operator.deleteExpired()
       },
       async delivered({ cluster, victim }) {
