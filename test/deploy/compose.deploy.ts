@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { afterAll, expect, test } from 'vitest'
 import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
+import { commandsOf } from '../docs/pages.ts'
 import { Load } from './load.ts'
 import { compareModes, injectOtherFaults, killLeaderFiveTimes, readmeCommand, stopAtFirstFailure } from './steps.ts'
 import { doctorFindings, eventually, get, run, shell } from './tools.ts'
@@ -25,6 +26,14 @@ test("the README's command builds the image and waits until every service is hea
   await shell(process.env['DEPLOY_USES_DIST'] === undefined ? command : command.replace(' --build', ''))
   const states = (await compose("ps --format '{{.Service}} {{.Health}}'")).trim().split('\n')
   expect(states.filter((state) => !state.endsWith(' healthy')).map((state) => state.trim())).toEqual(['network'])
+})
+
+test("the guide's commands run the image, and kill and start a node", async () => {
+  const lines = [...commandsOf('containers.md', 'Image'), ...commandsOf('containers.md', 'Compose')]
+  // The image has just been built, and Debian and conda-forge have no Grafana.
+  const script = lines.filter((line) => !/^docker build|monitoring/.test(line)).join('\n')
+  expect(await shell(script.replace(' --build', ''))).toContain('Usage: raftmq')
+  await compose('up --wait')
 })
 
 test("the README's command kills the leader five times", () => killLeaderFiveTimes('compose'))

@@ -1,10 +1,17 @@
 /** Machines that boot Debian with systemd, and are set up as in docs/operations/deployment.md. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { commandsOf } from '../docs/pages.ts'
 import { eventually, repository, run, sandbox } from './tools.ts'
 
 /** A path in the output directory of `raftmq init`. */
 export const config = (...path: string[]): string => join(sandbox('SCRATCH'), 'config', ...path)
+
+/** The commands of the deployment guide that match. */
+export const installation = (pattern: RegExp): string =>
+  commandsOf('deployment.md', 'Three machines')
+    .filter((line) => pattern.test(line))
+    .join('\n')
 
 /** The test process has the address that ends with 1. */
 let lastNumber = 1
@@ -26,7 +33,7 @@ export class Machine {
       names.map(async (name) => {
         await run('bash', ['test/deploy/engines/machine.sh', name, String(++lastNumber), ...mounts])
         const machine = new Machine(name)
-        await machine.shell('useradd --system raftmq && install -d -o raftmq -m 700 /etc/raftmq')
+        await machine.shell(installation(/^(?:useradd|install -d) /))
         await machine.install('current')
         return machine
       }),

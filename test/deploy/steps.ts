@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { beforeEach, expect } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import type { Comparison } from '../../src/tools/compare/results.ts'
-import { codeBlocks } from '../docs/pages.ts'
+import { codeBlocks, commandsIn } from '../docs/pages.ts'
 import { sandbox, shell } from './tools.ts'
 
 /** The first command in the README that contains `text`, without its comment. */
 export function readmeCommand(text: string): string {
-  const lines = codeBlocks('README.md', 'sh').flatMap((block) => block.split('\n'))
-  const found = lines.map((line) => line.replace(/ +#.*/, '')).find((line) => line.includes(text))
+  const lines = codeBlocks('README.md', 'sh').flatMap(commandsIn)
+  const found = lines.find((line) => line.includes(text))
   return present(found, `a command with "${text}" in the README`)
 }
 

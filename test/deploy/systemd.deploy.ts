@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { codeBlocks } from '../docs/pages.ts'
 import { Load } from './load.ts'
-import { config, journals, Machine } from './machines.ts'
+import { config, installation, journals, Machine } from './machines.ts'
 import { injectOtherFaults, stopAtFirstFailure, verifyFaults } from './steps.ts'
 import { doctorFindings, eventually, raftmq, sandbox } from './tools.ts'
 
@@ -39,7 +39,7 @@ test('the previous build forms a secured cluster', async () => {
   for (const machine of machines) {
     await machine.install('previous')
     await machine.configure('*')
-    await machine.shell(`systemctl enable --now ${UNITS.join(' ')}`)
+    await machine.shell(installation(/^systemctl /))
   }
   for (const machine of machines) await machine.waitUntilReady()
   await load.start()

@@ -20,13 +20,10 @@ import { startProxy } from '../cluster/support/proxy-fixture.ts'
 import { certificatePath } from '../support/certificates.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
-import { Operator } from './operator.ts'
+import { eventually, FIRST, Operator } from './operator.ts'
 import { commandsOf } from './pages.ts'
 
-const FIRST = '10.0.0.1'
 const hasOpenSsl3 = /^OpenSSL [3-9]/.test(String(spawnSync('openssl', ['version']).stdout))
-const eventually = (check: () => Promise<unknown>): Promise<unknown> =>
-  vi.waitFor(check, { timeout: 40_000, interval: 200 })
 const daysLater = (days: number) => ({ ...systemClock, nowMs: () => systemClock.nowMs() + days * DAY_MS })
 
 /** Returns a function that closes every connection that a server has accepted, so that all handshakes are repeated. */
@@ -99,10 +96,11 @@ test('every port and outgoing connection follows a renewal and a CA rotation wit
   const gateways = { grpcServerPort: '8081', mqttPort: '1883', amqpPort: '5672' }
   operator.settings.namesrv = mutualTls
   operator.settings.broker = { ...mutualTls, ...gateways, enableProxy: 'true', enableMqtt: 'true', enableAmqp: 'true' }
-  const hosts = await operator.deploy()
-  await operator.run(commandsOf('tls.md', 'Client certificates'))
-  vi.stubEnv('RAFTMQ_TLS_CERT', 'raftmq-config/clients/shop/client.pem')
-  vi.stubEnv('RAFTMQ_TLS_KEY', 'raftmq-config/clients/shop/client.key')
+  const hosts = await operator.deploy('10.0.0', async () => {
+    await operator.run(commandsOf('tls.md', 'Client certificates'))
+    vi.stubEnv('RAFTMQ_TLS_CERT', 'raftmq-config/clients/shop/client.pem')
+    vi.stubEnv('RAFTMQ_TLS_KEY', 'raftmq-config/clients/shop/client.key')
+  })
   await healthy(operator)
 
   const installed = (name: string, host = FIRST): string => operator.local(`/etc/raftmq/${name}`, host)
@@ -147,14 +145,16 @@ test('every port and outgoing connection follows a renewal and a CA rotation wit
     await healthy(operator)
   }
 
-  expect(await findings(operator, daysLater(794))).toEqual([])
-  expect(await findings(operator, daysLater(796))).toEqual([
-    expect.stringMatching(/^warning: the certificate CN=raftmq-node expires on .*: name server .* broker-a n\d/),
-  ])
-  expect(await findings(operator, daysLater(3_621))).toEqual([
-    expect.stringMatching(/^error: the certificate CN=raftmq-node expired/),
-    expect.stringMatching(/^warning: the CA CN=raftmq-ca-\w+ expires/),
-  ])
+  await eventually(async () => {
+    expect(await findings(operator, daysLater(794))).toEqual([])
+    expect(await findings(operator, daysLater(796))).toEqual([
+      expect.stringMatching(/^warning: the certificate CN=raftmq-node expires on .*: name server .* broker-a n\d/),
+    ])
+    expect(await findings(operator, daysLater(3_621))).toEqual([
+      expect.stringMatching(/^error: the certificate CN=raftmq-node expired/),
+      expect.stringMatching(/^warning: the CA CN=raftmq-ca-\w+ expires/),
+    ])
+  })
   await operator.run(commandsOf('tls.md', 'Renew certificates'), hosts)
   await expectService()
   for (const port of metricsPorts) {
@@ -230,6 +230,8 @@ test('Add a node and Replace a node, which clients must be able to verify', asyn
   expect(await voters()).toEqual(['n0', 'n1', 'n2', 'n3'])
 
   operator.settings.broker = {}
+  // As the leader, n3 would require its stable address in the certificate of n4.
+  await operator.run(['raftmq member transfer-leader --to-node n0'])
   operator.brokers.get('10.0.0.2 broker-a')?.kill()
   await operator.run(commandsOf('membership.md', 'Replace a node'))
   expect(await voters()).toEqual(['n0', 'n2', 'n3', 'n4'])

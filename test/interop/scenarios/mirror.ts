@@ -1,13 +1,15 @@
-/** An application on the stock Java client moves from a stock cluster to RaftMQ through a mirror. */
+/** An application on the stock Java client moves from a stock cluster to RaftMQ through a mirror. The commands are those of the guide. */
 import assert from 'node:assert/strict'
 import { Admin, AdminConnection } from '../../../src/client/index.ts'
 import { MirrorAdmin } from '../../../src/client/admin/migration/mirrors.ts'
 import { decodeRecords } from '../../../src/message/record.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Link } from '../../../testkit/link.ts'
-import { runRaftmq } from '../../../testkit/raftmq-up.ts'
+import { checkout } from '../../../testkit/paths.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
+import { commandsOf } from '../../docs/pages.ts'
 import { Application } from '../support/application.ts'
+import { runCommands } from '../support/guide.ts'
 import { leaderAddress, startRaftmq } from '../support/raftmq.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
 import { type StockOptions, type StockRelease, startStock } from '../support/stock.ts'
@@ -73,7 +75,9 @@ async function moveApplication(context: Context, release: StockRelease, topology
       ),
     )
     const connection = own(new AdminConnection({ namesrv: standby.namesrv }))
-    const mirror = (...args: string[]): Promise<string> => runRaftmq(['mirror', ...args, '-n', standby.namesrv])
+    const [create = '', status = '', rehearse = '', promote = ''] = commandsOf('migration.md', 'Live: mirror')
+    const run = (line: string): Promise<string> =>
+      runCommands(line.replace('rocketmq-namesrv:9876', link.namesrv), checkout, { NAMESRV_ADDR: standby.namesrv })
     const progress = async () => (await new MirrorAdmin(connection).list().catch(() => undefined))?.mirrors[0]?.progress
     const isCaughtUp = async (): Promise<boolean> => {
       const { lagMs, problemCount, topicCount = 0 } = (await progress()) ?? {}
@@ -84,9 +88,10 @@ async function moveApplication(context: Context, release: StockRelease, topology
     await application.start(stock.namesrv)
     await application.sendRound()
     await application.catchUp()
-    await mirror('create', 'move', '--from', link.namesrv, '--topics', '*')
+    await run(create)
     await Promise.all([application.sendRound(), standby.killLeader()])
     await until('the mirror', isCaughtUp, progress)
+    assert.match(await run(status), /^move +broker-a .* copying /m)
     link.cut()
     await application.sendRound()
     await until('the outage', async () => (await progress())?.problems[0]?.kind === 'unreachable', progress)
@@ -121,7 +126,7 @@ async function moveApplication(context: Context, release: StockRelease, topology
     // On a slow machine, the application's delayed messages are delivered before the promotion.
     await send(source, busy, 'in two hours', 'DELAY\u000118\u0002')
 
-    await mirror('promote', 'move', '--dry-run')
+    await run(rehearse)
 
     // This producer ignores routes, so only a fence that refuses sends keeps its messages from being lost.
     const acknowledged: string[] = []
@@ -133,7 +138,7 @@ async function moveApplication(context: Context, release: StockRelease, topology
         if (acknowledged.push(`tail${at}`) > TAIL_MESSAGES) await pause(5)
       }
     })()
-    const report = await mirror('promote', 'move', '--yes')
+    const report = await run(promote)
     await sending
     const promotedMs = (await new MirrorAdmin(connection).list()).mirrors[0]?.promotion?.atMs ?? 0
     context.note(`${report.split('\n')[1]?.trim()}; writes paused for ${promotedMs - lastMs} ms`)

@@ -7,7 +7,8 @@ import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
-import { blocksOf, runCommands } from '../support/guide.ts'
+import { blocksOf } from '../../docs/pages.ts'
+import { runCommands } from '../support/guide.ts'
 import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 import { startStock } from '../support/stock.ts'
@@ -63,7 +64,7 @@ async function thereAndBack(): Promise<void> {
     own({ close: () => stop(server.child) })
     return server
   }
-  const [closed = '', ...security] = (blocksOf(WAY_BACK, 'properties')[0] ?? '').trim().split('\n')
+  const [closed = '', ...security] = (blocksOf('migration.md', WAY_BACK, 'properties')[0] ?? '').trim().split('\n')
   const namesrvLines = [`listenPort=${port}`, `kvConfigPath=${join(directory, 'kv.json')}`]
   try {
     const stock = own(await startStock({ properties: security }))
@@ -93,30 +94,30 @@ async function thereAndBack(): Promise<void> {
       ...TOLERATE_STALLS,
     ])
     await untilListed(namesrv, 'broker-a')
-    writeFileSync(join(directory, 'password'), admin.secretKey)
-    const [creating = '', promoting = ''] = blocksOf('Live: mirror', 'sh')
-    const create = creating.replace(
-      'rocketmq-namesrv:9876',
-      `${stock.namesrv} --source-user admin --source-password-file password`,
-    )
-    assert.match(await run(namesrv, create), /missing or different here: shop\./)
-    await assert.rejects(run(namesrv, promoting), /missing or different here: shop\./)
+    writeFileSync(join(directory, 'source.password'), admin.secretKey)
+    const [, promoting = ''] = blocksOf('migration.md', 'Live: mirror')
+    const create = blocksOf('migration.md', 'From a secured source')
+      .join('')
+      .replace('rocketmq-namesrv:9876', stock.namesrv)
+    await run(namesrv, create)
+    await run(stock.namesrv, `raftmq user create late --password ${shop.secretKey}`)
+    await assert.rejects(run(namesrv, promoting), /missing or different here: late\./)
     assert.equal(await send(stock.namesrv, 'orders'), 'broker-a')
-    await run(namesrv, create.replace('--topics', '--copy-users --topics'))
+    await run(namesrv, create.replace('mirror create', 'mirror set'))
     assert.match(await run(namesrv, promoting), /carried over: 30 scheduled/)
     assert.equal(await send(namesrv, 'orders'), 'broker-a')
 
     // The offline route reads the same users from an export.
-    await run(stock.namesrv, blocksOf('Users and ACLs', 'sh').join(''))
+    await run(stock.namesrv, blocksOf('migration.md', 'Users and ACLs').join(''))
     const { store, configFile } = await stock.leader()
     await stock.stop()
     const migrating = `raftmq migrate --from ${store} --from-config ${configFile} --dry-run`
     await assert.rejects(run(namesrv, migrating), /rocksdb-users/)
-    assert.match(await run(namesrv, `${migrating} --users exported/users.json`), /^users: 2$/m)
+    assert.match(await run(namesrv, `${migrating} --users exported/users.json`), /^users: 3$/m)
     await stock.close()
 
-    const [exporting = '', draining = ''] = blocksOf('After clients have used RaftMQ', 'sh')
-    const [exportingUsers = '', importingUsers = ''] = blocksOf(WAY_BACK, 'sh')
+    const [exporting = '', draining = ''] = blocksOf('migration.md', 'After clients have used RaftMQ')
+    const [exportingUsers = '', importingUsers = ''] = blocksOf('migration.md', WAY_BACK)
     await run(namesrv, exporting + exportingUsers)
     await stop(nameServer.child)
     serve('namesrv', [...namesrvLines, 'brokerAllowlist=127.0.0.1'])

@@ -1,0 +1,172 @@
+/** The rules for the operator's guides: commands come first, the CLI accepts them, and a test runs them. */
+import { type Command, CommanderError } from 'commander'
+import { describe, expect, test } from 'vitest'
+import { buildProgram, withLongFlags } from '../../src/cli/program.ts'
+import { codeBlocks, commandsIn, filesIn, guides, readPage, sectionsOf } from './pages.ts'
+
+const MAX_OPENING_SENTENCES = 2
+const MAX_OPENING_WORDS = 45
+
+/** The text before the first shell block, without headings, list numbers, link targets and the link to a translation. */
+const openingOf = (text: string): string =>
+  (text.split('```sh\n')[0] ?? '').replaceAll(/^#+ .*|^\[[^\]]+\]\(\S+\)$|^\d\. |\]\(\S+?\)|`[^`]*`/gm, '').trim()
+
+function startsWithCommands(text: string): boolean {
+  const opening = openingOf(text)
+  const sentences = opening.split(/[.?!:](?:\*\*)?\s+|[。：]\s*(?=\S)/)
+  return (
+    text.includes('```sh\n') &&
+    !/^(?:\||- )/m.test(opening) &&
+    sentences.length <= MAX_OPENING_SENTENCES &&
+    opening.split(/\s+/).length <= MAX_OPENING_WORDS
+  )
+}
+
+test('every operations page starts with commands, after at most two sentences', () => {
+  expect(filesIn('docs/operations/').filter((page) => !startsWithCommands(readPage(page)))).toEqual([])
+})
+
+test.each(['One. Two. Three:\n\n```sh\n', '一。二。三：\n\n```sh\n', '| a |\n\n```sh\n', 'No commands.'])(
+  'a page that starts with %j breaks that rule',
+  (text) => expect(startsWithCommands(`# Title\n\n${text}`)).toBe(false),
+)
+
+/**
+ * The sections that no test passes to `Operator.follow`: the number of their commands, and the test that reads them from the page or the
+ * reason why none can.
+ */
+const NOT_FOLLOWED: Readonly<Record<string, readonly [commands: number, runBy: string]>> = {
+  'README.md: Compare flush and replication modes': [2, 'test/deploy/steps.ts'],
+  'getting-started.md: Start a cluster': [
+    1,
+    'It installs and builds the checkout; the other sections use its `raftmq up`.',
+  ],
+  'getting-started.md: Node.js client': [4, 'It needs the npm registry; test/packages installs the same tarball.'],
+  'containers.md: Image': [2, 'test/deploy/compose.deploy.ts'],
+  'containers.md: Compose': [5, 'test/deploy/compose.deploy.ts'],
+  'containers.md: Kubernetes': [1, 'It needs an image registry and three Kubernetes nodes.'],
+  'containers.md: On one node': [1, 'test/deploy/helm.deploy.ts'],
+  'containers.md: Replace a lost volume': [1, 'test/deploy/helm.deploy.ts'],
+  'containers.md: Add or remove a group': [2, 'test/deploy/helm.deploy.ts'],
+  'fault-testing.md: Compare the modes': [
+    3,
+    'Each is a benchmark of several minutes; test/tools/compare runs shorter ones.',
+  ],
+  'migration.md: Migrate from RocketMQ': [2, 'It repeats the first commands of "Check the store" and "Live: mirror".'],
+  'migration.md: Users and ACLs': [1, 'test/interop/scenarios/secured-migration.ts'],
+  'migration.md: Check the store': [1, 'test/interop/scenarios/offline-migration.ts'],
+  'migration.md: Convert the store': [1, 'test/interop/scenarios/offline-migration.ts'],
+  'migration.md: After clients have used RaftMQ': [4, 'test/interop/scenarios/secured-migration.ts'],
+  'migration.md: On a secured cluster': [3, 'test/interop/scenarios/secured-migration.ts'],
+  "rocketmq-scripts.md: RocketMQ's start scripts": [6, 'test/cli/rocketmq-scripts.test.ts'],
+  'tls.md: Renew certificates': [3, 'test/docs/certificates.test.ts'],
+  'tls.md: Rotate the CA': [7, 'test/docs/certificates.test.ts'],
+  'tls.md: Create certificates': [4, 'test/docs/certificates.test.ts'],
+  'tls.md: Client certificates': [1, 'test/docs/certificates.test.ts'],
+}
+
+test('every shell block is run by a test, or is listed with a reason', () => {
+  const sources = filesIn('test/docs/').map(readPage).join('')
+  const calls = sources.matchAll(/\.follow\(\s*'([^']+)',\s*'([^']+)'/g)
+  const followed = new Set([...calls].map(([, guide, heading]) => `${guide}: ${heading}`))
+  const others = [...guides.keys()]
+    .flatMap((guide) =>
+      [...sectionsOf(guide)].map(
+        ([heading, blocks]) => [`${guide}: ${heading}`, blocks.flatMap(commandsIn).length] as const,
+      ),
+    )
+    .filter(([section]) => !followed.has(section))
+  const listed = Object.entries(NOT_FOLLOWED).map(([section, [commands]]) => [section, commands])
+  expect(Object.fromEntries(others)).toEqual(Object.fromEntries(listed))
+})
+
+test('the tests that are said to run a section refer to it', () => {
+  const unread = Object.entries(NOT_FOLLOWED).filter(([section, [, runBy]]) => {
+    const names = section.split(/: (.*)/, 2)
+    return runBy.startsWith('test/') && !names.some((name) => readPage(runBy).includes(`${name}'`))
+  })
+  expect(unread).toEqual([])
+})
+
+const PLACEHOLDER = /^[A-Z][A-Z_]*$/
+const PARSED = new Error('parsed')
+/** Their hidden options are not deprecated, but RocketMQ's own. */
+const STOCK_COMMANDS = new Set(['namesrv', 'broker', 'proxy'])
+
+function prepare(command: Command): void {
+  command.exitOverride().configureOutput({ writeOut: () => undefined, writeErr: () => undefined })
+  for (const input of [...command.options, ...command.registeredArguments]) {
+    const { parseArg } = input
+    if (parseArg !== undefined)
+      input.argParser((text, previous) => (PLACEHOLDER.test(text) ? text : parseArg.call(input, text, previous)))
+  }
+  command.commands.forEach(prepare)
+}
+
+/** What is wrong with a command line that starts with `raftmq`. One that is not `isComplete` only mentions a command or an option. */
+async function problemOf(line: string, isComplete: boolean): Promise<string | undefined> {
+  const words = line.match(/'[^']*'|"[^"]*"|\S+/g) ?? []
+  const argv = withLongFlags(words.slice(1).map((word) => word.replaceAll(/^['"]|['"]$/g, '')))
+  const program = await buildProgram(argv, '1')
+  let command = program
+  for (const word of argv) {
+    const child = command.commands.find((each) => each.name() === word)
+    if (child === undefined && command.commands.length > 0 && !isComplete && /^[a-z]/.test(word))
+      return `no command ${word}`
+    if (child === undefined) break
+    if (!command.createHelp().visibleCommands(command).includes(child)) return `${word} is deprecated`
+    command = child
+  }
+  for (const flag of argv.flatMap((word) => /^--?[a-z][\w-]*/i.exec(word) ?? [])) {
+    const option = [...command.options, ...program.options].find(({ long, short }) => flag === long || flag === short)
+    if (option === undefined && flag !== '--help') return `no option ${flag}`
+    if (option?.hidden === true && !STOCK_COMMANDS.has(command.name())) return `${flag} is deprecated`
+  }
+  if (!isComplete) return undefined
+  if (/^raftmq config (?:show|set) (?!.*--(?:broker|name-servers))/.test(`${line} `))
+    return 'omitting --broker is deprecated'
+  prepare(program)
+  // This hook precedes those of the commands, which connect to a cluster.
+  program.hook('preAction', () => Promise.reject(PARSED))
+  const error: unknown = await program.parseAsync(argv, { from: 'user' }).catch((thrown: unknown) => thrown)
+  if (!(error instanceof CommanderError)) return error === PARSED ? undefined : String(error)
+  return error.exitCode === 0 ? undefined : error.message
+}
+
+/** The lines of shell blocks are complete, and so is a command in the text that the reader is told to run. */
+function commandLinesOf(page: string): (readonly [line: string, isComplete: boolean])[] {
+  const inBlocks = codeBlocks(page, 'sh')
+    .flatMap(commandsIn)
+    .flatMap((line) => /(?<=^|^npx |^env .* )raftmq (?:'[^']*'|[^|>&])*/.exec(line) ?? [])
+  const inText = readPage(page).matchAll(/(\b[Rr]un\s+)?`(?:npx )?(raftmq [^`]+)`/g)
+  return [
+    ...inBlocks.map((line) => [line, true] as const),
+    ...[...inText].map(([, run, line = '']) => [line, run !== undefined] as const),
+  ]
+}
+
+describe('the command tree', () => {
+  test('accepts every documented command line, and none has a deprecated spelling', async () => {
+    const pages = ['README.md', ...filesIn('docs/')].filter((path) => /(?<!decisions\/.*|zh-CN)\.md$/.test(path))
+    const lines = pages.flatMap((page) => commandLinesOf(page).map((line) => [page, ...line] as const))
+    expect(lines.length).toBeGreaterThan(300)
+    const problems: string[] = []
+    for (const [page, line, isComplete] of lines) {
+      const problem = await problemOf(line, isComplete)
+      if (problem !== undefined) problems.push(`${page}: ${line}: ${problem}`)
+    }
+    expect(problems).toEqual([])
+  })
+
+  test.each([
+    ['raftmq member transfer-leader', true, "required option '--to-node"],
+    ['raftmq member transfer-leader --to n1', false, '--to is deprecated'],
+    ['raftmq config permission wipe', false, 'permission is deprecated'],
+    ['raftmq config set a=1', true, 'omitting --broker'],
+    ['raftmq topic alter', false, 'no command alter'],
+    ['raftmq topic show', true, 'missing required argument'],
+    ['raftmq topic create T --max-age soon', true, 'is invalid'],
+  ])('rejects "%s"', async (line, isComplete, problem) => {
+    expect(await problemOf(line, isComplete)).toContain(problem)
+  })
+})

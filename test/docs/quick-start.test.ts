@@ -1,0 +1,54 @@
+/** Follows the README and the other pages that begin with `raftmq up`, whose nodes are processes. */
+import { existsSync, readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { expect, test, vi } from 'vitest'
+import { Producer } from '../../src/client/index.ts'
+import { raftmqUp } from '../../testkit/raftmq-up.ts'
+import { opened } from '../support/open.ts'
+import { eventually, FIRST, Operator, TOLERATE_STALLS } from './operator.ts'
+
+const report = (): unknown => JSON.parse(readFileSync('raftmq-verify/verify.json', 'utf8'))
+
+test('the first commands, on a local cluster', { timeout: 300_000 }, async () => {
+  const operator = await Operator.create()
+  const settings = Object.entries(TOLERATE_STALLS).map((entry) => entry.join('='))
+  const cluster = await raftmqUp({ dir: resolve('.raftmq'), settings })
+  opened({ close: () => cluster.stop() })
+  vi.stubEnv('NAMESRV_ADDR', cluster.namesrv)
+  const skip = { 'npm start': 'It installs and builds the checkout, and then runs `raftmq up`.' }
+  expect(await operator.follow('README.md', 'Quick start', { skip })).toMatch(/^hello$/m)
+  expect(await operator.follow('getting-started.md', 'Send and receive')).toMatch(/^hello$/m)
+  await operator.follow('getting-started.md', 'Connect an application', {
+    values: { 'http://127.0.0.1:8090': cluster.console },
+  })
+
+  operator.load('RAFTMQ_PROXY_REMOTING_LISTEN_PORT=8080 RAFTMQ_PROXY_BIND_ADDRESS=127.0.0.1 RAFTMQ_PROXY_WORKERS=1')
+  await operator.follow('proxy.md', 'Beside a local cluster', {
+    values: { '127.0.0.1:9876': cluster.namesrv, '9081': String(operator.port(FIRST, 9081)) },
+  })
+  const producer = opened(new Producer({ namesrv: operator.local(`${FIRST}:8080`), sendTimeoutMs: 60_000 }))
+  await producer.start()
+  await producer.send({ topic: 'demo', body: 'proxied' })
+  await producer.close()
+  await operator.stopProcesses()
+
+  const leader = (await cluster.status()).find(({ role }) => role === 'leader')
+  await operator.follow('getting-started.md', 'Kill the leader', { values: { LEADER_PID: String(leader?.pid) } })
+  await operator.expectMessages('demo', 'hello', 'hello', 'hello', 'proxied')
+  await eventually(async () => expect((await cluster.status()).filter(({ pid }) => pid !== undefined)).toHaveLength(3))
+  await operator.run(['raftmq doctor'])
+
+  const values = { 'kill-leader': 'kill-leader --rounds 1 --rate 100' }
+  const passed = { passed: true, rounds: [{ fault: 'kill-leader', lost: 0 }] }
+  const needsEngine = 'It needs Docker or Kubernetes: see test/deploy.'
+  await operator.follow('README.md', 'Kill the leader', { values, skip: { '--target': needsEngine } })
+  expect(report()).toMatchObject(passed)
+  await operator.follow('fault-testing.md', 'Fault testing', {
+    values,
+    skip: { compare: 'It is a benchmark of several minutes; test/tools/compare runs shorter ones.' },
+  })
+  expect(report()).toMatchObject(passed)
+
+  await operator.follow('README.md', 'Deploy three-node groups', { skip: { docker: needsEngine, helm: needsEngine } })
+  expect(existsSync('raftmq-config/hosts/10.0.0.3/broker-a.properties')).toBe(true)
+})
