@@ -9,7 +9,7 @@ const CONSEQUENCES = {
   'unlisted-messages':
     'they are dropped, which is right if their topic was deleted. Otherwise, start RocketMQ and stop it cleanly to repair its files',
   'rocksdb-metadata':
-    'the JSON files in config are used, however old they are. Refresh them first with mqadmin rocksDBConfigToJson',
+    'the JSON files in config are used, however old they are. Write them with raftmq metadata export --dir STORE/config just before you stop RocketMQ',
   'rocksdb-pop': 'unacknowledged POP messages are not delivered again. Let consumers finish first',
   'rocksdb-timers': 'pending timer messages may be dropped or repeated. Let them become due first',
   'rocksdb-transactions': 'open transactions may be dropped. Let producers finish first',

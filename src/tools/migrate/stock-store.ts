@@ -240,7 +240,12 @@ export class StockStore {
     const metadata = ['topics', 'subscriptionGroups', 'consumerOffsets', 'metadata', 'rdb'].map(
       (name) => `config/${name}`,
     )
-    findings.list('rocksdb-metadata', 'topics, groups or offsets are in RocksDB', databases(...metadata))
+    const inRocksDb = databases(...metadata)
+    findings.list('rocksdb-metadata', 'topics, groups or offsets are in RocksDB', inRocksDb)
+    const missing = ['topics.json', 'subscriptionGroup.json', this.#offsetsFile()].filter(
+      (name) => inRocksDb.length > 0 && !existsSync(join(this.root, 'config', name)),
+    )
+    findings.list('rocksdb-metadata', 'these files are missing, so all that belongs in them would be dropped', missing)
     findings.list(
       'consume-queues',
       'the consume queues are in RocksDB',

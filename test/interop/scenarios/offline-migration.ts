@@ -1,6 +1,6 @@
 /** A stock application moves from RocketMQ to a Raft group with `raftmq migrate`, and back. The commands are those of the guide. */
 import assert from 'node:assert/strict'
-import { cpSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
@@ -8,10 +8,10 @@ import { freePorts } from '../../../testkit/ports.ts'
 import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { Application } from '../support/application.ts'
-import { follow } from '../support/guide.ts'
+import { blocksOf, follow, runCommands } from '../support/guide.ts'
 import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
-import { type StockOptions, type StockRelease, type StockTarget, startStock } from '../support/stock.ts'
+import { type StockOptions, type StockTarget, startStock } from '../support/stock.ts'
 
 const GET_MAX_OFFSET = 30
 const GET_ROUTEINFO_BY_TOPIC = 105
@@ -43,12 +43,26 @@ async function prepare(root: string, stock: StockTarget): Promise<string[]> {
   })
 }
 
-async function move(context: Context, options: StockOptions & { release: StockRelease }, returns: boolean) {
+interface Case extends Required<Pick<StockOptions, 'release' | 'topology'>> {
+  /** A setting that moves state into RocksDB, and the findings that it must cause. */
+  readonly rocksDb?: { readonly setting: string; readonly findings: readonly string[] }
+  readonly returns?: boolean
+}
+
+/** A migration must name what is in RocksDB, and write nothing until all of that is accepted. Returns the flag that accepts it. */
+async function expectRefusal(findings: readonly string[], directory: string, namesrv: string): Promise<string> {
+  await assert.rejects(follow('Convert the store', directory, namesrv), new RegExp(`--accept ${findings.join()}$`, 'm'))
+  assert.ok(!existsSync(join(directory, 'data')), 'a refused migration wrote to its destination')
+  return `--accept ${findings.join()}`
+}
+
+async function move(context: Context, { rocksDb, returns = false, ...options }: Case) {
   const root = temporaryDirectory('migration')
   const application = new Application({ name: context.name('shop'), release: options.release })
   const nodes: RaftmqProcess[] = []
   const stopNodes = (): Promise<unknown> => Promise.all(nodes.map(({ child }) => stop(child)))
-  const stocks = [await startStock({ ...options, properties: ['transactionCheckInterval=3600000'] })]
+  const properties = ['transactionCheckInterval=3600000', ...(rocksDb === undefined ? [] : [rocksDb.setting])]
+  const stocks = [await startStock({ ...options, properties })]
   try {
     const [stock] = stocks
     assert.ok(stock !== undefined)
@@ -58,18 +72,22 @@ async function move(context: Context, options: StockOptions & { release: StockRe
     await application.start(namesrv)
     await application.sendRound()
     await application.catchUp()
-    await application.sendRound({ delayLevel: 4, timerMs: 30_000 })
+    await application.sendRound({ delayLevel: 5, timerMs: 60_000 })
     await application.untilOrdersConsumed()
     await application.stop()
     const directories = await prepare(root, stock)
     const [first = ''] = directories
     await assert.rejects(follow('Convert the store', first, namesrv), /is in use by process|abort exists/)
+    if (rocksDb !== undefined) await follow('Metadata in RocksDB', first, namesrv)
     await stock.stop()
 
-    const report = await follow('Check the store', first, namesrv)
+    const accepted = rocksDb === undefined ? '' : await expectRefusal(rocksDb.findings, first, namesrv)
+    const migrate = (heading: string, directory: string): Promise<string> =>
+      runCommands(`${blocksOf(heading, 'sh').join('').trim()} ${accepted}`, directory, {})
+    const report = await migrate('Check the store', first)
     assert.match(report, /^open transactions: 4$/m)
     context.note(report.match(/^pending .*/gm)?.join(', ') ?? '')
-    for (const directory of directories) await follow('Convert the store', directory, namesrv)
+    for (const directory of directories) await migrate('Convert the store', directory)
     for (const directory of directories)
       nodes.push(spawnRaftmq(['broker', '-c', join(directory, 'broker-a.properties')]))
     const route = async (): Promise<string> =>
@@ -115,20 +133,31 @@ async function move(context: Context, options: StockOptions & { release: StockRe
   }
 }
 
-const cases = [
+const cases: readonly Case[] = [
   { release: '5.5', topology: 'master' },
+  { release: '5.5', topology: 'master-slave' },
+  { release: '5.5', topology: 'sync-master-slave' },
   { release: '5.5', topology: 'dledger-3' },
-  { release: '4.9', topology: 'master-slave' },
+  { release: '5.5', topology: 'controller' },
+  { release: '4.9', topology: 'master' },
+  { release: '4.9', topology: 'master-slave', returns: true },
+  { release: '4.9', topology: 'sync-master-slave' },
   { release: '4.9', topology: 'dledger-3' },
-] as const
+  {
+    release: '5.5',
+    topology: 'master',
+    rocksDb: { setting: 'storeType=defaultRocksDB', findings: ['rocksdb-metadata', 'consume-queues'] },
+  },
+  { release: '5.5', topology: 'master', rocksDb: { setting: 'configManagerVersion=v2', findings: ['rocksdb-metadata'] } },
+]
 
-export const offlineMigration: readonly Scenario[] = cases.map((options, at) => {
-  const returns = at === 2
+export const offlineMigration: readonly Scenario[] = cases.map((one, at) => {
+  const source = [one.topology, one.rocksDb?.setting ?? []].flat().join(', ')
   return {
-    name: `raftmq migrate moves an application from RocketMQ ${options.release} (${options.topology})${returns ? ', and it can return' : ''}`,
+    name: `raftmq migrate moves an application from RocketMQ ${one.release} (${source})${one.returns === true ? ', and it can return' : ''}`,
     skip: (target) => (target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'),
     timeoutMs: 300_000,
     isLong: at > 0,
-    run: (context) => move(context, options, returns),
+    run: (context) => move(context, one),
   }
 })

@@ -18,8 +18,11 @@ export interface StockOptions {
   readonly release?: StockRelease
   /** Default `broker-a`. */
   readonly brokerName?: string
-  /** One master (the default), a master and a slave, or a DLedger group of one or three members. */
-  readonly topology?: 'master' | 'master-slave' | 'dledger-1' | 'dledger-3'
+  /**
+   * One master (the default), an `ASYNC_MASTER` or a `SYNC_MASTER` with a slave, a DLedger group of one or three members, or two brokers
+   * whose name server is their controller.
+   */
+  readonly topology?: keyof typeof MEMBERS
   /** The listen address. The advertised address stays 127.0.0.1, so that a recorder can sit in between. */
   readonly bindAddress?: string
   readonly namesrvPort?: number
@@ -158,10 +161,12 @@ const brokerMain = 'org.apache.rocketmq.broker.BrokerStartup'
 
 /** A clean shutdown waits for each of the broker's threads in turn. */
 const SHUTDOWN_MS = 120_000
-const MEMBERS = { master: 1, 'master-slave': 2, 'dledger-1': 1, 'dledger-3': 3 }
+const MEMBERS = { master: 1, 'master-slave': 2, 'sync-master-slave': 2, 'dledger-1': 1, 'dledger-3': 3, controller: 2 }
 
 function roleProperties({ topology, brokerName = 'broker-a' }: StockOptions, at: number, ports: number[]): string[] {
   if (topology === 'master-slave') return [`brokerId=${at}`, `brokerRole=${at === 0 ? 'ASYNC_MASTER' : 'SLAVE'}`]
+  if (topology === 'sync-master-slave') return [`brokerId=${at}`, `brokerRole=${at === 0 ? 'SYNC_MASTER' : 'SLAVE'}`]
+  if (topology === 'controller') return ['enableControllerMode=true', 'allAckInSyncStateSet=true']
   if (topology?.startsWith('dledger') !== true) return ['brokerId=0']
   const peers = ports.map((port, id) => `n${id}-127.0.0.1:${port - 1}`).join(';')
   return ['enableDLegerCommitLog=true', `dLegerGroup=${brokerName}`, `dLegerPeers=${peers}`, `dLegerSelfId=n${at}`]
@@ -269,12 +274,29 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
   }
 }
 
+async function withController({ properties = [], namesrvProperties = [], ...options }: StockOptions): Promise<StockOptions> {
+  const address = `127.0.0.1:${await freePorts(1)}`
+  const controller = [
+    'enableControllerInNamesrv=true',
+    'controllerDLegerGroup=controller',
+    `controllerDLegerPeers=n0-${address}`,
+    'controllerDLegerSelfId=n0',
+    'controllerStorePath=controller',
+  ]
+  return {
+    ...options,
+    properties: [`controllerAddr=${address}`, ...properties],
+    namesrvProperties: [...controller, ...namesrvProperties],
+  }
+}
+
 /** Starts a stock name server and broker from Maven Central with a small heap. */
 export async function startStock(options: StockOptions = {}): Promise<StockTarget> {
   if (options.namesrv !== undefined) return startStockBroker(options.namesrv, options)
-  const namesrv = await startStockNamesrv(options)
+  const settings = options.topology === 'controller' ? await withController(options) : options
+  const namesrv = await startStockNamesrv(settings)
   try {
-    const broker = await startStockBroker(namesrv.address, options)
+    const broker = await startStockBroker(namesrv.address, settings)
     return {
       ...broker,
       output: () => `${namesrv.output()}\n${broker.output()}`,

@@ -1,6 +1,6 @@
 /** `raftmq migrate`, on the stores of real RocketMQ brokers. */
 import { once } from 'node:events'
-import { appendFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -250,6 +250,16 @@ describe('a dry run', () => {
     await node.start(source.recordedMs)
     await node.send('jobs', 'next', 0, 'INNER_MULTI_DISPATCH\u0001%LMQ%device\u0002')
     expect(await node.bodies('%LMQ%device')).toEqual(['job', 'next'])
+  })
+
+  test('says that offsets in RocksDB would be dropped if no file has them', async () => {
+    const [source, node] = [recorded('5.5-master'), await Node.master()]
+    const config = join(source.store, 'config')
+    mkdirSync(join(config, 'rdb'))
+    writeFileSync(join(config, 'rdb/000001.sst'), 'rows')
+    expect((await node.run(source, [])).error).not.toContain('are missing')
+    for (const name of ['consumerOffset.json', 'consumerOffset.json.bak']) rmSync(join(config, name), { force: true })
+    expect((await node.run(source, [])).error).toMatch(/would be dropped: consumerOffset\.json.*raftmq metadata export/s)
   })
 
   test('takes the users and ACLs that were exported from the running source', async () => {
