@@ -7,8 +7,6 @@
  * ever dials a former member, and every message keeps its offset.
  */
 import { createHash } from 'node:crypto'
-import { existsSync, readdirSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
 import { supportedLevelOf } from '../../broker/foundation/node/replicated-state.ts'
@@ -18,7 +16,13 @@ import type { Membership } from '../../raft/protocol/types.ts'
 import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
 import { type BrokerParts, featuresOf } from '../../server/running-broker.ts'
 import { untouchedTables } from '../../server/single-node-recovery.ts'
-import { type CommitLog, type DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../../store/index.ts'
+import {
+  type CommitLog,
+  type DataDirectory,
+  type FileSystem,
+  nodeFileSystem,
+  rejectRocketMqStore,
+} from '../../store/index.ts'
 import {
   type BackupFile,
   type BackupSink,
@@ -61,6 +65,7 @@ export const restoreBackup = (deps: RestoreDeps & BackupFile): Promise<RestoredB
 /** Rejects with `BACKUP_*` before anything is written. After a later failure, it removes what it has written. */
 export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<RestoredBackup> {
   const { path, options, parts, signal } = deps
+  const { fileSystem = nodeFileSystem } = parts
   const progress = (phase: 'verifying' | 'restoring'): OnProgress => {
     const report = deps.progress?.(phase)
     return (...bytes) => {
@@ -71,8 +76,8 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
   if (options.role === 'slave')
     throw refused('a slave copies its master: restore the master, and start the slave empty')
   for (const directory of [options.storePathRootDir, options.storePathCommitLog])
-    await rejectRocketMqStore(nodeFileSystem, directory)
-  checkEmpty(options)
+    await rejectRocketMqStore(fileSystem, directory)
+  await checkEmpty(options, fileSystem)
   const [backup, logged] = await verifyWithMembership(read, path, progress('verifying'))
   checkSupported(path, backup, parts)
   if (backup.broker !== options.brokerName) {
@@ -83,7 +88,7 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
   await deps.checkMembers?.(members, source)
   if (deps.isDryRun === true) return { ...backup, members, membersFrom: source }
   // Check again: verification can take hours, and the directory may have been used in the meantime.
-  checkEmpty(options)
+  await checkEmpty(options, fileSystem)
   const directory = await openDataDirectory(options, parts)
   const { isNew } = directory
   try {
@@ -91,7 +96,7 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
     await fill(directory, backup, membership, deps, (sink) => read(sink, progress('restoring')))
   } catch (error) {
     await directory.close()
-    if (isNew) for (const entry of entriesOf(options)) await rm(entry, { recursive: true, force: true })
+    if (isNew) for (const entry of await entriesOf(options, fileSystem)) await remove(fileSystem, entry)
     throw error
   }
   await directory.close()
@@ -112,22 +117,28 @@ export function checkSupported(
   )
 }
 
-function checkEmpty(options: BrokerOptions): void {
-  const [entry] = entriesOf(options)
+async function remove(fileSystem: FileSystem, path: string): Promise<void> {
+  const isDirectory = (await fileSystem.stat(path))?.isDirectory === true
+  await (isDirectory ? fileSystem.removeDirectory(path) : fileSystem.unlink(path))
+}
+
+async function checkEmpty(options: BrokerOptions, fileSystem: FileSystem): Promise<void> {
+  const [entry] = await entriesOf(options, fileSystem)
   if (entry !== undefined)
     throw refused(`the data directory is not empty: it contains ${entry}; move its contents away`)
 }
 
 /** The contents of the node's directories, other than the directories themselves, which may be mount points. */
-export function entriesOf({ storePathRootDir, storePathCommitLog }: BrokerOptions): string[] {
-  return [storePathRootDir, storePathCommitLog]
-    .filter((directory) => existsSync(directory))
-    .flatMap((directory) =>
-      readdirSync(directory)
-        .filter((name) => name !== LOST_AND_FOUND)
-        .map((name) => join(directory, name)),
-    )
-    .filter((entry) => relative(entry, storePathCommitLog) !== '')
+export async function entriesOf(
+  { storePathRootDir, storePathCommitLog }: BrokerOptions,
+  fileSystem: FileSystem,
+): Promise<string[]> {
+  const entries: string[] = []
+  for (const directory of [storePathRootDir, storePathCommitLog]) {
+    const names = (await fileSystem.stat(directory)) === undefined ? [] : await fileSystem.readdir(directory)
+    for (const name of names) if (name !== LOST_AND_FOUND) entries.push(join(directory, name))
+  }
+  return entries.filter((entry) => relative(entry, storePathCommitLog) !== '')
 }
 
 async function fill(

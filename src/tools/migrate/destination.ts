@@ -46,7 +46,7 @@ export async function checkDestination(options: BrokerOptions, source: string): 
     if (!within.startsWith('..') && !isAbsolute(within))
       throw refused(`${directory} is inside the source: choose another storePathRootDir and storePathCommitLog`)
   }
-  const [entry] = entriesOf(options)
+  const [entry] = await entriesOf(options, nodeFileSystem)
   if (entry !== undefined && !existsSync(markerOf(options)))
     throw refused(`the data directory is not empty: it contains ${entry}; move its contents away`)
 }
@@ -97,10 +97,10 @@ export function rehearse({ owners, byName }: ReplicatedState<Tables>, { command,
 }
 
 /** Throws `MIGRATION_REFUSED` if the directory has an interrupted migration of another log. Returns whether it has one of this log. */
-export function isResumable(options: BrokerOptions, clusterId: string): boolean {
+export async function isResumable(options: BrokerOptions, clusterId: string): Promise<boolean> {
   const marker = markerOf(options)
   // Without anything beside it, the marker may be incomplete.
-  if (entriesOf(options).every((entry) => entry === marker)) return false
+  if ((await entriesOf(options, nodeFileSystem)).every((entry) => entry === marker)) return false
   if (existsSync(marker) && readFileSync(marker, 'utf8') === clusterId) return true
   throw refused(
     `${options.storePathRootDir} has an interrupted migration with another source, configuration or version; empty it to start again`,
@@ -139,7 +139,7 @@ export class Destination {
   async open(timestampMs: number): Promise<number> {
     const [options, parts] = [this.#options, this.#parts]
     this.#timestampMs = timestampMs
-    this.#claim()
+    await this.#claim()
     const directory = await openDataDirectory(options, parts, true)
     const fatal = (error: Error): void => {
       this.#failure ??= error
@@ -246,8 +246,8 @@ export class Destination {
     }
   }
 
-  #claim(): void {
-    if (isResumable(this.#options, this.#clusterId)) return
+  async #claim(): Promise<void> {
+    if (await isResumable(this.#options, this.#clusterId)) return
     const marker = markerOf(this.#options)
     rmSync(marker, { force: true })
     createPrivateFile(marker, this.#clusterId)

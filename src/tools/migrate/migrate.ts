@@ -115,7 +115,7 @@ export async function migrate(deps: MigrationDeps): Promise<MigrationReport> {
   const storeHost = storeHostOf(options)
   const logId = logIdOf(store, plan, options, { storeHost, version: parts.version })
   const destination = isDryRun ? undefined : new Destination(options, parts, logId)
-  if (isDryRun && deps.configuration !== undefined) isResumable(options, logId)
+  if (isDryRun && deps.configuration !== undefined) await isResumable(options, logId)
   const replicated = destination?.replicated ?? offlineTables(options, parts, () => undefined)
   const converter = new Converter({ store, plan, tables: replicated.tables, storeHost })
   const sourceBytes = plan.endOffset - plan.startOffset

@@ -148,7 +148,11 @@ const cases: readonly Case[] = [
     topology: 'master',
     rocksDb: { setting: 'storeType=defaultRocksDB', findings: ['rocksdb-metadata', 'consume-queues'] },
   },
-  { release: '5.5', topology: 'master', rocksDb: { setting: 'configManagerVersion=v2', findings: ['rocksdb-metadata'] } },
+  {
+    release: '5.5',
+    topology: 'master',
+    rocksDb: { setting: 'configManagerVersion=v2', findings: ['rocksdb-metadata'] },
+  },
 ]
 
 export const offlineMigration: readonly Scenario[] = cases.map((one, at) => {

@@ -274,7 +274,11 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
   }
 }
 
-async function withController({ properties = [], namesrvProperties = [], ...options }: StockOptions): Promise<StockOptions> {
+async function withController({
+  properties = [],
+  namesrvProperties = [],
+  ...options
+}: StockOptions): Promise<StockOptions> {
   const address = `127.0.0.1:${await freePorts(1)}`
   const controller = [
     'enableControllerInNamesrv=true',

@@ -259,7 +259,9 @@ describe('a dry run', () => {
     writeFileSync(join(config, 'rdb/000001.sst'), 'rows')
     expect((await node.run(source, [])).error).not.toContain('are missing')
     for (const name of ['consumerOffset.json', 'consumerOffset.json.bak']) rmSync(join(config, name), { force: true })
-    expect((await node.run(source, [])).error).toMatch(/would be dropped: consumerOffset\.json.*raftmq metadata export/s)
+    expect((await node.run(source, [])).error).toMatch(
+      /would be dropped: consumerOffset\.json.*raftmq metadata export/s,
+    )
   })
 
   test('takes the users and ACLs that were exported from the running source', async () => {
