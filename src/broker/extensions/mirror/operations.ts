@@ -46,6 +46,7 @@ export const mirrorOperations = defineOperations({
    * `obstacles` says why this group could not copy that broker. The entry of `sourceBroker` also has the `findings` of the preflight.
    */
   inspectMirrorSource: operation({
+    addedFields: ['sourceBroker'],
     request: shape({
       ...named,
       source: SourceAccess,
@@ -67,6 +68,7 @@ export const mirrorOperations = defineOperations({
   }),
   /** Creates a mirror in this group, or replaces the definition of one that is copying. */
   setMirror: operation({
+    addedFields: ['mustExist'],
     request: shape({ ...named, ...MirrorDefinition.fields, mustExist: maybe(isBoolean) }),
     result: none,
     ...toChange,
@@ -90,6 +92,7 @@ export const mirrorOperations = defineOperations({
   }),
   /** Rehearses a promotion without fencing the source. Returns what would block it, and the findings that are not `accepted`. */
   checkMirrorPromotion: operation({
+    addedFields: ['accepted'],
     request: shape({ ...named, accepted: maybe(arrayOf(field.keyword, 64)) }),
     result: arrayOf(isString),
     ...toRead,
@@ -156,6 +159,7 @@ export const mirrorOperations = defineOperations({
    * absent on the last page. The scheduled messages before `copied` are only named, and a preview with `copied` has only those after it.
    */
   readFencedPending: operation({
+    addedFields: ['unfenced', 'copied'],
     request: shape({
       ...ofFence,
       cursor: maybe(field.shortText),

@@ -73,6 +73,7 @@ export const staticTopicOperations = defineOperations({
    * spread over `brokerNames`, by default over all active groups.
    */
   updateStaticTopic: operation({
+    addedFields: ['expectedQueueCount'],
     ...update,
     result: StaticTopicDescription,
     audit: (request) => ['static topic created or updated', request],

@@ -39,6 +39,11 @@ export interface OperationPolicy {
   readonly callsAuditedOperations?: true | undefined
   /** It is refused until the group has reached this feature level. Default 1. */
   readonly featureLevel?: number
+  /**
+   * The optional fields of its request that an earlier release lacks and must not ignore, such as a condition. A node of that release
+   * refuses a forwarded call that has one (`call-codec.ts`).
+   */
+  readonly addedFields?: readonly string[]
   /** A gateway calls it for itself, so it has no user. Only nodes can reach it, and no client request may map to it. */
   readonly isInternal?: true | undefined
   /**

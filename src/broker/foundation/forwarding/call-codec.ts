@@ -5,6 +5,9 @@
  *     | headLength | head, MessagePack  | body |
  *
  * If the request or result has a `body`, it follows the head, so that messages are not copied.
+ *
+ * A node ignores the fields of a request that it does not know. The `addedFields` that a request has are therefore appended to the name
+ * of the operation, as in `defineTopic+isNew`, which a node without them does not find.
  */
 import { pack } from 'msgpackr'
 import { unpackBounded } from '../../../lib/bounded-msgpack.ts'
@@ -28,6 +31,10 @@ import { Principal, ProtocolRequest, type RequestContext } from '../api/context.
 import { type CallOutcome, invalidRequest, type Operation } from '../api/operation.ts'
 import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
 import { busy } from '../replication/proposal-outcomes.ts'
+
+const ADDED_FIELDS_MAX = 16
+/** How every release refuses a call with added fields that it lacks. */
+const LACKS_FIELDS = /^this node has no operation "(\w+)\+([\w+]+)"$/
 
 const unchecked = (_value: unknown): _value is unknown => true
 const carried = { value: unchecked, hasBody: isBoolean }
@@ -54,12 +61,14 @@ export interface DecodedCall extends Omit<Guarded<typeof CallHead>, 'operation' 
 }
 
 export function encodeCall(
-  { name: operation }: Operation,
+  { name, addedFields }: Operation,
   { principal, protocolRequest, session: { remoteHost, remotePort } }: RequestContext,
   request: unknown,
   timeoutMs: number,
   sessionId = 0,
 ): Buffer[] {
+  const added = addedFields?.filter((field) => isObject(request) && request[field] !== undefined)
+  const operation = added === undefined ? name : [name, ...added].join('+')
   return encode({ operation, principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId }, request)
 }
 
@@ -68,7 +77,7 @@ export function decodeCall(bytes: Buffer, find: (name: string) => Operation | un
   const head = decode(CallHead, bytes)
   if (head === undefined) throw brokerError('BROKER_INVALID_PARAMETER', 'the forwarded request is malformed')
   const { principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId, value: request } = head
-  const operation = find(head.operation)
+  const operation = find(head.operation) ?? findWithFields(head.operation, find)
   if (operation === undefined)
     throw brokerError(
       'BROKER_UNSUPPORTED',
@@ -76,6 +85,13 @@ export function decodeCall(bytes: Buffer, find: (name: string) => Operation | un
     )
   if (!operation.request(request)) throw invalidRequest(operation, request)
   return { operation, request, principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId }
+}
+
+function findWithFields(text: string, find: (name: string) => Operation | undefined): Operation | undefined {
+  const [name = '', ...fields] = text.split('+', ADDED_FIELDS_MAX + 2)
+  const operation = find(name)
+  const isKnown = fields.length <= ADDED_FIELDS_MAX && fields.every((field) => operation?.addedFields?.includes(field))
+  return isKnown ? operation : undefined
 }
 
 /** Encoding copies leased records, so their lease ends here. */
@@ -125,6 +141,13 @@ export function unpacked<T>(guard: Guard<T>, encoded: Buffer): T | undefined {
 }
 
 export function errorOf({ code, message }: { readonly code?: string | undefined; readonly message: string }): Error {
+  const lacking = code === 'BROKER_UNSUPPORTED' ? LACKS_FIELDS.exec(message) : null
+  // Clients take an unsupported operation for a RocketMQ broker, and would make the change in another way.
+  if (lacking !== null)
+    return brokerError(
+      'BROKER_INVALID_PARAMETER',
+      `${lacking[1]} has no field "${lacking[2]}" on a leader that runs an earlier release; upgrade every broker first`,
+    )
   return code !== undefined && isBrokerErrorCode(code)
     ? brokerError(code, message)
     : Object.assign(new Error(message), { code })

@@ -65,6 +65,7 @@ export const definitionOperations = defineOperations({
       isNew: maybe(isBoolean),
       existing: maybe(ExistingTopic),
     }),
+    addedFields: ['isNew', 'existing'],
     ...change,
     permissions: ({ topic }, cluster) => updateTopics.permissions({ topics: [topic] }, cluster),
     audit: ({ topic }) => updateTopics.audit?.({ topics: [topic] }),
@@ -81,6 +82,7 @@ export const definitionOperations = defineOperations({
   /** Creates or updates a consumer group in every broker group, including those that join later. `mustExist` only updates. */
   defineGroup: operation({
     request: shape({ group: isSubscriptionGroup, mustExist: maybe(isBoolean) }),
+    addedFields: ['mustExist'],
     ...change,
     permissions: ({ group }) => onGroup(group.groupName, 'Create'),
     audit: ({ group }) => updateGroups.audit?.({ groups: [group] }),
