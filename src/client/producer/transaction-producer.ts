@@ -269,6 +269,7 @@ export class TransactionProducer extends MonitoredClient {
       fromTransactionCheck,
       msgId: half.messageId,
       transactionId: half.messageId,
+      bname: half.brokerName,
     }
     this.#trace?.ended(half, state, fromTransactionCheck)
     const request = async (): Promise<void> => {

@@ -78,6 +78,20 @@ test('close waits for a running transaction and reports its outcome', async () =
   expect(fake.requests.filter((code) => ends.some((end) => end === code))).toEqual(ends)
 })
 
+test('the end of a transaction names its broker group, which a proxy cannot tell otherwise', async () => {
+  const fake = await clusterWithTopic()
+  const named: (string | undefined)[] = []
+  fake.fault = ({ code, fields }) => {
+    if (code !== RequestCode.END_TRANSACTION) return undefined
+    named.push(fields.get('bname'))
+    return { code: 0 }
+  }
+  const producer = opened(new TransactionProducer({ namesrv: fake.namesrv, group: 'P', check: () => 'unknown' }))
+  await producer.start()
+  const { queue } = await producer.send({ topic: 'T', body: 'x' }, () => 'commit')
+  expect(named).toEqual([queue.brokerName])
+})
+
 test('aborting close skips the wait for transactions', async () => {
   const never = { cancel: () => undefined }
   const noTimeoutClock: Clock = {
