@@ -1,17 +1,16 @@
 // npm run test:deploy: runs deploy/ on Docker, Compose, Kubernetes and systemd (docs/operations/containers.md).
-import { execFileSync, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { delimiter, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { cached, checkers, downloadEngines } from './deploy-downloads.mjs'
+import { checkers, downloadEngines } from './deploy-downloads.mjs'
 import { CANNOT_START, describeHost, inSandbox, whyNoSandbox } from './deploy-sandbox.mjs'
+import { buildPreviousRelease, buildRevision } from './previous-release.mjs'
 import { build, buildDev, install, main, root, runNode, summary } from './steps.mjs'
 import { countStep } from './totals.mjs'
 
 /** The engine of each file in test/deploy. Each file gets a new sandbox, so that no engine idles beside another. */
-const SUITES = { files: undefined, compose: 'docker', helm: 'kubernetes', systemd: 'systemd', scaling: 'systemd' }
+const SUITES = { files: undefined, compose: 'docker', helm: 'kubernetes', 'helm-upgrade': 'kubernetes', systemd: 'systemd', scaling: 'systemd' }
 const ENGINES = ['docker', 'kubernetes', 'systemd']
-
-const git = (...args) => execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim()
 
 await main(async (args) => {
   await install()
@@ -30,7 +29,7 @@ await main(async (args) => {
     .option('--dist', 'make the image from dist/ as it is, instead of building the sources in Docker')
     .option(
       '--previous <ref>',
-      'the Git revision to upgrade from (default: the latest tag before HEAD, or the parent of HEAD)',
+      'the Git revision to upgrade from (default: for helm-upgrade the previous release, and for systemd the latest tag before HEAD, or the parent of HEAD)',
     )
     .passThroughOptions()
     .parse(args, { from: 'user' })
@@ -80,6 +79,8 @@ async function runSuite(name, previous) {
     return skip(`${engine} could not be downloaded: ${error.message}`)
   }
   if (name === 'systemd') variables.DEPLOY_PREVIOUS = buildPrevious(previous)
+  if (name === 'helm-upgrade')
+    variables.DEPLOY_PREVIOUS = previous === undefined ? buildPreviousRelease() : buildRevision(previous)
   const before = describeHost()
   const code = await inSandbox(engine, variables, [process.execPath, script, ...args], capture)
   const after = describeHost()
@@ -105,11 +106,6 @@ async function resolveJavaClients() {
 function buildPrevious(requested) {
   const latestTag = spawnSync('git', ['describe', '--tags', '--abbrev=0', 'HEAD^'], { cwd: root, encoding: 'utf8' })
   const revision = requested ?? (latestTag.stdout.trim() || 'HEAD^')
-  const commit = git('rev-parse', '--verify', `${revision}^{commit}`)
   console.error(`Upgrading from ${revision}`)
-  return cached(commit, (directory) => {
-    git('archive', `--output=${directory}/source.tar`, commit)
-    execFileSync('tar', ['-xf', 'source.tar'], { cwd: directory })
-    execFileSync(process.execPath, [join(directory, 'scripts/build.mjs')], { stdio: 'inherit' })
-  })
+  return buildRevision(revision)
 }

@@ -2,19 +2,14 @@
  * Installs the chart on Kubernetes with one node. The test process is a client inside the cluster: it resolves the names of pods and
  * Services, and reaches their addresses.
  */
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { commandsOf } from '../docs/pages.ts'
-import { Load } from './load.ts'
+import { CA_FILE, connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } from './kubernetes.ts'
+import type { Load } from './load.ts'
 import { compareModes, injectOtherFaults, killLeaderFiveTimes, stopAtFirstFailure } from './steps.ts'
-import { doctorFindings, eventually, raftmq, run, sandbox, shell } from './tools.ts'
+import { doctorFindings, eventually, raftmq, run, shell } from './tools.ts'
 
-const DOMAIN = 'default.svc.cluster.local'
-const NAMESRV_ADDR = [0, 1, 2].map((index) => `raftmq-namesrv-${index}.raftmq-nodes.${DOMAIN}:9876`).join(';')
-const CA_FILE = join(sandbox('SCRATCH'), 'ca.crt')
-const WAIT = '--wait --timeout=15m'
 /** Enough for the load, but less than a node uses when it starts or catches up. */
 const CPU_LIMIT_MILLIS = 400
 
@@ -24,40 +19,14 @@ let environment: Record<string, string>
 const upgrade = (values: string): Promise<string> =>
   shell(`helm upgrade raftmq deploy/helm/raftmq --reuse-values ${WAIT} --set '${values}'`)
 
-const secret = async (name: string, key: string): Promise<string> =>
-  atob(JSON.parse(await shell(`kubectl get secret ${name} -o json`)).data[key])
-
-/** One line for each pod of the release, with its name and the fields of a JSONPath template. */
-async function pods(fields: string): Promise<string[]> {
-  const template = `{range .items[*]}{.metadata.name} ${fields}{"\\n"}{end}`
-  return (await shell(`kubectl get pods -l app.kubernetes.io/instance=raftmq -o jsonpath='${template}'`))
-    .trim()
-    .split('\n')
-}
-
-const podOf = (id: string): string => `raftmq-broker-a-${id.slice(1)}`
-const waitUntilReady = (pod: string): Promise<string> =>
-  eventually(() => shell(`kubectl wait --for=condition=Ready pod/${pod}`))
-
-stopAtFirstFailure(() =>
-  shell(`kubectl get pods,pvc; kubectl get events --field-selector type=Warning | tail -n 20
-    kubectl logs -l app.kubernetes.io/instance=raftmq --prefix --tail=15`),
-)
+stopAtFirstFailure(describeRelease)
 afterAll(() => load?.close())
 
 test('the documented command installs the image of the documented build, under the restricted security standard', async () => {
   await shell('kubectl label namespace default pod-security.kubernetes.io/enforce=restricted')
   const [install] = commandsOf('containers.md', 'On one node')
   await shell(`${present(install, 'a command')} --timeout=15m`)
-  writeFileSync(CA_FILE, await secret('raftmq-tls', 'ca.crt'))
-  const secretKey = await secret('raftmq-auth', 'admin-password')
-  environment = { NAMESRV_ADDR, RAFTMQ_ACCESS_KEY: 'admin', RAFTMQ_SECRET_KEY: secretKey, RAFTMQ_TLS_CA: CA_FILE }
-  load = new Load({
-    namesrv: NAMESRV_ADDR,
-    accessKey: 'admin',
-    secretKey,
-    tls: { ca: await secret('raftmq-tls', 'ca.crt') },
-  })
+  ;({ load, environment } = await connect())
   await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))
 })
 

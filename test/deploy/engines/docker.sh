@@ -38,8 +38,13 @@ build_image() {
     docker build --quiet -f deploy/Dockerfile -t "$image" . >/dev/null
     return
   fi
-  # The last stage of the Dockerfile, with the files of this checkout instead of those of its first stage.
-  sed -e '/ AS build$/,/^$/d' -e 's|--from=build /opt/raftmq/||' -e 's|/opt/raftmq/LICENSE|LICENSE|' deploy/Dockerfile >/run/Dockerfile
-  tar -c --mode=a+rX --exclude=dist/packages package.json LICENSE dist bin conf -C "$DEPLOY_NPM" node_modules -C /run Dockerfile |
-    docker build --quiet -t "$image" - >/dev/null
+  image_from_dist . "$image"
+}
+
+# image_from_dist CHECKOUT NAME: the last stage of its Dockerfile, with its built files instead of those of the first stage. The
+# dependencies are those of this checkout.
+image_from_dist() {
+  sed -e '/ AS build$/,/^$/d' -e 's|--from=build /opt/raftmq/||' -e 's|/opt/raftmq/LICENSE|LICENSE|' "$1/deploy/Dockerfile" >/run/Dockerfile
+  tar -c --mode=a+rX --exclude=dist/packages -C "$1" package.json LICENSE dist bin conf -C "$DEPLOY_NPM" node_modules -C /run Dockerfile |
+    docker build --quiet -t "$2" - >/dev/null
 }

@@ -90,6 +90,10 @@ case $engine in
     engine_has_started
     build_image
     load_image "$image"
+    if [ -n "${DEPLOY_PREVIOUS-}" ]; then
+      image_from_dist "$DEPLOY_PREVIOUS" raftmq:previous
+      load_image raftmq:previous
+    fi
     ;;
   systemd)
     bash "$engines/machine.sh" probe 254

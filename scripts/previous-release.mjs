@@ -1,0 +1,37 @@
+// Builds the previous release from the Git history into a cache. As a program, it prints the directory.
+import { execFileSync, spawnSync } from 'node:child_process'
+import { join, resolve } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { cached } from './deploy-downloads.mjs'
+import { main, root } from './steps.mjs'
+
+/** The commit of 0.1.0. */
+const RELEASE = '80f0905f84396f2fe17fd092aec6fc8940e6c553'
+
+/** Returns the directory of a built checkout of `revision`. */
+export function buildRevision(revision) {
+  const git = ['rev-parse', '--verify', '--quiet', `${revision}^{commit}`]
+  const commit = spawnSync('git', git, { cwd: root, encoding: 'utf8' }).stdout?.trim()
+  if (!commit)
+    throw new Error(
+      `the Git history of ${root} does not have ${revision}; use a full clone, or run "git fetch --unshallow"`,
+    )
+  return cached(commit, (directory) => {
+    execFileSync('git', ['archive', `--output=${directory}/source.tar`, commit], { cwd: root })
+    execFileSync('tar', ['-xf', 'source.tar'], { cwd: directory })
+    execFileSync(process.execPath, [join(directory, 'scripts/build.mjs')], { stdio: ['ignore', 2, 2] })
+  })
+}
+
+/** The variable PREVIOUS_RELEASE_DIR names a checkout that is already built. */
+export function buildPreviousRelease() {
+  const directory = process.env.PREVIOUS_RELEASE_DIR
+  return directory ? resolve(directory) : buildRevision(RELEASE)
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  await main(() => {
+    console.log(buildPreviousRelease())
+    return 0
+  })
+}
