@@ -21,8 +21,7 @@ function chosen({ scenarios: named, families, long }: Options): readonly Scenari
   )
   const runnable = selected.filter(({ name, isLong = false }) => !isLong || long || named.includes(name))
   for (const { name } of selected) {
-    if (!runnable.some((one) => one.name === name))
-      console.log(`not run: ${name} takes more than ten minutes; use --long`)
+    if (!runnable.some((one) => one.name === name)) console.log(`not run: ${name} takes a long time; use --long`)
   }
   return runnable
 }

@@ -13,7 +13,6 @@ import { distDir } from '../testkit/paths.ts'
 import { Clients } from './consumers/clients.ts'
 import { cpuUtilization } from './cpu-load.ts'
 import { termOf } from './elections.ts'
-import { runEndurance } from './endurance/run.ts'
 import { FeatureLoad } from './feature-load.ts'
 import { type FeatureRequirements, featureRequirements, workloadOf } from './features/index.ts'
 import { Proxies } from './proxies.ts'
@@ -81,6 +80,12 @@ export interface Result {
   readonly summary?: readonly string[]
 }
 
+/** What a scenario with its own `run` reports. */
+export type Outcome = Pick<
+  Result,
+  'reasons' | 'rounds' | 'acknowledged' | 'failed' | 'indeterminate' | 'timeline' | 'notes' | 'summary'
+>
+
 const POLL_INTERVAL_MS = 250
 /** The group counts as recovered after this many acknowledgements. */
 const FIRST_ACKS = 100
@@ -110,9 +115,9 @@ export async function runScenario(request: RunRequest): Promise<Result> {
   const clients = scenario.usesStockConsumers === true ? await Clients.create(dir) : undefined
   const tierStore = scenario.usesTierStore === true ? await startTierStore() : undefined
   try {
-    const result = await (scenario.isEndurance === true
-      ? endure(dir, request)
-      : runIn(dir, request, { proxies, clients, tierStore }))
+    const result = await (scenario.run === undefined
+      ? runIn(dir, request, { proxies, clients, tierStore })
+      : runOwn(request, scenario.run.bind(undefined, dir)))
     if (request.keep || result.outcome === 'failed') console.log(`kept: ${dir}`)
     else rmSync(dir, { recursive: true, force: true })
     return result
@@ -127,10 +132,10 @@ export async function runScenario(request: RunRequest): Promise<Result> {
   }
 }
 
-async function endure(dir: string, request: RunRequest): Promise<Result> {
+async function runOwn(request: RunRequest, run: (request: RunRequest) => Promise<Outcome>): Promise<Result> {
   const busyBefore = await cpuUtilization()
   const beganMs = systemClock.monotonicMs()
-  const outcome = await runEndurance(dir, request)
+  const outcome = await run(request)
   const seconds = Math.round((systemClock.monotonicMs() - beganMs) / 1000)
   return {
     ...emptyResult(request, outcome.reasons.length === 0 ? 'passed' : 'failed', []),

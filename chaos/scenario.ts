@@ -5,6 +5,7 @@ import type { ProcessCluster } from '../src/local-cluster/process-cluster.ts'
 import type { Clients } from './consumers/clients.ts'
 import type { FeatureName } from './features/index.ts'
 import type { Proxies } from './proxies.ts'
+import type { Outcome, RunRequest } from './run-scenario.ts'
 import type { TierStore } from './tier-store.ts'
 
 export type Family =
@@ -61,8 +62,8 @@ export interface Scenario {
   readonly hypothesis: string
   /** Injects the fault. An exception fails the scenario. */
   readonly fault: (context: FaultContext) => Promise<Heal>
-  /** Runs `endurance/run.ts`, which has a cluster, workloads and faults of its own, instead of the plain traffic and `fault`. */
-  readonly isEndurance?: boolean
+  /** Runs with a cluster, workloads and faults of its own, instead of the plain traffic and `fault`. */
+  readonly run?: (dir: string, request: RunRequest) => Promise<Outcome>
   /** Feature workloads to run alongside the plain traffic. Default: none. */
   readonly features?: readonly FeatureName[]
   /**
@@ -72,7 +73,7 @@ export interface Scenario {
   readonly skipsFeatures?: boolean
   /** Overrides the mode given on the command line. */
   readonly mode?: Mode
-  /** Takes ten minutes or more, so it runs only by name or with `--long`. */
+  /** Takes ten minutes or more, or builds the previous release, so it runs only by name or with `--long`. */
   readonly isLong?: boolean
   /** How long to hold the fault. 0 if `fault` controls its own duration. */
   readonly holdMs: number

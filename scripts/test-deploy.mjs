@@ -9,7 +9,14 @@ import { build, buildDev, install, main, root, runNode, summary } from './steps.
 import { countStep } from './totals.mjs'
 
 /** The engine of each file in test/deploy. Each file gets a new sandbox, so that no engine idles beside another. */
-const SUITES = { files: undefined, compose: 'docker', helm: 'kubernetes', 'helm-upgrade': 'kubernetes', systemd: 'systemd', scaling: 'systemd' }
+const SUITES = {
+  files: undefined,
+  compose: 'docker',
+  helm: 'kubernetes',
+  'helm-upgrade': 'kubernetes',
+  systemd: 'systemd',
+  scaling: 'systemd',
+}
 const ENGINES = ['docker', 'kubernetes', 'systemd']
 
 await main(async (args) => {

@@ -308,3 +308,17 @@ export async function until(description: string, condition: Condition): Promise<
 /** Repeats `work` through the failovers. */
 export const repeat = (description: string, work: () => Promise<unknown>): Promise<void> =>
   until(description, () => work().then(() => true))
+
+/** Repeats `request` until it fails with `refusal`. Rejects if it succeeds. */
+export async function expectRefusal(refusal: RegExp, request: () => Promise<unknown>): Promise<void> {
+  let isAccepted = false
+  await repeat(`a request is refused with ${String(refusal)}`, async () => {
+    try {
+      await request()
+      isAccepted = true
+    } catch (error) {
+      if (!refusal.test(errorMessage(error))) throw error
+    }
+  })
+  if (isAccepted) throw new Error(`a request was accepted instead of refused with ${String(refusal)}`)
+}

@@ -16,7 +16,7 @@ import { BystanderWorkload } from '../../testkit/workloads/bystanders.ts'
 import { drawCombination, featuresOf, pick, refusalOf } from '../../testkit/workloads/combinations.ts'
 import { COMBINED_QUEUES, CombinedWorkload } from '../../testkit/workloads/combined.ts'
 import type { Workload } from '../../testkit/workloads/workload.ts'
-import { repeat, until } from '../consumers/round.ts'
+import { expectRefusal, repeat, until } from '../consumers/round.ts'
 import { FeatureLoad } from '../feature-load.ts'
 import { admin as administrator } from '../fuzz/target.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
@@ -169,16 +169,7 @@ export class EnduranceRound {
   }
 
   async #expectRefusal(refusal: RegExp, request: () => Promise<unknown>): Promise<void> {
-    let isAccepted = false
-    await repeat(`a request is refused with ${String(refusal)}`, async () => {
-      try {
-        await request()
-        isAccepted = true
-      } catch (error) {
-        if (!refusal.test(errorMessage(error))) throw error
-      }
-    })
-    if (isAccepted) throw new Error(`a request was accepted instead of refused with ${String(refusal)}`)
+    await expectRefusal(refusal, request)
     this.#deps.count('combinations: refused')
   }
 

@@ -10,15 +10,10 @@ import { GapMeter } from '../../src/tools/load/gap.ts'
 import { historyWriter } from '../../src/tools/load/history.ts'
 import { LoadRecord } from '../../src/tools/load/load-record.ts'
 import type { CombinedWorkload } from '../../testkit/workloads/combined.ts'
-import type { Result, Round, RunRequest } from '../run-scenario.ts'
+import type { Outcome, Round, RunRequest } from '../run-scenario.ts'
 import { EnduranceRound } from './round.ts'
 import { type Sites, startSites, storeOf } from './sites.ts'
 import { Usage } from './usage.ts'
-
-type Outcome = Pick<
-  Result,
-  'reasons' | 'rounds' | 'acknowledged' | 'failed' | 'indeterminate' | 'timeline' | 'notes' | 'summary'
->
 
 const POLL_INTERVAL_MS = 100
 /** Catches a client or a fault that never returns. */

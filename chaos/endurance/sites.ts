@@ -9,7 +9,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { HOST, type NodePlan } from '../../src/local-cluster/cluster-plan.ts'
 import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
-import { startNamesrvProcess } from '../../src/local-cluster/namesrv-process.ts'
+import { type NamesrvProcess, startNamesrvProcess } from '../../src/local-cluster/namesrv-process.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { ProcessCluster, type ProcessClusterOptions } from '../../src/local-cluster/process-cluster.ts'
 import { extendChain } from '../../src/tools/backup/extend-chain.ts'
@@ -47,9 +47,12 @@ export class Site {
   readonly namesrv: string
   readonly connection: AdminConnection
   readonly admin: Admin
+  /** Kills the name server, and starts that of a compiled package in its place. */
+  readonly restartNamesrv: (build: string) => Promise<void>
 
-  constructor(groups: readonly [ProcessCluster, ProcessCluster], ca: string) {
+  constructor(groups: readonly [ProcessCluster, ProcessCluster], ca: string, restartNamesrv: Site['restartNamesrv']) {
     this.groups = groups
+    this.restartNamesrv = restartNamesrv
     this.namesrv = groups[0].namesrv
     this.access = { ...administrator, tls: { ca }, log: silentLog, routeRefreshMs: 2_000, heartbeatIntervalMs: 5_000 }
     this.connection = new AdminConnection({ ...this.access, namesrv: this.namesrv })
@@ -106,17 +109,17 @@ export class Site {
     await withStore(backups, (store) => extendChain({ ...chain, store }))
   }
 
-  /** Destroys the second group, and builds it again from its latest backup. */
-  async restore(backups: string): Promise<void> {
+  /** Destroys the second group, and builds it again from its latest backup, with the programs of `build`. */
+  async restore(backups: string, build = distDir): Promise<void> {
     const { nodes } = this.groups[1]
     await Promise.all(nodes.map((node) => node.kill()))
     const restored = nodes.map(({ plan }) => {
       for (const name of readdirSync(storeOf(plan))) rmSync(join(storeOf(plan), name), { recursive: true })
       const args = ['backup', 'restore', backups, '-c', join(plan.dir, 'broker.properties')]
-      return promisify(execFile)(process.execPath, [join(distDir, 'cli/main.js'), ...args])
+      return promisify(execFile)(process.execPath, [join(build, 'cli/main.js'), ...args])
     })
     await Promise.all(restored)
-    for (const node of nodes) node.start()
+    for (const node of nodes) node.start({ distDir: build })
   }
 }
 
@@ -129,13 +132,19 @@ export interface Sites {
   /** The gateway ports of the primary's nodes. */
   readonly ports: Readonly<Record<keyof typeof GATEWAYS, readonly number[]>>
   readonly tierDir: string
+  /** The settings of TLS and authentication that all servers share. */
+  readonly secured: Readonly<Record<string, string>>
 }
 
-/** `diskHook` is the option `--disk-hook`. What must be undone is added to `cleanups`, also if the start fails. */
+/**
+ * `diskHook` is the option `--disk-hook`. What must be undone is added to `cleanups`, also if the start fails. With `release`, the
+ * servers run that compiled package. They then keep their files, and have no wrong clock or differing file, which it may not tolerate.
+ */
 export async function startSites(
   dir: string,
   diskHook: string | undefined,
   cleanups: (() => unknown)[],
+  release?: string,
 ): Promise<Sites> {
   const certificate = tls(dir)
   const caPath = certificate['tls.server.certPath']
@@ -191,30 +200,37 @@ export async function startSites(
   }
 
   async function start(name: string, isPrimary: boolean): Promise<Site> {
+    const hasOddNodes = isPrimary && release === undefined
     const options: ProcessClusterOptions = {
       nodes: isPrimary ? NODES : 1,
       dir: join(dir, name),
       flush: 'sync',
       replication: 'sync',
-      distDir,
+      distDir: release ?? distDir,
+      keepsSettings: release !== undefined,
       startTimeoutMs: START_TIMEOUT_MS,
       ...(isPrimary && diskHook !== undefined
         ? { disk: 'external', beforeEachStart: cutPower }
         : { disk: 'write-back' }),
       properties(id, plans) {
         const node = plans.findIndex((plan) => plan.id === id) + (plans[0]?.broker === FIRST ? 0 : NODES)
-        const differences = isPrimary && plans.at(-1)?.id === id ? DIFFERING_FILE : []
+        const differences = hasOddNodes && plans.at(-1)?.id === id ? DIFFERING_FILE : []
         return [...common, ...(isPrimary ? gatewaysOf(node) : []), ...differences]
       },
       environment(plan) {
-        if (!isPrimary || !plan.id.endsWith(String(NODES - 1)) || !hasWrongClocks) return {}
+        if (!hasOddNodes || !plan.id.endsWith(String(NODES - 1)) || !hasWrongClocks) return {}
         mkdirSync(plan.dir, { recursive: true })
         setWallClock(plan, 0)
         return wallClockEnvironment(plan)
       },
     }
     mkdirSync(options.dir)
-    const namesrv = await startNamesrvProcess(options.dir, Object.entries(secured), distDir)
+    let running = await startNamesrvProcess(options.dir, Object.entries(secured), options.distDir)
+    const namesrv: NamesrvProcess = { port: running.port, pid: () => running.pid(), close: () => running.close() }
+    async function restartNamesrv(build: string): Promise<void> {
+      await running.close()
+      running = await startNamesrvProcess(options.dir, Object.entries(secured), build, namesrv.port)
+    }
     cleanups.push(() => namesrv.close())
     async function startGroup(group: number): Promise<ProcessCluster> {
       const cluster = await ProcessCluster.start({ ...options, shared: { group, namesrv } })
@@ -223,7 +239,7 @@ export async function startSites(
     }
     const groups = [startGroup(0), startGroup(1)] as const
     await Promise.allSettled(groups)
-    const site = new Site(await Promise.all(groups), ca)
+    const site = new Site(await Promise.all(groups), ca, restartNamesrv)
     cleanups.push(() => site.connection.close())
     await site.recovered(START_TIMEOUT_MS)
     return site
@@ -233,7 +249,7 @@ export async function startSites(
   await Promise.allSettled(starting)
   const [primary, standby] = await Promise.all(starting)
   await createApplication(new Access(primary.connection))
-  return { primary, standby, ca, ports, tierDir }
+  return { primary, standby, ca, ports, tierDir, secured }
 }
 
 async function createApplication(access: Access): Promise<void> {

@@ -4,6 +4,7 @@
  */
 import { everyFeature } from '../features/index.ts'
 import type { Scenario } from '../scenario.ts'
+import { runEndurance } from '../endurance/run.ts'
 import { killLeader, killTwoLeaders } from './processes.ts'
 
 /** The features' invariants require a mode without loss. */
@@ -100,7 +101,7 @@ export const featureScenarios: readonly Scenario[] = [
     number: '36, 37, 38',
     hypothesis:
       'Random combinations of all features on a secured cluster of two groups reach their consumers under random faults, without an operator, and resources level off.',
-    isEndurance: true,
+    run: runEndurance,
     skipsFeatures: true,
     mode,
     fault: () => Promise.reject(new Error('an endurance run draws its own faults')),

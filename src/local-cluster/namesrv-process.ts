@@ -18,13 +18,14 @@ export interface NamesrvProcess {
   readonly close: () => Promise<unknown>
 }
 
-/** Starts it on a free port, with its files and `namesrv.log` in `dir`. Does not wait until it listens. */
+/** Starts it on `fixedPort` or a free one, with its files and `namesrv.log` in `dir`. Does not wait until it listens. */
 export async function startNamesrvProcess(
   dir: string,
   properties: Properties,
   distDir = OWN_DIST_DIR,
+  fixedPort?: number,
 ): Promise<NamesrvProcess> {
-  const [port = 0] = await unusedPorts(1, systemRandom)
+  const [port = 0] = fixedPort === undefined ? await unusedPorts(1, systemRandom) : [fixedPort]
   const config = join(dir, 'namesrv.properties')
   const address = { listenPort: String(port), bindAddress: HOST, kvConfigPath: join(dir, 'kv.json') }
   writeFileSync(config, formatProperties([...properties, ...Object.entries(address)]))

@@ -25,6 +25,8 @@ import {
 export const OWN_DIST_DIR = fileURLToPath(new URL('../', import.meta.url))
 
 export interface LaunchOptions {
+  /** The compiled package whose programs are run. Default: `OWN_DIST_DIR`. */
+  readonly distDir?: string | undefined
   /** Additional environment variables. */
   readonly environment?: Readonly<Record<string, string>> | undefined
   /** Command-line options for Node.js, such as `--import`. */
@@ -38,8 +40,6 @@ export interface NodeProcessOptions extends LaunchOptions {
   /** Writes the node's `.properties` file, recreating its directory if needed, and returns the path. May throw. */
   readonly writeConfig: (plan: NodePlan) => string
   readonly disk: NodeDisk
-  /** The compiled package whose programs are run. Default: `OWN_DIST_DIR`. */
-  readonly distDir?: string | undefined
   readonly verbose?: boolean
   readonly onStatus?: (status: BrokerStatus, previous: BrokerStatus | undefined) => void
   /** Called when the node reports that it was removed from its group. */
@@ -164,8 +164,9 @@ export class NodeProcess implements Backend {
     return this.#exit
   }
 
-  #fork({ environment, execArgv = [], faults = {} }: LaunchOptions): ChildProcess {
-    const { writeConfig, disk, distDir = OWN_DIST_DIR, verbose, ...permanent } = this.#options
+  #fork({ environment, execArgv = [], faults = {}, ...run }: LaunchOptions): ChildProcess {
+    const { writeConfig, disk, verbose, ...permanent } = this.#options
+    const distDir = run.distDir ?? permanent.distDir ?? OWN_DIST_DIR
     const args = [...(verbose === true ? ['--verbose'] : []), 'broker', '-c', writeConfig(this.plan)]
     const options = nodeProcessOptions({
       env: { ...process.env, ...permanent.environment, ...environment },

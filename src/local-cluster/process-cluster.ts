@@ -2,7 +2,7 @@
  * Launches a name server and one broker group as real processes on free ports. The caller stops, kills and restarts
  * nodes and injects faults. Used by `raftmq compare`, the chaos suite, the fuzzer, benchmarks and tests.
  */
-import { localNamesrvOptions, writeNodeProperties } from './cluster-directory.ts'
+import { localNamesrvOptions, withUserSettings, writeNodeProperties } from './cluster-directory.ts'
 import { HOST, type NodePlan, planCluster, planNewNode } from './cluster-plan.ts'
 import type { NodeDisk, NodeFaults } from './faults/node-faults.ts'
 import { unusedPorts } from './free-ports.ts'
@@ -26,6 +26,8 @@ export interface ProcessClusterOptions {
   readonly baseFaults?: NodeFaults
   /** Additional entries of one node's `broker.properties`. */
   readonly properties?: (id: string, plans: readonly NodePlan[]) => Properties
+  /** A restart keeps what `raftmq config set` has saved in a node's file. By default the file is written anew. */
+  readonly keepsSettings?: boolean
   /** Additional environment variables of one node. */
   readonly environment?: (plan: NodePlan) => Readonly<Record<string, string>>
   /** Runs the name server as a separate process with these settings. By default it runs in this process. */
@@ -144,11 +146,11 @@ export class ProcessCluster {
   }
 
   #launch(plan: NodePlan): NodeProcess {
-    const { disk = 'faulty', baseFaults, distDir, environment, beforeEachStart } = this.#options
+    const { disk = 'faulty', baseFaults, distDir, environment, beforeEachStart, keepsSettings } = this.#options
     const node = new NodeProcess(plan, {
       writeConfig: () => {
         beforeEachStart?.(plan)
-        return writeNodeProperties(plan, this.namesrv)
+        return writeNodeProperties(keepsSettings === true ? withUserSettings(plan) : plan, this.namesrv)
       },
       disk,
       faults: baseFaults,

@@ -16,6 +16,7 @@ import {
   Messages,
   type OutgoingMessage,
   PopConsumer,
+  Producer,
   PushConsumer,
   type ReceivedMessage,
   ScriptFilters,
@@ -62,7 +63,16 @@ export interface CombinedDeps {
   /** The user of the producer and the consumer. Default: that of the driver. */
   readonly user?: Credentials
   readonly gateways?: Gateways
+  /** The Node.js client of the producer and the consumer, such as that of an earlier release. Default: this one. */
+  readonly library?: ClientLibrary
+  /** Their name server, such as a proxy. Default: that of the driver. */
+  readonly namesrv?: string
+  /** See `Workload`. */
+  readonly pauseFactor?: number
 }
+
+const ownLibrary = { LiteConsumer, mayBeStored, PopConsumer, Producer, PushConsumer, sql, TransactionProducer }
+export type ClientLibrary = typeof ownLibrary
 
 /** A message's tag is its verdict. The simulator's sandbox returns it without running the script. */
 export const ACCEPTED = String(Verdict.accepted)
@@ -80,12 +90,14 @@ export class CombinedWorkload implements Workload {
   /** An ordered consumer may have to wait for the lease of a queue lock. */
   readonly stallMs = 80_000
   readonly idPrefix: string
+  readonly pauseFactor: number
   readonly combination: Combination
   readonly name: string
   readonly topic: string
   readonly group: string
   readonly counts = { acknowledged: 0, rejected: 0, indeterminate: 0, delivered: 0, redelivered: 0, repeated: 0 }
   readonly #deps: CombinedDeps
+  readonly #library: ClientLibrary
   readonly #history = new HistoryChecker()
   readonly #transactions = new TransactionChecker()
   readonly #dueTimes = new DueTimeChecker()
@@ -99,7 +111,9 @@ export class CombinedWorkload implements Workload {
   constructor(deps: CombinedDeps) {
     const { combination, name } = deps
     this.#deps = deps
+    this.#library = deps.library ?? ownLibrary
     this.idPrefix = deps.idPrefix
+    this.pauseFactor = deps.pauseFactor ?? 1
     this.combination = combination
     this.name = name
     this.topic = combination.kind === 'mqtt' ? MQTT_TOPIC : name
@@ -110,6 +124,11 @@ export class CombinedWorkload implements Workload {
   get outlivesLog(): boolean {
     const { kind, retention } = this.combination
     return retention === 'tier' || kind === 'compacted'
+  }
+
+  get #access() {
+    const { user, namesrv } = this.#deps
+    return { ...user, ...(namesrv !== undefined && { namesrv }) }
   }
 
   get #run(): WorkloadContext {
@@ -212,28 +231,29 @@ export class CombinedWorkload implements Workload {
     const { driver } = run
     const { consumer, filter } = this.combination
     const { topic, group } = this
-    const expression: Filter = filter === 'sql' ? sql(ACCEPTING_SQL) : filter === 'tag' ? ACCEPTED : '*'
-    const common = { ...this.#deps.user, group, maxReconsumeTimes: 1_000 }
+    const expression: Filter = filter === 'sql' ? this.#library.sql(ACCEPTING_SQL) : filter === 'tag' ? ACCEPTED : '*'
+    const common = { ...this.#access, group, maxReconsumeTimes: 1_000 }
     const popping = { ...driver.clientOptions(), ...common, invisibleMs: INVISIBLE_MS, pollMs: 1_000 }
     const timing = { commitIntervalMs: 300, rebalanceIntervalMs: 1_000, suspendTimeoutMs: 1_000 }
     const pulling = { ...driver.consumerOptions(), ...common, ...timing, ordered: consumer === 'ordered' }
     const client =
       consumer === 'lite'
-        ? new LiteConsumer({ ...popping, topic })
+        ? new this.#library.LiteConsumer({ ...popping, topic })
         : consumer === 'pop'
-          ? new PopConsumer({ ...popping, from: 'first' }).subscribe(topic, expression)
-          : new PushConsumer({ ...pulling, from: 'first' }).subscribe(topic, expression)
+          ? new this.#library.PopConsumer({ ...popping, from: 'first' }).subscribe(topic, expression)
+          : new this.#library.PushConsumer({ ...pulling, from: 'first' }).subscribe(topic, expression)
     await run.own(client).run((message, context) => this.#handle(message.body, { message, context }))
   }
 
   async #produce(): Promise<Send> {
     const run = this.#run
     const { driver } = run
-    const options = { ...driver.producerOptions(), ...this.#deps.user }
+    const options = { ...driver.producerOptions(), ...this.#access }
     const group = `${this.name}-producers`
     if (!this.combination.transaction) {
       const batching = this.combination.kind === 'batch' ? { batch: { lingerMs: driver.pauseMs / 2 } } : {}
-      const producer = await run.producer(group, { ...options, ...batching })
+      const producer = run.own(new this.#library.Producer({ ...options, ...batching, group }))
+      await producer.start()
       return (message) => producer.send(message)
     }
     const resolve = (body: Uint8Array | string): TransactionState => {
@@ -245,7 +265,9 @@ export class CombinedWorkload implements Workload {
       })
       return state
     }
-    const producer = run.own(new TransactionProducer({ ...options, group, check: ({ body }) => resolve(body) }))
+    const producer = run.own(
+      new this.#library.TransactionProducer({ ...options, group, check: ({ body }) => resolve(body) }),
+    )
     await producer.start()
     return (message) => producer.send(message, () => (driver.random.next() < 0.3 ? 'unknown' : resolve(message.body)))
   }
@@ -296,7 +318,8 @@ export class CombinedWorkload implements Workload {
     const results = outcomes.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
     if (results.length === 0) {
       const errors = outcomes.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []))
-      const isRejected = this.combination.producer === 'remoting' && !errors.some((error) => mayBeStored(error))
+      const isRejected =
+        this.combination.producer === 'remoting' && !errors.some((error) => this.#library.mayBeStored(error))
       const [error] = errors
       this.counts[isRejected ? 'rejected' : 'indeterminate'] += 1
       this.#history.append({ type: isRejected ? 'failed' : 'indeterminate', code: errorCode(error) ?? '', ...event() })
