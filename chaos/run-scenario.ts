@@ -115,9 +115,11 @@ export async function runScenario(request: RunRequest): Promise<Result> {
   const clients = scenario.usesStockConsumers === true ? await Clients.create(dir) : undefined
   const tierStore = scenario.usesTierStore === true ? await startTierStore() : undefined
   try {
-    const result = await (scenario.run === undefined
-      ? runIn(dir, request, { proxies, clients, tierStore })
-      : runOwn(request, scenario.run.bind(undefined, dir)))
+    const result = await (scenario.ownRound === undefined
+      ? scenario.run === undefined
+        ? runIn(dir, request, { proxies, clients, tierStore })
+        : runOwn(request, scenario.run.bind(undefined, dir))
+      : runOwnRounds(dir, request, scenario.ownRound))
     if (request.keep || result.outcome === 'failed') console.log(`kept: ${dir}`)
     else rmSync(dir, { recursive: true, force: true })
     return result
@@ -143,6 +145,36 @@ async function runOwn(request: RunRequest, run: (request: RunRequest) => Promise
     seconds,
     busyBefore,
   }
+}
+
+async function runOwnRounds(
+  dir: string,
+  request: RunRequest,
+  ownRound: NonNullable<Scenario['ownRound']>,
+): Promise<Result> {
+  const { scenario, mode, seed, maxRounds, onProgress } = request
+  const busyBefore = await cpuUtilization()
+  const beganMs = systemClock.monotonicMs()
+  const elapsedMs = (): number => systemClock.monotonicMs() - beganMs
+  const [rounds, reasons, notes]: [Round[], string[], Result['notes'][number][]] = [[], [], []]
+  function note(text: string): void {
+    notes.push({ atMs: Math.round(elapsedMs()), text })
+    onProgress(`${scenario.name} round ${rounds.length + 1}: ${text}`)
+  }
+  const context = { mode, note, random: seededRandom(seed), sleep: (ms: number) => sleep(systemClock, ms) }
+  let total = 0
+  try {
+    do {
+      const at = rounds.length
+      const { acknowledged, ...timing } = await ownRound({ ...context, round: at, dir: join(dir, `round-${at}`) })
+      rounds.push({ ...timing, lost: 0, lostMs: 0 })
+      total += acknowledged
+    } while (rounds.length < maxRounds && elapsedMs() < request.ms)
+  } catch (error) {
+    reasons.push(errorMessage(error))
+  }
+  const result = emptyResult(request, reasons.length === 0 ? 'passed' : 'failed', reasons)
+  return { ...result, rounds, notes, acknowledged: total, seconds: Math.round(elapsedMs() / 1000), busyBefore }
 }
 
 async function runIn(

@@ -51,6 +51,9 @@ export interface FaultContext {
   readonly acknowledged: (count: number) => Promise<void>
 }
 
+export type OwnRoundContext = Pick<FaultContext, 'dir' | 'round' | 'random' | 'mode' | 'note' | 'sleep'>
+export type OwnRoundResult = Readonly<Record<'acknowledged' | 'gapMs' | 'deliveryGapMs' | 'recoveryMs', number>>
+
 /** Undoes a fault. An exception fails the scenario. */
 export type Heal = () => Promise<void>
 
@@ -64,6 +67,8 @@ export interface Scenario {
   readonly fault: (context: FaultContext) => Promise<Heal>
   /** Runs with a cluster, workloads and faults of its own, instead of the plain traffic and `fault`. */
   readonly run?: (dir: string, request: RunRequest) => Promise<Outcome>
+  /** Likewise, but runs one round, on a new group (`own-group.ts`). An exception fails the scenario. */
+  readonly ownRound?: (context: OwnRoundContext) => Promise<OwnRoundResult>
   /** Feature workloads to run alongside the plain traffic. Default: none. */
   readonly features?: readonly FeatureName[]
   /**

@@ -33,6 +33,8 @@ const chunkSeeds: Readonly<Record<Scope, number>> = {
   mqtt: 1,
   deletion: 1,
   starvation: 1,
+  backup: 1,
+  slaves: 1,
 }
 const shrinkRuns: Readonly<Record<Scope, number>> = {
   core: 400,
@@ -44,6 +46,8 @@ const shrinkRuns: Readonly<Record<Scope, number>> = {
   mqtt: 30,
   deletion: 30,
   starvation: 1,
+  backup: 30,
+  slaves: 30,
 }
 const FAILURES_SHOWN = 3
 const TRACE_LINES_SHOWN = 60

@@ -21,7 +21,10 @@ const command = harnessCommand(
   'Each mutant first runs with the seed recorded in docs/internals/testing.md. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
 )
   .option('--only <text>', 'run only mutants whose name contains the text')
-  .option('--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation>', 'run only mutants of this scope')
+  .option(
+    '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|backup|slaves>',
+    'run only mutants of this scope',
+  )
   .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
   .option('--write-page', 'record the detecting seeds in docs/internals/testing.md')
 
@@ -38,6 +41,8 @@ const CHUNK_SEEDS = {
   mqtt: 1,
   deletion: 1,
   starvation: 1,
+  backup: 1,
+  slaves: 1,
 } as const
 
 interface MutantResult {
@@ -73,7 +78,7 @@ async function main(args: readonly string[]): Promise<number> {
 function recordedSeeds(): ReadonlyMap<string, number> {
   if (!existsSync(page)) return new Map()
   const rows = readFileSync(page, 'utf8').matchAll(
-    /^\| ([^|]+) \|[^|]*\| (?:core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation) \| seed (\d+) \|/gm,
+    /^\| ([^|]+) \|[^|]*\| (?:core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|backup|slaves) \| seed (\d+) \|/gm,
   )
   return new Map([...rows].map(([, name = '', seed]) => [name, Number(seed)]))
 }

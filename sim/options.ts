@@ -39,7 +39,7 @@ const mode = argument(oneOf(['sync', 'async']))
 export const command = (): Command =>
   harnessCommand('sim')
     .option(
-      '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation>',
+      '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|backup|slaves>',
       'simulate the Raft core, one broker group or several',
       argument(oneOf(scopeNames)),
       'core',
@@ -99,6 +99,8 @@ const conflicts: readonly (readonly [
   [['flush'], ({ scope }) => scope === 'mqtt', 'cannot be combined with --scope mqtt'],
   [['flush'], ({ scope }) => scope === 'deletion', 'cannot be combined with --scope deletion'],
   [['flush'], ({ scope }) => scope === 'starvation', 'cannot be combined with --scope starvation'],
+  [['flush'], ({ scope }) => scope === 'backup', 'cannot be combined with --scope backup'],
+  [['nodes'], ({ scope }) => scope === 'slaves', 'cannot be combined with --scope slaves'],
 ]
 
 function rejectConflicts(output: OptionValues): void {

@@ -6,6 +6,8 @@ import { runLimitsSeed } from './limits/run-seed.ts'
 import { runMirrorSeed } from './mirror/run-seed.ts'
 import { runMqttSeed } from './mqtt/run-seed.ts'
 import { runNodeSeed } from './node/run-seed.ts'
+import { runBackupSeed } from './recovery/backup-seed.ts'
+import { runSlavesSeed } from './recovery/slaves-seed.ts'
 import type { RunSeed } from './seed-run.ts'
 import { runStarvationSeed } from './starvation/run-seed.ts'
 import { runTierSeed } from './tier/run-seed.ts'
@@ -20,6 +22,8 @@ export const scopes = {
   mqtt: runMqttSeed,
   deletion: runDeletionSeed,
   starvation: runStarvationSeed,
+  backup: runBackupSeed,
+  slaves: runSlavesSeed,
 } satisfies Record<string, RunSeed>
 
 export type Scope = keyof typeof scopes

@@ -89,6 +89,8 @@ function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
     mqtt: emptyTally,
     deletion: emptyTally,
     starvation: emptyTally,
+    backup: emptyTally,
+    slaves: emptyTally,
     ...tally,
   }
 }

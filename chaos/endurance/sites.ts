@@ -1,6 +1,6 @@
 /** The processes of an endurance run: a secured cluster of two groups, and a standby for its mirrors. */
 import { execFile, execFileSync } from 'node:child_process'
-import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { withStore } from '../../src/cli/support/backup-store.ts'
@@ -18,6 +18,7 @@ import { deleteExpired, tierStateOf } from '../../testkit/tier.ts'
 import { repeat, until } from '../consumers/round.ts'
 import { featureRequirements } from '../features/index.ts'
 import { admin as administrator, security, tls } from '../fuzz/target.ts'
+import { destroy } from '../own-group.ts'
 import { clockSkewSkipReason, setWallClock, wallClockEnvironment } from '../wall-clocks.ts'
 
 export const [FIRST, SECOND] = ['broker-a', 'broker-b'] as const
@@ -112,9 +113,8 @@ export class Site {
   /** Destroys the second group, and builds it again from its latest backup, with the programs of `build`. */
   async restore(backups: string, build = distDir): Promise<void> {
     const { nodes } = this.groups[1]
-    await Promise.all(nodes.map((node) => node.kill()))
+    await destroy(nodes)
     const restored = nodes.map(({ plan }) => {
-      for (const name of readdirSync(storeOf(plan))) rmSync(join(storeOf(plan), name), { recursive: true })
       const args = ['backup', 'restore', backups, '-c', join(plan.dir, 'broker.properties')]
       return promisify(execFile)(process.execPath, [join(build, 'cli/main.js'), ...args])
     })

@@ -1,5 +1,6 @@
 /** All scenarios, in the order of the README. */
 import type { Scenario } from '../scenario.ts'
+import { backupScenarios } from './backups.ts'
 import { consumerScenarios } from './consumers.ts'
 import { diskScenarios } from './disk-faults.ts'
 import { corruptionScenarios } from './corruption.ts'
@@ -20,6 +21,7 @@ export const scenarios: readonly Scenario[] = [
   ...consumerScenarios,
   ...diskScenarios,
   ...corruptionScenarios,
+  ...backupScenarios,
   ...memberScenarios,
   ...groupScenarios,
   ...mirrorScenarios,
@@ -35,6 +37,7 @@ export const smoke: readonly string[] = [
   'power-all',
   'fsync-fails-on-leader',
   'flipped-bit',
+  'group-restored-from-backups',
   'members-while-leaders-die',
   'queues-move-while-leaders-die',
   'partition-leader',

@@ -5,6 +5,7 @@ import { deletionMutants } from './deletion-mutants.ts'
 import { limitsMutants } from './limits-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { nodeMutants } from './node-mutants.ts'
+import { recoveryMutants } from './recovery-mutants.ts'
 import { starvationMutants } from './starvation-mutants.ts'
 import { tierMutants } from './tier-mutants.ts'
 
@@ -16,6 +17,7 @@ export const mutants: readonly Mutant[] = [
   ...limitsMutants,
   ...deletionMutants,
   ...starvationMutants,
+  ...recoveryMutants,
 ]
 
 /** The number of seeds within which a mutant must be detected. */
@@ -29,4 +31,6 @@ export const seedsMax: Readonly<Record<Scope, number>> = {
   mqtt: 100,
   deletion: 100,
   starvation: 20,
+  backup: 30,
+  slaves: 30,
 }

@@ -4,7 +4,9 @@
  */
 import { TASK_BUG_MESSAGE } from '../../src/broker/foundation/tasks/task.ts'
 import type { AnyFeature } from '../../src/broker/foundation/api/feature.ts'
+import type { BrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { startBroker } from '../../src/server/main.ts'
+import type { BrokerParts } from '../../src/server/running-broker.ts'
 import { present } from '../../src/lib/assert.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
@@ -58,6 +60,12 @@ export interface ClusterDeps {
   readonly trace?: ((line: string) => void) | undefined
 }
 
+export interface Tool {
+  readonly machine: Machine
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts & Required<Pick<BrokerParts, 'fileSystem'>>
+}
+
 interface GroupCheckers {
   readonly elections: ElectionChecker
   readonly matching: LogMatchingChecker
@@ -96,6 +104,7 @@ export class Cluster {
   readonly #groups = new Map<string, GroupCheckers>()
   #machines: readonly Machine[] = []
   #nextPid = 100
+  #formerTerms = 0
   #steps = 0
   #violation: unknown
 
@@ -137,7 +146,7 @@ export class Cluster {
 
   /** The number of terms that had a leader, in all groups. */
   get terms(): number {
-    return [...this.#groups.values()].reduce((sum, { elections }) => sum + elections.terms, 0)
+    return [...this.#groups.values()].reduce((sum, { elections }) => sum + elections.terms, this.#formerTerms)
   }
 
   /** Creates the machines of a broker group, without starting them. */
@@ -273,6 +282,31 @@ export class Cluster {
         (error: unknown) => this.#onExit(machine, running, error),
       )
     })
+  }
+
+  /** Starts an offline tool on a stopped machine. No broker starts there until the tool is killed. */
+  startTool(machine: Machine): Tool {
+    const { host, id, disk, writes } = machine
+    const { expired, scheduler } = this
+    const [pid, clock] = [this.#nextPid++, new ProcessClock(scheduler, (work) => this.guard(work))]
+    machine.process = { pid, host, clock, broker: undefined }
+    const view = new DiskView({ disk, writes, expired, clock, scheduler, injectCrash: () => false })
+    const parts = {
+      log: this.#logOf(nameOf(machine)),
+      clock,
+      random: seededRandom(this.random.integer(0, 0xffffffff)),
+      pid,
+      bootId: () => `${id}-${machine.boots}`,
+      fileSystem: view,
+      openDatabase: view.openDatabase,
+    }
+    return { machine, options: nodeConfiguration(machine, this.#settings, this.propertiesOf(machine)).options, parts }
+  }
+
+  /** Call when a group is destroyed, because its successor uses the same terms and indexes. */
+  forgetHistory(brokerName: string): void {
+    this.#formerTerms += this.#checkersOf(brokerName).elections.terms
+    this.#groups.set(brokerName, { elections: new ElectionChecker(), matching: new LogMatchingChecker() })
   }
 
   /** Kills the process. Its unsynced writes survive in the page cache. */

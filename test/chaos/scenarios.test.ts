@@ -39,6 +39,7 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'clock-jumps',
     'consumers-without-quorum',
     'everything',
+    'group-restored-from-backups',
     'kill-leader-of-amqp',
     'kill-leader-of-lite-topics',
     'kill-leader-of-mqtt',

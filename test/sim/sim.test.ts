@@ -13,6 +13,8 @@ const seeds = {
   mqtt: 2,
   deletion: 2,
   starvation: 2,
+  backup: 1,
+  slaves: 1,
 } as const
 
 describe('safety and liveness under random faults', () => {
