@@ -7,8 +7,9 @@ import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
+import { blocksOf } from '../../docs/pages.ts'
 import { Application } from '../support/application.ts'
-import { blocksOf, follow, runCommands } from '../support/guide.ts'
+import { follow, runCommands } from '../support/guide.ts'
 import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
 import { type StockOptions, type StockTarget, startStock } from '../support/stock.ts'
@@ -83,7 +84,7 @@ async function move(context: Context, { rocksDb, returns = false, ...options }: 
 
     const accepted = rocksDb === undefined ? '' : await expectRefusal(rocksDb.findings, first, namesrv)
     const migrate = (heading: string, directory: string): Promise<string> =>
-      runCommands(`${blocksOf(heading, 'sh').join('').trim()} ${accepted}`, directory, {})
+      runCommands(`${blocksOf('migration.md', heading).join('').trim()} ${accepted}`, directory, {})
     const report = await migrate('Check the store', first)
     assert.match(report, /^open transactions: 4$/m)
     context.note(report.match(/^pending .*/gm)?.join(', ') ?? '')
