@@ -1,5 +1,6 @@
 /** Codecs convert between payload values and message bodies. */
-import { errorCode, errorMessage } from '../lib/errors.ts'
+import { errorCode, errorMessage, toError } from '../lib/errors.ts'
+import { isObject } from '../lib/guards.ts'
 import { isPromiseLike } from '../lib/promise-like.ts'
 import { clientErrors } from './core/errors.ts'
 
@@ -63,7 +64,12 @@ export function json(validator?: StandardSchema | ((value: unknown) => unknown))
     contentType: 'application/json',
     validates: check !== undefined,
     encode(value) {
-      const serialized: string | undefined = JSON.stringify(value)
+      let serialized: string | undefined
+      try {
+        serialized = JSON.stringify(value)
+      } catch (error) {
+        throw clientErrors.create('CLIENT_PAYLOAD', `cannot serialize the value as JSON: ${errorMessage(error)}`, error)
+      }
       if (serialized !== undefined) return serialized
       throw clientErrors.create('CLIENT_PAYLOAD', `cannot serialize ${typeof value} as JSON`)
     },
@@ -87,9 +93,47 @@ function isStandardSchema(value: unknown): value is StandardSchema {
 
 function checkOf(schema: StandardSchema): (value: unknown) => unknown {
   return (value) => {
-    const result = schema['~standard'].validate(value)
+    const result = isZod4(schema) ? validateWithZod(schema, value) : schema['~standard'].validate(value)
     return isPromiseLike(result) ? result.then(outputOf) : outputOf(result)
   }
+}
+
+interface ZodPayload {
+  readonly value: unknown
+  readonly issues: readonly unknown[]
+}
+
+interface Zod4Schema extends StandardSchema {
+  readonly _zod: { run(payload: ZodPayload, context: { readonly async: true }): ZodPayload | Promise<ZodPayload> }
+  safeParseAsync(value: unknown): Promise<{ readonly data?: unknown; readonly error?: SchemaResult<unknown> }>
+}
+
+function isZod4(schema: StandardSchema): schema is Zod4Schema {
+  return (
+    'safeParseAsync' in schema && '_zod' in schema && isObject(schema._zod) && typeof schema._zod['run'] === 'function'
+  )
+}
+
+/**
+ * Zod's `~standard.validate` first tries a schema synchronously, and abandons the promise of an asynchronous check, whose rejection
+ * then ends the process. `safeParseAsync` does not, but would make every schema asynchronous. It is built on `run`, which returns a
+ * promise only if a check does. The issues of `run` have no messages yet, so an invalid value is examined again.
+ */
+function validateWithZod(schema: Zod4Schema, value: unknown): SchemaResult<unknown> | Promise<SchemaResult<unknown>> {
+  let result: ZodPayload | Promise<ZodPayload>
+  try {
+    result = schema._zod.run({ value, issues: [] }, { async: true })
+  } catch (error) {
+    // As in Zod, a check that throws does not show that the value is invalid.
+    return Promise.reject(toError(error))
+  }
+  if (!(result instanceof Promise))
+    return result.issues.length === 0 ? { value: result.value } : schema['~standard'].validate(value)
+  return result.then(async (payload) => {
+    if (payload.issues.length === 0) return { value: payload.value }
+    const { data, error } = await schema.safeParseAsync(value)
+    return error ?? { value: data }
+  })
 }
 
 function outputOf(result: SchemaResult<unknown>): unknown {

@@ -40,7 +40,7 @@ export class TypedTopic<Value, Input = Value> {
 
   /**
    * Validates and encodes a value as a message, for any method of a producer.
-   * @throws `CLIENT_PAYLOAD` if consumers would refuse the value; `CLIENT_STATE` if the schema is asynchronous.
+   * @throws `CLIENT_PAYLOAD` if the value has no JSON, or consumers would refuse it; `CLIENT_STATE` if the schema is asynchronous.
    */
   message(value: Input, fields: Omit<OutgoingMessage, 'topic' | 'body'> = {}): OutgoingMessage {
     const message = this.#encode(value, fields)

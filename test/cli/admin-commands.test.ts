@@ -9,7 +9,7 @@ import { register as lost } from '../../src/cli/commands/recovery/lost.ts'
 import { register as message } from '../../src/cli/commands/messages/message.ts'
 import { register as probe } from '../../src/cli/commands/measure/probe.ts'
 import { register as topic } from '../../src/cli/commands/messages/topic.ts'
-import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
+import { Admin, Producer, PullConsumer, PushConsumer } from '../../src/client/index.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
@@ -179,6 +179,26 @@ describe('dlq', () => {
     await until('the second redelivery', () => handled.length === 2)
     await consumer.close()
   })
+
+  test('resends to a pull consumer that subscribes, and warns of one that assigns', async () => {
+    const { queue } = await producer.send({ topic: 'Pulled', body: 'bad' })
+    const options = { namesrv: cluster.namesrv, group: 'pulling', from: 'first' } as const
+    const next = (consumer: PullConsumer) =>
+      until('a message', async () => (await consumer.poll({ timeoutMs: 100 }))[0] ?? false)
+    await using assigning = new PullConsumer(options).assign([queue])
+    await assigning.deadLetter(await next(assigning))
+    await until('the dead letter', async () => (await deadLetters('pulling')).length === 1)
+    expect((await run('dlq', 'resend', '-g', 'pulling')).notes).toContain('pulling do not read %RETRY%pulling')
+    await assigning.close()
+
+    await using subscribing = new PullConsumer(options).subscribe('Pulled')
+    const resent = await next(subscribing)
+    expect([resent.topic, resent.storedTopic]).toEqual(['Pulled', '%RETRY%pulling'])
+    expect(subscribing.assigned.filter(({ topic: name }) => name !== 'Pulled')).toEqual([])
+    await subscribing.deadLetter(resent)
+    expect((await run('dlq', 'resend', '-g', 'pulling')).notes).toBe('resent 1 message to group pulling\n')
+    expect((await next(subscribing)).body.toString()).toBe('bad')
+  }, 60_000)
 
   test('reports an empty queue and an unknown message ID', async () => {
     expect((await run('dlq', 'list', '-g', 'careful')).out).toBe('careful has no dead letters\n')

@@ -131,6 +131,30 @@ describe('TypedTopic', () => {
     expect(fake.bodies('%DLQ%G')).toEqual(['"other"'])
   })
 
+  test('leaves no rejection of a Zod schema unhandled', async () => {
+    let calls = 0
+    const lookUp = async (name: string): Promise<boolean> => {
+      calls += 1
+      return name === 'down' ? Promise.reject(new Error('database is down')) : name === 'known'
+    }
+    const names = new TypedTopic('T', z.object({ name: z.string().refine(lookUp, 'unknown') }))
+    // The test runner fails on an unhandled rejection.
+    await expect(names.messageAsync({ name: 'down' })).rejects.toThrow('database is down')
+    expect(() => names.message({ name: 'down' })).toThrow('use messageAsync()')
+    await names.messageAsync({ name: 'known' })
+    expect(calls).toBe(3)
+    await expect(names.messageAsync({ name: 'other' })).rejects.toThrow('invalid payload for topic T: name: unknown')
+  })
+
+  test('reports a value that has no JSON', () => {
+    const circular: unknown[] = []
+    circular.push(circular)
+    for (const value of [1n, circular])
+      expect(() => new TypedTopic('T', json()).message(value)).toThrow(
+        expect.objectContaining({ code: 'CLIENT_PAYLOAD' }),
+      )
+  })
+
   test('supports custom codecs and reports encoding errors', () => {
     const numbers: Codec<number> = {
       contentType: 'application/x-number',

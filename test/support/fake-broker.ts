@@ -272,10 +272,13 @@ export class FakeCluster {
         return { code: 0, header: { offset: queue?.length ?? 0 } }
       },
     ],
-    // The only operation that consumers call counts failed deliveries.
+    // It reports each failed delivery as the first, and knows no other operation.
     [
       RaftmqCode.CALL_OPERATION,
-      (call) => (text(call, 'operation') === 'countFailedDelivery' ? { code: 0, body: Buffer.from('1') } : { code: 3 }),
+      (call) =>
+        text(call, 'operation') === 'countDelivery'
+          ? json({ failures: call.body.includes('"step":"fail"') ? 1 : 0, restarts: 0 })
+          : { code: 3 },
     ],
     [RequestCode.GET_MIN_OFFSET, () => ({ code: 0, header: { offset: 0 } })],
     [

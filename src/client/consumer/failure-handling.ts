@@ -8,7 +8,7 @@ import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Delivery, SendBack } from '../core/feed.ts'
 import { INT32_MAX } from '../core/validation.ts'
-import type { CountFailure } from './failure-count.ts'
+import type { DeliveryCounts } from './delivery-counts.ts'
 import { QueueDelivery } from './queue-feed.ts'
 import type { Context } from './message-context.ts'
 import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
@@ -23,7 +23,7 @@ export interface FailureHandlingDeps {
   readonly log: Log
   readonly sendBack: SendBack
   /** For pulled messages. Brokers count the deliveries of popped ones by themselves. */
-  readonly countFailure?: CountFailure
+  readonly counts?: Pick<DeliveryCounts, 'fail'>
 }
 
 /** Delay before locally retrying a message that could not be sent back. */
@@ -66,15 +66,14 @@ export class FailureHandling {
 
   /** The delay level with which to send the message back, or undefined to keep it. */
   async #levelAfterLoopExit(delivery: Delivery): Promise<number | undefined> {
-    const { ordered, model, maxReconsumeTimes, countFailure } = this.#deps
+    const { ordered, model, maxReconsumeTimes, counts } = this.#deps
     const { message, deliveries } = delivery
     if (message.isBodyCorrupt || deliveries >= maxReconsumeTimes) return TO_DEAD_LETTERS
-    if (maxReconsumeTimes === INT32_MAX || countFailure === undefined || !(delivery instanceof QueueDelivery))
+    if (maxReconsumeTimes === INT32_MAX || counts === undefined || !(delivery instanceof QueueDelivery))
       return undefined
-    const failures = await countFailure(message)
     // A stock broker counts only the retries that go through its retry topic.
-    if (failures === undefined) return !ordered && model === 'cluster' ? 0 : undefined
-    return message.reconsumeTimes + failures > maxReconsumeTimes ? TO_DEAD_LETTERS : undefined
+    if (!(await counts.fail(delivery))) return !ordered && model === 'cluster' ? 0 : undefined
+    return delivery.deliveries >= maxReconsumeTimes ? TO_DEAD_LETTERS : undefined
   }
 
   async #sendBack(delivery: Delivery, delayLevel: number, pauseMs: number): Promise<RetryDelayMs> {

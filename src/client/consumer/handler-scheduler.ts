@@ -18,15 +18,19 @@ import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { sharedController } from '../core/signals.ts'
 import { BatchDelivery, BatchRun } from './batch-handling.ts'
+import type { DeliveryCounts } from './delivery-counts.ts'
 import type { FailureHandling, RetryDelayMs } from './failure-handling.ts'
 import { IntrusiveList, type Linked } from './intrusive-list.ts'
 import { Context, type ContextSettings, type MessageHandler } from './message-context.ts'
+import { QueueDelivery } from './queue-feed.ts'
 
 export interface DispatcherDeps {
   readonly options: DispatcherOptions
   readonly clock: Clock
   readonly log: Log
   readonly failures: Pick<FailureHandling, 'handle' | 'handleLoopExit' | 'deadLetter'>
+  /** For pulled messages. */
+  readonly counts?: Pick<DeliveryCounts, 'admit' | 'end'>
 }
 
 export interface DispatcherOptions {
@@ -43,6 +47,7 @@ export interface DispatcherOptions {
 type Handler = MessageHandler | { readonly maxMessages: number; readonly call: (run: BatchRun) => unknown }
 
 const OVERDUE_CHECK_MS = 1_000
+const QUIET_CHECK_MS = 10
 /** Messages that a worker handles before yielding to other feeds. */
 const WORKER_QUANTUM = 64
 /**
@@ -64,6 +69,10 @@ export class HandlerScheduler {
   #pendingNext: ((delivery: Delivery | undefined) => void) | undefined
   #workers = 0
   #isPumping = false
+  /** Counted deliveries begin one after another, so that none has begun and is waiting when another ends the process. */
+  #admissions = Promise.resolve()
+  /** Set while a message that may end the process waits for the running handlers, and while it is handled. */
+  #isExclusive = false
   /** Undefined until a worker starts in this turn of the event loop. */
   #sliceEndMs: number | undefined
   #isStopped = false
@@ -110,6 +119,13 @@ export class HandlerScheduler {
     })
   }
 
+  /** Whether the iterator may yield a delivery of `next`. If not, it has been settled or put back. */
+  mayYield(delivery: Delivery): true | Promise<boolean> {
+    const { counts } = this.#deps
+    if (counts === undefined || !isCounted(delivery)) return true
+    return counts.admit(delivery).finally(() => this.offer(delivery.feed))
+  }
+
   /** Called when a loop exits with `delivery` unsettled. Returns whether it was sent back; otherwise it is redelivered. */
   async abandoned(delivery: Delivery): Promise<boolean> {
     // A loop that ends after `close()` has not failed.
@@ -123,6 +139,7 @@ export class HandlerScheduler {
     const context = new Context(this.#contextSettings, delivery.deliveries, delivery)
     if (delayLevel !== undefined) context.delayLevel = delayLevel
     if (retryPauseMs !== undefined) context.retryPauseMs = retryPauseMs
+    this.#deps.counts?.end(delivery.message)
     this.#finishIterated(delivery, await this.#deps.failures.handle(delivery, context))
   }
 
@@ -213,7 +230,7 @@ export class HandlerScheduler {
     if (this.#isPumping || this.#handler === undefined) return
     this.#isPumping = true
     try {
-      while (!this.#isStopped && this.#workers < this.#deps.options.concurrency) {
+      while (!this.#isStopped && !this.#isExclusive && this.#workers < this.#deps.options.concurrency) {
         const feed = this.#ready.length > 0 && this.#hasTimeLeft() ? this.#ready.shift() : undefined
         if (feed === undefined) return
         feed.isReady = false
@@ -241,23 +258,25 @@ export class HandlerScheduler {
 
   /**
    * Runs one worker on a feed until the feed is empty, the quantum is used up or a handler returns a promise.
-   * `alreadyHandled` is the part of the quantum already used.
+   * `alreadyHandled` is the part of the quantum already used. The worker begins with `admitted`, if there is one.
    */
-  #work(feed: Feed, handler: Handler, alreadyHandled = 0): void {
+  #work(feed: Feed, handler: Handler, alreadyHandled = 0, admitted?: Delivery): void {
     // Keeps `AsyncLocalStorage.enterWith` in an async handler from leaking into the next one. Synchronous handlers
     // share a resource, because one per message costs 10% of throughput.
     const resource = new AsyncResource('RaftmqMessages')
     let startMs = this.#deps.clock.monotonicMs()
-    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped && feed.canTake; ) {
-      const first = feed.take()
+    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped; ) {
+      const isAdmitted = admitted !== undefined && handled === 0
+      const first = isAdmitted ? admitted : feed.canTake && !this.#isExclusive ? feed.take() : undefined
       if (first === undefined) break
+      if (!isAdmitted && isCounted(first)) return this.#admit(first, handler)
       let running: RunningDelivery
       let result: unknown
       if (typeof handler === 'function') {
         running = this.#begin(first, new Context(this.#contextSettings, first.deliveries, first), startMs)
         handled += 1
       } else {
-        const batch = new BatchDelivery(first, handler.maxMessages)
+        const batch = new BatchDelivery(first, isAdmitted ? 1 : handler.maxMessages)
         running = this.#begin(batch, new BatchRun(this.#contextSettings, batch.messages, batch), startMs)
         handled += batch.messages.length
       }
@@ -288,6 +307,29 @@ export class HandlerScheduler {
       startMs = feed.lastConsumeMs
     }
     this.#releaseWorker(feed)
+  }
+
+  /** Continues a worker once the broker knows of its counted delivery. */
+  #admit(delivery: QueueDelivery, handler: Handler): void {
+    const whenAlone = (): Promise<void> => {
+      this.#isExclusive = true
+      return this.#whenQuiet()
+    }
+    this.#admissions = this.#admissions.then(async () => {
+      const isAdmitted = (await this.#deps.counts?.admit(delivery, whenAlone)) ?? true
+      if (isAdmitted) this.#work(delivery.feed, handler, 0, delivery)
+      else this.#releaseWorker(delivery.feed)
+      if (!this.#isExclusive) return
+      await this.#whenQuiet()
+      this.#isExclusive = false
+      this.#pump()
+    })
+  }
+
+  /** Resolves once every handler has finished or timed out. */
+  async #whenQuiet(): Promise<void> {
+    while (!this.#isStopped && this.#running.all().some(({ isDone, context }) => !isDone && !context.isAborted))
+      await sleep(this.#deps.clock, QUIET_CHECK_MS, this.#stopping.signal).catch(() => undefined)
   }
 
   #begin(delivery: Delivery, context: Context, startMs: number): RunningDelivery {
@@ -333,6 +375,7 @@ export class HandlerScheduler {
   #retry(running: RunningDelivery): void {
     const { feed } = running.delivery
     running.isDone = true
+    this.#deps.counts?.end(running.delivery.message)
     const retried = this.#sendBackOrDelay(running)
     if (this.#ordered) this.#releaseWorker(feed)
     else void retried.then(() => this.#releaseWorker(feed))
@@ -383,6 +426,7 @@ export class HandlerScheduler {
           'handler timed out; its ordered queue is blocked',
         )
         running.abortOverdue(nowMs)
+        this.#deps.counts?.end(message)
       }
     }
   }
@@ -426,6 +470,10 @@ export class HandlerScheduler {
     const messages = context instanceof BatchRun ? context.messages : [delivery.message]
     return messages.map(({ queueOffset }) => ({ group, queue: delivery.feed.queue, queueOffset }))
   }
+}
+
+function isCounted(delivery: Delivery): delivery is QueueDelivery & { readonly isCounted: true } {
+  return delivery instanceof QueueDelivery && delivery.isCounted
 }
 
 /** A message from the start of its handler until it is settled or released. */

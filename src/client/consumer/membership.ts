@@ -13,6 +13,7 @@ import { leaderOf } from '../core/topic-route.ts'
 import type { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { AssignedQueues } from './assigned-queues.ts'
 import type { Assignment, MemberLists } from './assignment.ts'
+import type { DeliveryCounts } from './delivery-counts.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { InitialOffset } from './initial-offset.ts'
 import { OffsetCommits } from './offset-commits.ts'
@@ -31,6 +32,7 @@ export interface MembershipDeps {
   readonly popped?: PoppedFeeds | undefined
   readonly hooks: MembershipHooks
   readonly rates: ConsumerRates
+  readonly counts: DeliveryCounts
 }
 
 export interface MembershipHooks {
@@ -45,6 +47,13 @@ export interface MembershipHooks {
 }
 
 const FINAL_COMMIT_MS = 3_000
+
+function settledWithin(clock: Clock, timeoutMs: number, work: Promise<void>): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = clock.after(timeoutMs, resolve)
+    void work.finally(() => timer.cancel()).then(resolve)
+  })
+}
 
 export class Membership {
   readonly #deps: MembershipDeps
@@ -160,7 +169,9 @@ export class Membership {
 
   /** Commits offsets, releases locks and unregisters. Never rejects; a failed commit is logged. */
   async leave(): Promise<void> {
-    const { core, options } = this.#deps
+    const { core, options, counts } = this.#deps
+    // The broker would count a delivery that is still open when this consumer has unregistered.
+    const withdrawn = settledWithin(options.clock, FINAL_COMMIT_MS, counts.close())
     if (options.commitsAutomatically) {
       const failure = await Promise.race([
         this.commit(),
@@ -169,6 +180,7 @@ export class Membership {
       const error = failure === undefined ? undefined : errorMessage(failure)
       if (error !== undefined) options.log.warn({ error }, 'failed to commit final offsets')
     }
+    await withdrawn
     this.#renewal?.cancel()
     await this.#locks?.releaseAll()
     await core.unregisterAll({ consumerGroup: options.group })
@@ -316,6 +328,7 @@ export class Membership {
       isOwned: (target) => this.#locks?.isHeld(target) ?? true,
       isPaused: (target) => hooks.isPaused?.(target) ?? false,
       rates: this.#deps.rates.of(queue.topic),
+      counts: this.#deps.counts,
       onMessages: (from) => hooks.onMessages(from),
     })
     this.#commits.track(feed, stored)

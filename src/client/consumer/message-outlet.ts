@@ -58,7 +58,12 @@ export class MessageOutlet {
       next: async () => {
         settle()
         if (!isClosed) await begin()
-        const next = isClosed ? undefined : await this.#scheduler.next()
+        let next: Delivery | undefined
+        for (;;) {
+          next = isClosed ? undefined : await this.#scheduler.next()
+          const mayYield = next === undefined || this.#scheduler.mayYield(next)
+          if (mayYield === true || (await mayYield)) break
+        }
         // The iterator was closed while waiting, for example by a timeout. Release the message so that it is
         // redelivered.
         if (isClosed) next?.release()

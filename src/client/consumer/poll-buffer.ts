@@ -29,19 +29,26 @@ export class PollBuffer {
     this.#clock = clock
   }
 
-  /** Takes up to `max` buffered messages, in order within each queue. */
-  take(max: number): ReceivedMessage[] {
+  /** Takes up to `max` buffered messages, in order within each queue. A counted delivery is taken alone. */
+  take(max: number): QueueDelivery[] {
     const feeds = this.#feeds()
     const first = this.#rotation++
     const taken: QueueDelivery[] = []
     for (let n = 0; n < feeds.length && taken.length < max; n++) {
       const feed = feeds[(first + n) % feeds.length]
       while (taken.length < max) {
-        const delivery = feed?.canTake === true ? feed.take() : undefined
+        if (feed?.canTake !== true || (feed.isNextCounted && taken.length > 0)) break
+        const delivery = feed.take()
         if (delivery === undefined) break
+        if (delivery.isCounted) return [delivery]
         taken.push(delivery)
       }
     }
+    return taken
+  }
+
+  /** Records that the application receives these deliveries. */
+  handOver(taken: readonly QueueDelivery[]): ReceivedMessage[] {
     this.#inFlight.push(...taken)
     this.#takenMs = this.#clock.monotonicMs()
     for (const { message, deliveries } of taken) this.#observed.taken(message, deliveries)
@@ -74,6 +81,15 @@ export class PollBuffer {
       )
     this.#inFlight = this.#inFlight.filter((one) => one !== delivery)
     this.#observed.refused(message, method)
+    return delivery
+  }
+
+  /** Hands over the message at which a loop has ended, unless it is settled. The caller must settle or release it. */
+  abandon(message: ReceivedMessage): QueueDelivery | undefined {
+    const delivery = this.#inFlight.find((one) => one.message === message)
+    if (delivery === undefined) return undefined
+    this.#inFlight = this.#inFlight.filter((one) => one !== delivery)
+    this.#observed.released(message)
     return delivery
   }
 

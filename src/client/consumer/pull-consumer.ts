@@ -1,7 +1,7 @@
 /** Pull consumer (RocketMQ DefaultLitePullConsumer). */
 import { isDate } from 'node:util/types'
 import { integer } from '../../lib/value-types.ts'
-import { TO_DEAD_LETTERS } from '../../lib/rocketmq-constants.ts'
+import { retryTopic } from '../../message/topic-name.ts'
 import { maxOffset, minOffset, searchOffset } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
@@ -14,11 +14,13 @@ import { withoutListenerLimit } from '../core/signals.ts'
 import { subscriptionOf, type Filter } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
 import { consumedQueues } from '../core/topic-route.ts'
-import { checkArgument, checkQueue, checkQueues, parseOptions } from '../core/validation.ts'
+import { checkArgument, checkQueue, checkQueues, INT32_MAX, parseOptions } from '../core/validation.ts'
 import { ObservedHandling } from './observed-handling.ts'
 import { assignmentOf, type Assignment, type MemberLists } from './assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { consumerRequests } from './consumer-requests.ts'
+import { DeliveryCounts } from './delivery-counts.ts'
+import { FailureHandling } from './failure-handling.ts'
 import { Membership } from './membership.ts'
 import { offsetStoreOf, type OffsetStore } from './offset-store.ts'
 import { PollBuffer } from './poll-buffer.ts'
@@ -29,6 +31,7 @@ import {
   type PullConsumerOptions,
   type ResolvedPullOptions,
 } from './pull-options.ts'
+import type { QueueDelivery } from './queue-feed.ts'
 import { sendBackVia } from './send-back.ts'
 
 const PULL = 'CONSUME_ACTIVELY'
@@ -59,6 +62,10 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
   readonly #membership: Membership
   readonly #polled: PollBuffer
   readonly #observed: ObservedHandling
+  readonly #counts: DeliveryCounts
+  readonly #failures: FailureHandling
+  /** The group's retry topic, if the consumer reads it without having been asked to. Resent dead letters arrive there. */
+  #retryTopic: string | undefined
   /** The queues passed to `assign`; undefined when using `subscribe`. */
   #assigned: readonly MessageQueue[] | undefined
   readonly #paused = new Set<string>()
@@ -98,7 +105,13 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
       observed: this.#observed,
       clock: this.#options.clock,
     })
+    const sendBack = sendBackVia(core, this.#options)
+    const counts = new DeliveryCounts({ core, options: this.#options, sendBack, commit: () => this.#autoCommit() })
+    this.#counts = counts
+    // Like an ordered consumer, it leaves a failed message in its queue.
+    this.#failures = new FailureHandling({ ...this.#options, ordered: true, sendBack, counts })
     this.#membership = new Membership({
+      counts,
       core,
       options: this.#options,
       offsets: this.#offsets,
@@ -108,7 +121,8 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
         allocate: (topic, memberLists) => this.#allocate(topic, memberLists),
         onMessages: () => this.#polled.wake(),
         onLost: () => undefined,
-        isPaused: (queue) => this.#paused.has(queueKey(queue)),
+        isPaused: (queue) =>
+          queue.topic === this.#retryTopic ? this.#paused.size > 0 : this.#paused.has(queueKey(queue)),
       },
     })
   }
@@ -118,13 +132,15 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     return this.#core.clientId
   }
 
-  /** The queues currently assigned to this consumer. */
+  /** The queues currently assigned to this consumer, apart from those of the group's retry topic. */
   get assigned(): readonly MessageQueue[] {
-    return this.#membership.feeds.map(({ queue }) => this.#namespace.unwrapQueue(queue))
+    const feeds = this.#membership.feeds.filter(({ queue }) => queue.topic !== this.#retryTopic)
+    return feeds.map(({ queue }) => this.#namespace.unwrapQueue(queue))
   }
 
   /**
-   * Subscribes to a topic or replaces its filter. The topic's queues are divided among the group.
+   * Subscribes to a topic or replaces its filter. The topic's queues are divided among the group. In cluster mode, the
+   * consumer also receives the group's resent dead letters.
    * @throws `CLIENT_STATE` after `assign`; `CLIENT_CLOSED`, `CLIENT_OPTION`, `CLIENT_MESSAGE_ILLEGAL`
    */
   subscribe(topic: string, filter: Filter = '*'): this {
@@ -133,6 +149,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     if (this.#assigned !== undefined)
       throw clientErrors.create('CLIENT_STATE', 'cannot call subscribe() after assign()')
     this.#membership.subscribe(subscriptionOf(this.#namespace.wrap(topic), filter, this.#options.clock.nowMs()))
+    if (this.#namespace.wrap(topic) === this.#retryTopic) this.#retryTopic = undefined
     return this
   }
 
@@ -147,11 +164,15 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
    */
   assign(queues: readonly MessageQueue[], filter: Filter = '*'): this {
     this.#checkOpen()
-    if (this.#assigned === undefined && this.#membership.subscriptions.length > 0) {
+    if (
+      this.#assigned === undefined &&
+      this.#membership.subscriptions.some(({ topic }) => topic !== this.#retryTopic)
+    ) {
       throw clientErrors.create('CLIENT_STATE', 'cannot call assign() after subscribe()')
     }
     checkQueues(queues)
     for (const { topic } of queues) checkTopicName(topic)
+    this.#retryTopic = undefined
     this.#assigned = queues.map((queue) => this.#namespace.wrapQueue(queue)).sort(compareQueues)
     const topics = new Set(this.#assigned.map(({ topic }) => topic))
     const known = new Map(this.#membership.subscriptions.map((subscription) => [subscription.topic, subscription]))
@@ -183,7 +204,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
    */
   start(): Promise<void> {
     this.#checkOpen()
-    if (this.#membership.subscriptions.length === 0) {
+    if (this.#membership.subscriptions.every(({ topic }) => topic === this.#retryTopic)) {
       return Promise.reject(
         clientErrors.create('CLIENT_STATE', 'the consumer has no subscriptions; call subscribe() or assign() first'),
       )
@@ -216,27 +237,36 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
 
   /**
    * Yields one message at a time until the consumer closes. Requesting the next message marks the previous one as
-   * consumed; exiting the loop releases it for redelivery.
+   * consumed. Exiting the loop releases it for redelivery and, unless the consumer is closed, counts towards `maxReconsumeTimes`.
    */
   async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, undefined> {
+    let current: ReceivedMessage | undefined
     try {
       while (this.#state !== 'closed') {
-        const [message] = await this.poll({ maxMessages: 1, timeoutMs: ITERATION_MS })
-        if (message !== undefined) yield message
+        current = (await this.poll({ maxMessages: 1, timeoutMs: ITERATION_MS }))[0]
+        if (current !== undefined) yield current
+        current = undefined
       }
       return undefined
     } finally {
+      const isLimited = this.#options.maxReconsumeTimes < INT32_MAX
+      const abandoned = current !== undefined && isLimited ? this.#polled.abandon(current) : undefined
       this.#polled.releaseAll()
+      if (abandoned !== undefined) await this.#loopExited(abandoned)
     }
   }
 
   /**
-   * Makes the next poll or iteration return a message of the last one again. There is no delay and no limit.
-   * @throws `CLIENT_STATE` for any other message; `CLIENT_CLOSED`
+   * Makes the next poll or iteration return a message of the last one again, without a delay. After `maxReconsumeTimes` retries, acts
+   * like {@link deadLetter}.
+   * @throws The errors of {@link deadLetter}.
    */
   async retry(message: ReceivedMessage): Promise<void> {
     this.#checkOpen()
-    this.#polled.refuse(message, 'retry').release()
+    const delivery = this.#polled.refuse(message, 'retry')
+    const { maxReconsumeTimes } = this.#options
+    if (maxReconsumeTimes < INT32_MAX && delivery.deliveries >= maxReconsumeTimes) await this.#deadLetter(delivery)
+    else delivery.release()
   }
 
   /**
@@ -245,14 +275,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
    */
   async deadLetter(message: ReceivedMessage): Promise<void> {
     this.#checkOpen()
-    const delivery = this.#polled.refuse(message, 'deadLetter')
-    try {
-      await delivery.sendBack(sendBackVia(this.#core, { ...this.#options, maxReconsumeTimes: 0 }), TO_DEAD_LETTERS)
-    } catch (error) {
-      delivery.release()
-      throw error
-    }
-    delivery.settle()
+    await this.#deadLetter(this.#polled.refuse(message, 'deadLetter'))
   }
 
   /** Calls `run` with the OpenTelemetry span of a polled message active. The span ends when the message is settled. */
@@ -284,7 +307,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     return this.#seekTo(queue, 'end')
   }
 
-  /** Suspends delivery from the given queues until `resume`. Their positions are kept. */
+  /** Suspends delivery from the given queues until `resume`. Their positions are kept. Resent dead letters wait while any is paused. */
   pause(...queues: readonly MessageQueue[]): void {
     checkQueues(queues)
     for (const queue of queues) this.#paused.add(queueKey(this.#namespace.wrapQueue(queue)))
@@ -297,6 +320,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
       this.#paused.delete(queueKey(queue))
       this.#membership.feedOf(queue)?.wake()
     }
+    for (const feed of this.#membership.feeds) if (feed.queue.topic === this.#retryTopic) feed.wake()
     this.#polled.wake()
   }
 
@@ -350,7 +374,35 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     await this.close()
   }
 
+  async #deadLetter(delivery: QueueDelivery): Promise<void> {
+    try {
+      await this.#failures.deadLetter(delivery)
+    } catch (error) {
+      delivery.release()
+      throw error
+    }
+    delivery.settle()
+  }
+
+  async #loopExited(delivery: QueueDelivery): Promise<void> {
+    if (!(await this.#failures.handleLoopExit(delivery))) return delivery.release()
+    delivery.settle()
+    // An exception that has ended the loop may end the process next.
+    await this.#autoCommit()
+  }
+
+  async #autoCommit(): Promise<void> {
+    if (this.#options.commitsAutomatically) await this.#membership.commit()
+  }
+
   async #join(): Promise<void> {
+    const { model, group, clock } = this.#options
+    const retries = retryTopic(group)
+    const isSubscribed = this.#membership.subscriptions.some(({ topic }) => topic === retries)
+    if (model === 'cluster' && this.#assigned === undefined && !isSubscribed) {
+      this.#retryTopic = retries
+      this.#membership.subscribe(subscriptionOf(retries, '*', clock.nowMs()))
+    }
     await this.#observed.start()
     if (this.#state !== 'started') return
     try {
@@ -367,10 +419,13 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     for (;;) {
       // The signal may also have aborted while joining the group.
       if (signal?.aborted === true) throw abortedError(signal)
-      const messages = this.#polled.take(max)
+      const taken = this.#polled.take(max)
+      const [first] = taken
+      const isAdmitted = first?.isCounted !== true || (await this.#counts.admit(first))
+      const messages = this.#polled.handOver(isAdmitted ? taken : [])
       const remainingMs = endMs - clock.monotonicMs()
       if (messages.length > 0 || remainingMs <= 0 || this.#state === 'closed') return messages
-      await this.#polled.wait(remainingMs, signal)
+      if (isAdmitted) await this.#polled.wait(remainingMs, signal)
     }
   }
 

@@ -2,7 +2,7 @@
 import * as z from 'zod/mini'
 import { boolean, integer } from '../../lib/value-types.ts'
 import type { WithDefaults } from '../core/options.ts'
-import { abortSignal, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { abortSignal, INT32_MAX, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 
 /** Options of {@link PullConsumer}. */
@@ -14,6 +14,11 @@ export interface PullConsumerOptions extends GroupOptions {
   readonly autoCommit?: boolean | undefined
   /** Default for the `maxMessages` option of `poll`, 1 to 65,536. Default 32. */
   readonly pollBatch?: number | undefined
+  /**
+   * Maximum redeliveries before a message moves to the dead-letter topic, or is skipped by a broadcast consumer. A redelivery follows
+   * `retry`, leaving a `for await` loop, or the death of the process. Default: no limit.
+   */
+  readonly maxReconsumeTimes?: number | undefined
 }
 
 /** Options of {@link PullConsumer.poll}. */
@@ -37,9 +42,11 @@ const schema = z.strictObject({
   ...groupFields,
   autoCommit: withDefault(boolean, true),
   pollBatch: withDefault(integer(1, 65_536), 32),
+  maxReconsumeTimes: withDefault(integer(0, INT32_MAX), INT32_MAX),
 } satisfies Fields<PullConsumerOptions>)
 
-export type ResolvedPullOptions = ResolvedGroupOptions & WithDefaults<Pick<PullConsumerOptions, 'pollBatch'>>
+export type ResolvedPullOptions = ResolvedGroupOptions &
+  WithDefaults<Pick<PullConsumerOptions, 'pollBatch' | 'maxReconsumeTimes'>>
 
 /** @throws `CLIENT_OPTION` */
 export function resolvePullOptions(options: PullConsumerOptions): ResolvedPullOptions {

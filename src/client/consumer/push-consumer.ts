@@ -27,7 +27,7 @@ import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { resolveConsumerOptions, type PushConsumerOptions, type ResolvedConsumerOptions } from './consumer-options.ts'
 import { consumerRequests } from './consumer-requests.ts'
 import { HandlerScheduler } from './handler-scheduler.ts'
-import { countFailureVia } from './failure-count.ts'
+import { DeliveryCounts } from './delivery-counts.ts'
 import { FailureHandling } from './failure-handling.ts'
 import { sendBackVia } from './send-back.ts'
 import { Membership } from './membership.ts'
@@ -99,7 +99,15 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
     this.#core = core
     this.monitor(core.health)
     this.#popped = clientRebalance ? undefined : this.#poppedFeeds(core, rates)
+    const sendBack = sendBackVia(core, this.#options)
+    const counts = new DeliveryCounts({
+      core,
+      options: this.#options,
+      sendBack,
+      commit: () => this.#membership.commit(),
+    })
     this.#membership = new Membership({
+      counts,
       core,
       options: this.#options,
       offsets: offsetStoreOf(core, this.#options),
@@ -117,12 +125,8 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
       },
     })
     this.#observed = new ObservedHandling(core, this.#options)
-    const failures = new FailureHandling({
-      ...this.#options,
-      sendBack: sendBackVia(core, this.#options),
-      countFailure: countFailureVia(core, this.#options),
-    })
-    this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures })
+    const failures = new FailureHandling({ ...this.#options, sendBack, counts })
+    this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures, counts })
     this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () =>
       Promise.all([this.#membership.commit(), this.#popped?.whenSettled()]),
     )

@@ -11,6 +11,7 @@ import type { MessageQueue } from '../core/message-queue.ts'
 import { pulledMessages, type ReceivedMessage } from '../core/received-message.ts'
 import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { TopicRates } from '../core/topic-rates.ts'
+import type { DeliveryCounts } from './delivery-counts.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { ProcessQueue, type Taken } from './process-queue.ts'
 import { PullSize } from './pull-size.ts'
@@ -28,6 +29,7 @@ export interface QueueFeedDeps {
   /** Whether the application has paused the queue. */
   isPaused(queue: MessageQueue): boolean
   readonly rates: TopicRates
+  readonly counts?: Pick<DeliveryCounts, 'start' | 'endStart' | 'end' | 'settled'>
   /** Called when messages are available. */
   onMessages(feed: QueueFeed): void
 }
@@ -36,6 +38,8 @@ export interface QueueFeedDeps {
 const PULL_GRACE_MS = 3_000
 const REJECTED_PAUSE_MS = 1_000
 const ROUTE_PAUSE_MS = 50
+/** How long each delivery is counted, for each consumer that has died without getting past the first message. */
+const COUNTING_MS = 30_000
 
 export class QueueFeed implements Feed {
   readonly queue: MessageQueue
@@ -58,6 +62,11 @@ export class QueueFeed implements Feed {
   #movedTo: string | undefined = undefined
   /** Slot → number of times its message was released. */
   readonly #releaseCounts = new Map<number, number>()
+  #hasPulledMessages = false
+  /** After a crash, the deliveries before this queueOffset are counted until this monotonic time. */
+  #counting: { readonly endOffset: number; readonly untilMs: number } | undefined = undefined
+  /** The queueOffset of a message that is known to have failed. */
+  #failedOffset: number | undefined = undefined
   readonly #idle = new Idle(() => this.#inFlight === 0)
   #inFlight = 0
   readonly rates: TopicRates
@@ -95,13 +104,25 @@ export class QueueFeed implements Feed {
   }
 
   get canTake(): boolean {
-    if (this.#isDropped || this.#messages.waiting === 0) return false
-    return this.#deps.isOwned(this.queue) && !this.#deps.isPaused(this.queue)
+    return this.#messages.waiting > 0 && this.mayDeliver
+  }
+
+  get mayDeliver(): boolean {
+    return !this.#isDropped && this.#deps.isOwned(this.queue) && !this.#deps.isPaused(this.queue)
   }
 
   get nextDeliveries(): number | undefined {
     const next = this.#messages.peek()
-    return next && next.message.reconsumeTimes + (this.#releaseCounts.get(next.slot) ?? 0)
+    return next && deliveriesOf(next.message, this.#releaseCounts.get(next.slot) ?? 0)
+  }
+
+  /** Whether the next delivery must pass `DeliveryCounts.admit`. */
+  get isNextCounted(): boolean {
+    if (this.#counting === undefined && this.#failedOffset === undefined) return false
+    const { nextOffset } = this.#messages
+    if (nextOffset === this.#failedOffset) return true
+    const { endOffset = 0, untilMs = 0 } = this.#counting ?? {}
+    return nextOffset < endOffset && this.#deps.options.clock.monotonicMs() < untilMs
   }
 
   /** The offset to commit; undefined if it is already committed or the queue's lock is not held. */
@@ -118,6 +139,17 @@ export class QueueFeed implements Feed {
 
   markCommitted(queueOffset: number): void {
     this.#committed = queueOffset
+    this.#deps.counts?.endStart(this, queueOffset)
+  }
+
+  /** Counts the further deliveries of a message that has failed. */
+  countAt(queueOffset: number): void {
+    this.#failedOffset = queueOffset
+  }
+
+  stopCounting(): void {
+    this.#counting = undefined
+    this.#failedOffset = undefined
   }
 
   /** Pulls until dropped. Never rejects. */
@@ -140,6 +172,7 @@ export class QueueFeed implements Feed {
   /** Stops pulling and delivering. In-flight messages can still be settled. */
   drop(): void {
     this.#isDropped = true
+    this.#deps.counts?.endStart(this)
     this.#pulling.abort()
     this.#wakePull?.()
   }
@@ -148,6 +181,8 @@ export class QueueFeed implements Feed {
   reset(queueOffset: number): void {
     this.#messages = this.#newMessages(queueOffset)
     this.#releaseCounts.clear()
+    this.stopCounting()
+    this.#deps.counts?.endStart(this)
     this.#committed = undefined
     this.#restartPull()
   }
@@ -173,16 +208,18 @@ export class QueueFeed implements Feed {
   }
 
   take(): QueueDelivery | undefined {
+    const isCounted = this.isNextCounted
     const taken = this.#messages.take()
     if (taken === undefined) return undefined
     this.#inFlight += 1
-    return new QueueDelivery(this, taken, this.#releaseCounts.get(taken.slot) ?? 0)
+    return new QueueDelivery(this, taken, this.#releaseCounts.get(taken.slot) ?? 0, isCounted)
   }
 
   handled(delivery: QueueDelivery, isCommitted: boolean): void {
     const { retainsHandled, log } = this.#deps.options
     if (!retainsHandled) return this.settle(delivery)
-    const { source, slot } = delivery
+    const { source, slot, message } = delivery
+    this.#deps.counts?.settled(message)
     source.retain(slot)
     this.#inFlight -= 1
     if (isCommitted) this.settleRetained()
@@ -201,7 +238,8 @@ export class QueueFeed implements Feed {
     if (this.#messages.hasCapacity) this.#wakePull?.()
   }
 
-  rollBack({ source, slot }: QueueDelivery): void {
+  rollBack({ source, slot, message }: QueueDelivery): void {
+    this.#deps.counts?.end(message)
     source.retain(slot)
     source.releaseRetained()
     this.#inFlight -= 1
@@ -209,7 +247,8 @@ export class QueueFeed implements Feed {
     this.#offer()
   }
 
-  settle({ source, slot }: QueueDelivery): void {
+  settle({ source, slot, message }: QueueDelivery): void {
+    this.#deps.counts?.settled(message)
     source.settle(slot)
     this.#inFlight -= 1
     if (source === this.#messages && this.#releaseCounts.size > 0) this.#releaseCounts.delete(slot)
@@ -217,10 +256,16 @@ export class QueueFeed implements Feed {
     if (source === this.#messages && this.#wakePull !== undefined && source.hasCapacity) this.#wakePull()
   }
 
-  release({ source, slot }: QueueDelivery): void {
+  release(delivery: QueueDelivery): void {
+    const { source, slot, failures } = delivery
+    if (source === this.#messages) this.#releaseCounts.set(slot, failures + 1)
+    this.putBack(delivery)
+  }
+
+  putBack({ source, slot, message }: QueueDelivery): void {
+    this.#deps.counts?.end(message)
     source.release(slot)
     this.#inFlight -= 1
-    if (source === this.#messages) this.#releaseCounts.set(slot, (this.#releaseCounts.get(slot) ?? 0) + 1)
     if (source.hasCapacity) this.#wakePull?.()
     this.#idle.check()
     this.#offer()
@@ -272,6 +317,16 @@ export class QueueFeed implements Feed {
         message.queueOffset >= messages.pulledTo &&
         (subscription.tagsSet.length === 0 || matchesTag(subscription, message.tag)),
     )
+    const [first] = matching
+    if (first !== undefined && !this.#hasPulledMessages) {
+      this.#hasPulledMessages = true
+      const { failures = 0, restarts = 0 } = (await this.#deps.counts?.start(this, first)) ?? {}
+      if (this.#isDropped || messages !== this.#messages) return
+      if (failures > 0) this.countAt(first.queueOffset)
+      // A message that was stored after the crash cannot have caused it.
+      const untilMs = options.clock.monotonicMs() + restarts * COUNTING_MS
+      if (restarts > 0) this.#counting = { endOffset: response.maxOffset, untilMs }
+    }
     this.#pullSize.adapt({ lag: response.maxOffset - nextOffset, waiting: messages.waiting })
     const last = all.at(-1)
     this.lastStoredMs = last?.storeTimestampMs ?? this.lastStoredMs
@@ -355,6 +410,11 @@ export class QueueFeed implements Feed {
   }
 }
 
+/** `failures` are the deliveries from the message's present queue, some of which its `reconsumeTimes` may include. */
+function deliveriesOf(message: ReceivedMessage, failures: number): number {
+  return message.reconsumeTimes + Math.max(0, failures - message.countedFailures)
+}
+
 /** An in-flight pulled message. */
 export class QueueDelivery implements Delivery {
   readonly feed: QueueFeed
@@ -362,15 +422,42 @@ export class QueueDelivery implements Delivery {
   readonly slot: number
   /** The originating buffer, which differs from the feed's after a reset. */
   readonly source: ProcessQueue<ReceivedMessage>
-  readonly deliveries: number
+  /** Whether it must pass `DeliveryCounts.admit` before the application receives it. */
+  readonly isCounted: boolean
+  readonly #timesReleased: number
 
-  /** `timesReleased` counts earlier deliveries by this consumer. */
-  constructor(feed: QueueFeed, { message, slot }: Taken<ReceivedMessage>, timesReleased: number) {
+  /** `timesReleased` counts the earlier deliveries that this consumer knows of. */
+  constructor(feed: QueueFeed, { message, slot }: Taken<ReceivedMessage>, timesReleased: number, isCounted: boolean) {
     this.feed = feed
     this.message = message
     this.slot = slot
     this.source = feed.messages
-    this.deliveries = message.reconsumeTimes + timesReleased
+    this.isCounted = isCounted
+    this.#timesReleased = timesReleased
+  }
+
+  get deliveries(): number {
+    return deliveriesOf(this.message, this.#timesReleased)
+  }
+
+  /** The earlier deliveries from this queue. */
+  get failures(): number {
+    return Math.max(this.#timesReleased, this.message.countedFailures)
+  }
+
+  /** False if the queue was revoked, paused or reset since the message was taken. */
+  get isDeliverable(): boolean {
+    return this.source === this.feed.messages && this.feed.mayDeliver
+  }
+
+  /** Adopts the broker's count of the earlier deliveries. */
+  countFailures(failures: number): void {
+    this.message.countedFailures = Math.max(this.message.countedFailures, failures)
+  }
+
+  /** Returns a message that the application has not received. */
+  putBack(): void {
+    this.feed.putBack(this)
   }
 
   /** Pulled messages have no visibility timeout. */

@@ -47,7 +47,8 @@ export function sendBackVia(core: ClientCore, options: SendBackOptions): SendBac
         signal: core.closing,
       })
     const origin = { originMessageId: messageId, originTopic: storedTopic }
-    const request = { group, brokerName, offset, ...origin, delayLevel, maxReconsumeTimes }
+    const reconsumeTimes = message.countedFailures > 0 ? message.reconsumeTimes : undefined
+    const request = { group, brokerName, offset, ...origin, delayLevel, maxReconsumeTimes, reconsumeTimes }
     try {
       await atLeader((address, limits) => sendBack(core.invoke, address, request, limits))
     } catch (error) {

@@ -281,6 +281,8 @@ export interface SendBack {
   /** 0 lets the broker choose by retry count; a negative value dead-letters the message. */
   readonly delayLevel: number
   readonly maxReconsumeTimes: number
+  /** Set if it is higher than that of the record. */
+  readonly reconsumeTimes?: number | undefined
 }
 
 /** Sends a message back to the broker for later redelivery. */
@@ -298,6 +300,7 @@ export async function sendBack(
     originTopic: request.originTopic,
     unitMode: false,
     maxReconsumeTimes: request.maxReconsumeTimes,
+    raftmqReconsumeTimes: request.reconsumeTimes,
     bname: request.brokerName,
   }
   succeeded(await invoke(address, { code: RequestCode.CONSUMER_SEND_MSG_BACK, header }, options))

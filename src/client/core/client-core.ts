@@ -144,6 +144,7 @@ export class ClientCore {
         findProblems({
           routes: this.routes,
           topics: this.#requiredTopics(),
+          invoke: this.invoke,
           invokeNamesrv: (request) => this.invokeNamesrv(request),
           heartbeat: async (address) => void (await this.#heartbeat(address)),
         }),

@@ -1,18 +1,23 @@
 /** Finds out whether a client can reach its name servers, topics and brokers. */
 import { errorMessage } from '../../lib/errors.ts'
-import { clusterInfoRequest, succeeded, type Invoke, type Request } from './broker-client.ts'
+import { clusterInfoRequest, operationRequest, succeeded, type Invoke, type Request } from './broker-client.ts'
 import { clientErrors, isClientError, noRoute, type ClientError } from './errors.ts'
+import { ExpectedGroups, expectedGroupsIn } from './expected-groups.ts'
 import type { RouteCache } from './route-cache.ts'
 import { leaderOf, parseBrokerGroups } from './topic-route.ts'
 
 export interface HealthCheckDeps {
-  readonly routes: Pick<RouteCache, 'refresh' | 'get' | 'leader' | 'representativeTopics'>
+  readonly routes: Pick<RouteCache, 'refresh' | 'get' | 'leader' | 'representativeTopics' | 'topics'>
+  readonly invoke: Invoke
   invokeNamesrv(request: Request): ReturnType<Invoke>
   /** Brokers authenticate it and, for a consumer, authorize its group and topics. */
   heartbeat(address: string): Promise<void>
   /** The topics that must exist. */
   readonly topics: readonly string[]
 }
+
+/** A broker that does not respond fails its heartbeat, so its opinion of other groups is not worth a longer wait. */
+const EXPECTED_TIMEOUT_MS = 3_000
 
 /** Returns the problems that the client has now. Never rejects. */
 export async function findProblems(deps: HealthCheckDeps): Promise<ClientError[]> {
@@ -24,13 +29,67 @@ export async function findProblems(deps: HealthCheckDeps): Promise<ClientError[]
     const groups = new Set(found.flatMap((route) => [...(route?.brokers.keys() ?? [])]))
     // A failure of the whole cluster comes first, because it also makes topics disappear from the name servers.
     if (groups.size === 0) problems.push(...(await anyGroupProblems(deps)))
-    const failures = await Promise.all([...groups].map((name) => groupProblem(deps, name, routes.leader(name))))
-    problems.push(...failures.filter((failure) => failure !== undefined))
+    const [failures, absent] = await Promise.all([
+      Promise.all([...groups].map((name) => groupProblem(deps, name, routes.leader(name)))),
+      missingGroupProblems(deps, groups),
+    ])
+    problems.push(...failures.filter((failure) => failure !== undefined), ...absent)
     for (const [n, topic] of topics.entries()) if (found[n] === undefined) problems.push(missing(deps, topic))
   } catch (error) {
     problems.push(toProblem(error))
   }
   return problems
+}
+
+/**
+ * A group that is down drops out of the routes, just like one that was removed or no longer has the topic. Only the other groups of
+ * its cluster know the difference. `routed` are the groups in the client's routes.
+ */
+async function missingGroupProblems(deps: HealthCheckDeps, routed: ReadonlySet<string>): Promise<ClientError[]> {
+  if (deps.routes.topics().length === 0) return []
+  const registered = parseBrokerGroups(succeeded(await deps.invokeNamesrv(clusterInfoRequest)).body)
+  const leaders = registered
+    .filter(({ brokerName }) => routed.size === 0 || routed.has(brokerName))
+    .flatMap((group) =>
+      leaderOf(group) === undefined ? [] : (deps.routes.leader(group.brokerName) ?? leaderOf(group) ?? []),
+    )
+  const expected = (topic?: string): Promise<string[]> =>
+    expectedGroupsIn(leaders.map((leader) => askExpectedGroups(deps, leader, topic)))
+  const absent = (await expected()).filter((name) => !registered.some(({ brokerName }) => brokerName === name))
+  const problems: ClientError[] = []
+  for (const name of absent) {
+    for await (const topic of topicsThatNeed(deps, name)) {
+      if (!(await expected(topic)).includes(name)) continue
+      problems.push(
+        clientErrors.create('CLIENT_NO_LEADER', `${name}, which has topic ${topic}, is down; see raftmq status`),
+      )
+      break
+    }
+  }
+  return problems
+}
+
+/** A consumer needs every group of its topics. A producer needs one only if its sends cannot go elsewhere. */
+async function* topicsThatNeed({ routes, topics }: HealthCheckDeps, name: string): AsyncGenerator<string, undefined> {
+  if (topics.length > 0) {
+    yield* topics
+    return
+  }
+  const isWritten = (topic: string): boolean =>
+    routes.get(topic)?.writeQueues.some(({ brokerName }) => brokerName === name) === true
+  for (const topic of routes.topics().filter(isWritten)) {
+    // The queues stay in the cached route if the topic has no others, or if their positions are fixed.
+    await routes.refresh(topic)
+    if (isWritten(topic)) yield topic
+  }
+}
+
+async function askExpectedGroups({ invoke }: HealthCheckDeps, address: string, topic: string | undefined) {
+  const request = operationRequest('listExpectedGroups', { topic })
+  const { body } = succeeded(await invoke(address, request, { timeoutMs: EXPECTED_TIMEOUT_MS }))
+  const result: unknown = JSON.parse(body.toString())
+  if (!ExpectedGroups(result)) throw clientErrors.create('CLIENT_PROTOCOL', `${address} sent an invalid list of groups`)
+  return result
 }
 
 /** Without a route, the client may later use any group, so it is enough that one accepts it. */

@@ -69,6 +69,7 @@ export class ReceivedMessage {
   #corruption: Error | undefined
   #properties: ReadonlyMap<string, string> | undefined
   #topic: string | undefined
+  #countedFailures = 0
 
   /** Internal. `record` must contain a complete, validated record at byte `at`. `n` selects a message of a batch record. */
   constructor(record: Buffer, at: number, { brokerName, namespace }: MessageOrigin, opened?: OpenedBatch, n = 0) {
@@ -203,9 +204,25 @@ export class ReceivedMessage {
     return recordStoreTimestampMs(this.#record, this.#at)
   }
 
-  /** Number of times the message was sent back for redelivery; 0 on the first delivery. */
+  /**
+   * Number of times the message was sent back for redelivery, or was counted as failed because it ended a loop or the process; 0 on
+   * the first delivery. The local retries of an ordered consumer show only in `MessageContext.deliveries`.
+   */
   get reconsumeTimes(): number {
-    return recordReconsumeTimes(this.#record, this.#at)
+    return recordReconsumeTimes(this.#record, this.#at) + this.#countedFailures
+  }
+
+  /**
+   * The part of `reconsumeTimes` that is not in the record.
+   * @internal
+   */
+  get countedFailures(): number {
+    return this.#countedFailures
+  }
+
+  /** @internal */
+  set countedFailures(failures: number) {
+    this.#countedFailures = failures
   }
 
   /** The application-defined 32-bit integer flag. */

@@ -76,6 +76,8 @@ export const ConsumerSendMsgBackRequestHeader = defineHeader({
   originTopic: optional(name),
   unitMode: optional(flag),
   maxReconsumeTimes: optional(int32),
+  /** RaftMQ only: includes the redeliveries that the record does not count. */
+  raftmqReconsumeTimes: optional(int32),
 })
 export type ConsumerSendMsgBackRequestHeader = HeaderOf<typeof ConsumerSendMsgBackRequestHeader.fields>
 

@@ -92,7 +92,7 @@ describe('poll', () => {
     const consumer = pullConsumer(fake, { maxMessagesPerQueue: 10, pullBatch: 5 }).subscribe('T')
     await consumer.start()
     const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
-    await until('two pulls from the first queue and one from the second', () => pulls() === 3)
+    await until('two pulls from the first queue and one each from the second and the retry topic', () => pulls() === 4)
     // Wait for the last response to arrive.
     for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve))
     expect(await consumer.poll({ maxMessages: 100 })).toHaveLength(10)

@@ -88,6 +88,26 @@ describe.concurrent.each(kinds)('%s', { timeout: 120_000 }, (kind, create) => {
   })
 })
 
+test.each(['throw', 'retry'])('a pull consumer with a limit gives up after %s', { timeout: 60_000 }, async (how) => {
+  const name = `pull-${how}`
+  await fill(name, 'poison', 'good')
+  const seen: string[] = []
+  const runOnce = async (): Promise<void> => {
+    await using consumer = new PullConsumer({ ...limited(name), from }).subscribe(name)
+    for await (const message of consumer) {
+      seen.push(`${message.body.toString()}/${message.reconsumeTimes}`)
+      if (message.body.toString() === 'good') await consumer.close()
+      else if (how === 'retry') await consumer.retry(message)
+      else throw new Error('crash')
+    }
+  }
+  if (how === 'throw') for (let n = 0; n < 3; n++) await expect(runOnce()).rejects.toThrow('crash')
+  await runOnce()
+  const counts = how === 'throw' ? [0, 1, 2] : [0, 0, 0]
+  expect(seen).toEqual([...counts.map((count) => `poison/${count}`), 'good/0'])
+  expect(await deadLetters(name, 1)).toEqual(['poison'])
+})
+
 test('a pull consumer returns a retried message again, and moves past a dead letter', { timeout: 60_000 }, async () => {
   await fill('pull', 'poison', 'good')
   await using consumer = new PullConsumer({ ...access(), group: 'pull', from }).subscribe('pull')

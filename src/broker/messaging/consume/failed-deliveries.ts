@@ -4,34 +4,96 @@
  */
 import { createHash } from 'node:crypto'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
+import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
-import type { ConsumeHandlers } from './operations.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { ConsumeHandlers, consumeOperations } from './operations.ts'
 
 export interface FailedDeliveriesDeps {
   readonly authorizer: Pick<Authorizer, 'scopeOf'>
+  readonly clients: Pick<Clients, 'consumer'>
+}
+
+type Request = RequestOf<typeof consumeOperations.countDelivery>
+
+/** The failed attempts at something, and the consumer that has begun another and not reported its end. */
+interface Attempts {
+  failures: number
+  holder: Pick<Request, 'clientId' | 'instance'> | undefined
+}
+
+/** The attempts to deliver a message, and to get past it after starting there. */
+interface Entry {
+  readonly deliveries: Attempts
+  readonly starts: Attempts
 }
 
 /** Each user has its own counts, so that it cannot displace those of others. */
 const USERS_MAX = 64
-const COUNTS_PER_USER_MAX = 1_024
+const MESSAGES_PER_USER_MAX = 2_048
 
 export function failedDeliveryHandlers({
   authorizer,
-}: FailedDeliveriesDeps): Pick<ConsumeHandlers, 'countFailedDelivery'> {
-  const countsByUser = new Map<string, Map<string, number>>()
+  clients,
+}: FailedDeliveriesDeps): Pick<ConsumeHandlers, 'countDelivery'> {
+  const entriesByUser = new Map<string, Map<string, Entry>>()
+
+  function apply({ deliveries, starts }: Entry, { step, group, clientId, instance }: Request): void {
+    const isOwn = ({ holder }: Attempts): boolean => holder?.clientId === clientId && holder.instance === instance
+    const takeOver = (attempts: Attempts): void => {
+      const { holder } = attempts
+      if (holder === undefined || isOwn(attempts)) return
+      // A holder that is still a member has only lost its queue in a rebalance.
+      if (holder.clientId === clientId || clients.consumer(group, holder.clientId) === undefined) attempts.failures += 1
+      attempts.holder = undefined
+    }
+    switch (step) {
+      case 'start':
+        takeOver(starts)
+        takeOver(deliveries)
+        starts.holder = { clientId, instance }
+        return
+      case 'endStart':
+        if (isOwn(starts)) Object.assign(starts, noAttempts())
+        return
+      case 'begin':
+      case 'beginAlone':
+        takeOver(deliveries)
+        if (step === 'beginAlone' || deliveries.failures === 0) deliveries.holder = { clientId, instance }
+        return
+      case 'end':
+        if (isOwn(deliveries)) deliveries.holder = undefined
+        return
+      case 'fail':
+        takeOver(deliveries)
+        deliveries.failures += 1
+        deliveries.holder = undefined
+        return
+      case 'forget':
+        Object.assign(deliveries, noAttempts())
+    }
+  }
+
   return {
-    countFailedDelivery({ group, member, topic, queueId, queueOffset, storeTimestampMs }, context) {
+    countDelivery(request, context) {
+      const { group, member, topic, queueId, queueOffset, storeTimestampMs } = request
       const user = authorizer.scopeOf(context)
-      const counts = countsByUser.get(user) ?? new Map<string, number>()
+      const entries = entriesByUser.get(user) ?? new Map<string, Entry>()
       const fields = JSON.stringify([group, member, topic, queueId, queueOffset, storeTimestampMs])
       const key = createHash('sha256').update(fields).digest('base64')
-      const count = (counts.get(key) ?? 0) + 1
-      setNewest(counts, key, count, COUNTS_PER_USER_MAX)
-      setNewest(countsByUser, user, counts, USERS_MAX)
-      return count
+      const entry = entries.get(key) ?? { deliveries: noAttempts(), starts: noAttempts() }
+      apply(entry, request)
+      if (isUnused(entry.deliveries) && isUnused(entry.starts)) entries.delete(key)
+      else setNewest(entries, key, entry, MESSAGES_PER_USER_MAX)
+      setNewest(entriesByUser, user, entries, USERS_MAX)
+      return { failures: entry.deliveries.failures, restarts: entry.starts.failures }
     },
   }
 }
+
+const noAttempts = (): Attempts => ({ failures: 0, holder: undefined })
+
+const isUnused = ({ failures, holder }: Attempts): boolean => failures === 0 && holder === undefined
 
 function setNewest<Value>(entries: Map<string, Value>, key: string, value: Value, max: number): void {
   entries.delete(key)

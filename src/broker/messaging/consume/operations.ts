@@ -42,9 +42,20 @@ export const consumeOperations = defineOperations({
     permissions: onNamed('Sub'),
     records: ({ slices }) => slices,
   }),
-  /** Records that a consumer has failed to process a pulled message, and returns how often this leader has been told so. */
-  countFailedDelivery: operation({
+  /**
+   * Records a step in the delivery of a pulled message, and returns what this leader has counted. An attempt has failed if its
+   * consumer left the group without ending it.
+   *
+   * - `start`, `endStart`: an attempt to get past the message, after starting there. `restarts` counts those that have failed.
+   * - `begin`, `end`: a delivery. After a failure, `begin` only returns the counts, and `beginAlone` begins the delivery.
+   * - `fail`: a delivery has failed. `forget`: the message is settled.
+   */
+  countDelivery: operation({
     request: shape({
+      step: literal('start', 'endStart', 'begin', 'beginAlone', 'end', 'fail', 'forget'),
+      clientId: field.clientId,
+      /** Tells a consumer from an earlier one with the same client ID. */
+      instance: isInteger,
       ...groupQueueFields,
       queueOffset: isInteger,
       /** Tells the message from another at the same position of a recreated topic. */
@@ -52,7 +63,7 @@ export const consumeOperations = defineOperations({
       /** Identifies a member of a broadcast group. */
       member: maybe(field.shortText),
     }),
-    result: isInteger,
+    result: shape({ failures: isInteger, restarts: isInteger }),
     runsOn: 'leader',
     isPublic: true,
     isUnsafeToRetry: true,

@@ -70,7 +70,9 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       )
       // A removed message gets no retry. After an error, the consumer would send its own copy to the retry topic.
       if (!deps.store.isVisible(record)) return
-      const message = asConsumed(decodeRecord(record, 0), context)
+      const consumed = asConsumed(decodeRecord(record, 0), context)
+      const reconsumeTimes = Math.max(consumed.reconsumeTimes, request.reconsumeTimes ?? consumed.reconsumeTimes)
+      const message = { ...consumed, reconsumeTimes }
       await autoCreate.all({ groups: [group], topics: [planned] }, owner)
       const retries = await autoCreate.retryTopic(group, flags, owner)
       await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))

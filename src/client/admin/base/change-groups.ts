@@ -1,6 +1,6 @@
 /** Applies a change to the broker groups of a cluster, including those that the name servers no longer list. */
-import { arrayOf, isCount, isString, shape } from '../../../lib/guards.ts'
 import { clientErrors, noRoute } from '../../core/errors.ts'
+import { ExpectedGroups, expectedGroupsIn } from '../../core/expected-groups.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import { applyToEach, type Target } from './apply-to-each.ts'
 import { askAnyNode } from './cluster.ts'
@@ -8,8 +8,6 @@ import type { AdminConnection, BrokerSelector } from './connection.ts'
 
 type Change<Result> = (group: BrokerGroup) => Promise<Result>
 type Changed<Result> = { readonly broker: string; readonly result: Result }
-
-const ExpectedGroups = shape({ clusterId: isString, epoch: isCount, version: isCount, names: arrayOf(isString) })
 
 /**
  * Changes every selected group. One that is missing counts as a failure.
@@ -65,15 +63,10 @@ const hasLeader = (group: BrokerGroup): boolean => leaderOf(group) !== undefined
 const absent = (names: readonly string[], groups: readonly BrokerGroup[]): string[] =>
   names.filter((name) => !groups.some(({ brokerName }) => brokerName === name))
 
-/** According to the newest metadata of each cluster that `groups` belong to. Stock brokers expect none. */
-async function expectedGroups(connection: AdminConnection, groups: readonly BrokerGroup[], topic?: string) {
-  const outcomes = await Promise.allSettled(
+function expectedGroups(connection: AdminConnection, groups: readonly BrokerGroup[], topic?: string) {
+  return expectedGroupsIn(
     groups.map((group) => askAnyNode(connection, group, 'listExpectedGroups', { topic }, ExpectedGroups)),
   )
-  const views = outcomes
-    .flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : []))
-    .sort((a, b) => a.epoch - b.epoch || a.version - b.version)
-  return [...new Set([...new Map(views.map(({ clusterId, names }) => [clusterId, names])).values()].flat())].sort()
 }
 
 function targetsOf<Result>(

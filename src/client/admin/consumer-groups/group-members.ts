@@ -1,4 +1,5 @@
 /** Lists the members of a consumer group (GET_CONSUMER_CONNECTION_LIST). */
+import { retryTopic } from '../../../message/topic-name.ts'
 import { ConsumerConnection } from '../../../remoting/bodies/client.ts'
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
 import { responseCodeOf } from '../../core/errors.ts'
@@ -22,19 +23,34 @@ export interface GroupMember {
  * @throws `CLIENT_OPTION` if the group name is invalid.
  */
 export async function groupMembers(connection: AdminConnection, group: string): Promise<GroupMember[]> {
-  checkGroupName(group)
   const members = new Map<string, GroupMember>()
+  for (const { connectionSet } of await consumerConnections(connection, group)) {
+    for (const { clientId, clientAddr: address, language } of connectionSet)
+      members.set(clientId, { clientId, address, language })
+  }
+  return [...members.values()].sort((a, b) => compareText(a.clientId, b.clientId))
+}
+
+/** Whether the group's connected consumers pull, and have not subscribed to its retry topic. */
+export async function ignoresRetryTopic(connection: AdminConnection, group: string): Promise<boolean> {
+  return (await consumerConnections(connection, group)).some(
+    ({ consumeType, subscriptionTable }) =>
+      consumeType === 'CONSUME_ACTIVELY' && !subscriptionTable.has(retryTopic(group)),
+  )
+}
+
+/** What each broker group that has a member knows. */
+async function consumerConnections(connection: AdminConnection, group: string) {
+  checkGroupName(group)
   const request = { code: RequestCode.GET_CONSUMER_CONNECTION_LIST, header: { consumerGroup: group } }
   const connections = await connection.fromEach(await connection.brokers(), (broker) =>
     connection.leader(broker, request).then(
-      ({ body }) => decodeResponse(ConsumerConnection, body).connectionSet,
+      ({ body }) => [decodeResponse(ConsumerConnection, body)],
       (error: unknown) => {
         if (responseCodeOf(error) !== ResponseCode.CONSUMER_NOT_ONLINE) throw error
         return []
       },
     ),
   )
-  for (const { clientId, clientAddr: address, language } of connections.flat())
-    members.set(clientId, { clientId, address, language })
-  return [...members.values()].sort((a, b) => compareText(a.clientId, b.clientId))
+  return connections.flat()
 }

@@ -138,13 +138,23 @@ export const consumeBindings: readonly Binding[] = [
   bind(produceOperations.sendBack, {
     code: RequestCode.CONSUMER_SEND_MSG_BACK,
     header: ConsumerSendMsgBackRequestHeader,
-    decode: ({ group, offset, delayLevel, maxReconsumeTimes, unitMode, originTopic, originMsgId }) => ({
+    decode: ({
+      group,
+      offset,
+      delayLevel,
+      maxReconsumeTimes,
+      unitMode,
+      originTopic,
+      originMsgId,
+      raftmqReconsumeTimes,
+    }) => ({
       group,
       topic: originTopic,
       messageId: originMsgId,
       offset,
       delayLevel,
       maxReconsumeTimes,
+      reconsumeTimes: raftmqReconsumeTimes,
       unitMode,
     }),
   }),

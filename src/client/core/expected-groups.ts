@@ -1,0 +1,15 @@
+/** The broker groups that should be serving. Name servers forget a group that is down, but its cluster does not. */
+import { arrayOf, type Guarded, isCount, isString, shape } from '../../lib/guards.ts'
+
+/** The result of the operation `listExpectedGroups`. */
+export const ExpectedGroups = shape({ clusterId: isString, epoch: isCount, version: isCount, names: arrayOf(isString) })
+
+/** According to the newest metadata of each cluster that has responded. Stock brokers expect none. */
+export async function expectedGroupsIn(
+  responses: readonly Promise<Guarded<typeof ExpectedGroups>>[],
+): Promise<string[]> {
+  const views = (await Promise.allSettled(responses))
+    .flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : []))
+    .sort((a, b) => a.epoch - b.epoch || a.version - b.version)
+  return [...new Set([...new Map(views.map(({ clusterId, names }) => [clusterId, names])).values()].flat())].sort()
+}
