@@ -29,9 +29,8 @@ const expectSetting = (setting: string): Promise<void> =>
 async function check(title: string, level: number, supported: number): Promise<void> {
   await eventually(async () => {
     const lines = await pods('{.spec.containers[0].image} {.status.containerStatuses[0].ready}')
-    const isExpected = (line: string): boolean =>
-      line.endsWith(' true') && line.includes(' raftmq:previous ') === (supported === 1)
-    expect(lines.filter((line) => !isExpected(line))).toEqual([])
+    const isOld = supported === 1
+    expect(lines.filter((line) => !line.endsWith(' true') || line.includes(' raftmq:previous ') !== isOld)).toEqual([])
   })
   const row = new RegExp(`^broker-a +${level} +n0: ${supported}, n1: ${supported}, n2: ${supported}`, 'm')
   await eventually(async () => expect(await raftmq(['upgrade', 'status'], environment)).toMatch(row))
