@@ -110,6 +110,24 @@ describe('ThreadSandbox', () => {
     for (const owner of ['a', 'b']) expect((await judge(source, message('a'), { owner }))[0]).toBe(Verdict.accepted)
   })
 
+  test('unloads an unused script while another keeps the thread running', async () => {
+    const clock = new ManualClock()
+    const own = new ThreadSandbox(clock)
+    const source = '() => { const isFirst = !Object.seen; Object.seen = true; return isFirst }'
+    const isLoadedAnew = async (owner: string): Promise<boolean> =>
+      (await own.run(job(source, [message('a')], { owner }))).verdicts[0] === Verdict.accepted
+    try {
+      for (const owner of ['deleted', 'active']) await isLoadedAnew(owner)
+      for (let step = 0; step < 2; step++) {
+        clock.advance(40_000)
+        expect(await isLoadedAnew('active')).toBe(false)
+      }
+      expect(await isLoadedAnew('deleted')).toBe(true)
+    } finally {
+      own.close()
+    }
+  })
+
   test('gives no verdict of rejected when it is closed during a job', async () => {
     const other = new ThreadSandbox(systemClock)
     const running = other.run(job('() => false', [message('a')]))

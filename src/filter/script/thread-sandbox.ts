@@ -69,7 +69,7 @@ export class ThreadSandbox implements Sandbox {
         resolve({ verdicts: verdicts.slice(0, at + 1), error, scriptMs: Infinity })
       }
       worker.on('message', onMessage).on('error', onError).on('exit', onExit)
-      worker.postMessage({ job, progress, verdicts } satisfies WorkerRequest, [])
+      worker.postMessage({ job, atMs: this.#clock.monotonicMs(), progress, verdicts } satisfies WorkerRequest, [])
     })
   }
 
@@ -84,7 +84,7 @@ export class ThreadSandbox implements Sandbox {
       eval: true,
       execArgv: [],
       env: {},
-      workerData: { moduleUrl: import.meta.url, Verdict } satisfies WorkerData,
+      workerData: { moduleUrl: import.meta.url, Verdict, idleTimeoutMs: IDLE_TIMEOUT_MS } satisfies WorkerData,
       // With these limits, exhausting the heap ends the thread instead of the process.
       resourceLimits: { stackSizeMb: 8, maxYoungGenerationSizeMb: 8, maxOldGenerationSizeMb: 512 },
     })

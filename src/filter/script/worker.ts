@@ -13,11 +13,15 @@ export interface WorkerData {
   /** Packages are resolved from this URL. */
   readonly moduleUrl: string
   readonly Verdict: typeof Verdicts
+  /** A script that has not run for this long is unloaded before the next job. */
+  readonly idleTimeoutMs: number
 }
 
 /** The arrays are shared memory, so that the results survive the termination of the thread. */
 export interface WorkerRequest {
   readonly job: SandboxJob
+  /** On the monotonic clock of the parent. */
+  readonly atMs: number
   /** `[number of verdicts, 1 while the script runs]`. */
   readonly progress: Int32Array
   readonly verdicts: Uint8Array
@@ -33,7 +37,7 @@ declare const WebAssembly: {
 
 export function workerMain(): void {
   const { parentPort, workerData } = process.getBuiltinModule('node:worker_threads')
-  const { moduleUrl, Verdict }: WorkerData = workerData
+  const { moduleUrl, Verdict, idleTimeoutMs }: WorkerData = workerData
   const load = process.getBuiltinModule('node:module').createRequire(moduleUrl)
   const library: typeof QuickJS = load('quickjs-emscripten-core')
   const variant: QuickJS.QuickJSSyncVariant = load('@jitl/quickjs-wasmfile-release-sync').default
@@ -85,6 +89,7 @@ export function workerMain(): void {
     readonly source: string
     readonly vm: QuickJS.QuickJSContext
     predicate: QuickJS.QuickJSHandle | undefined
+    usedMs: number
   }
   type Outcome = readonly [verdict: number, error?: string]
 
@@ -120,7 +125,7 @@ export function workerMain(): void {
     const runtime = (await library.newQuickJSWASMModuleFromVariant(library.newVariant(variant, options))).newRuntime()
     runtime.setMaxStackSize(STACK_BYTES)
     runtime.setInterruptHandler(shouldInterrupt)
-    return { source, vm: runtime.newContext(), predicate: undefined }
+    return { source, vm: runtime.newContext(), predicate: undefined, usedMs: 0 }
   }
 
   function readBody(vm: QuickJS.QuickJSContext, asText: boolean): QuickJS.QuickJSHandle {
@@ -180,6 +185,7 @@ export function workerMain(): void {
     Atomics.store(progress, 1, 0)
     scriptMs += performance.now() - startedMs
     if (message !== undefined) {
+      instance.usedMs = request.atMs
       instances.delete(job.owner)
       if (isReusable && exceeded === undefined) instances.set(job.owner, instance)
       for (const owner of instances.keys()) if (instances.size > INSTANCES_MAX) instances.delete(owner)
@@ -192,7 +198,9 @@ export function workerMain(): void {
   }
 
   async function run(request: WorkerRequest): Promise<WorkerResponse> {
-    const { job, progress, verdicts } = request
+    const { job, atMs, progress, verdicts } = request
+    // Otherwise one active filter would keep those of deleted groups in memory.
+    for (const [owner, { usedMs }] of instances) if (atMs - usedMs > idleTimeoutMs) instances.delete(owner)
     const endMs = performance.now() + SLICE_MS
     scriptMs = 0
     let delivered = 0
