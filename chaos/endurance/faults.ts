@@ -1,6 +1,7 @@
 /** The faults of an endurance run. Most are those of other scenarios, applied to one broker group. */
 import { present } from '../../src/lib/assert.ts'
 import { pick } from '../../testkit/workloads/combinations.ts'
+import { starve } from '../cpu-starvation.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
 import { diskScenarios } from '../scenarios/disk-faults.ts'
 import { kill, processScenarios } from '../scenarios/processes.ts'
@@ -36,9 +37,20 @@ const killOthers: Fault = {
   holdMs: 1_000,
 }
 
+/** Shorter than `scriptFilterTimeoutMs`, after which a filter would let a rejected message pass. */
+const starveCpus: Fault = {
+  name: 'starved-cpus',
+  fault({ cluster }) {
+    const limit = starve(cluster.nodes, 0.05)
+    return Promise.resolve(() => Promise.resolve(limit.cancel()))
+  },
+  holdMs: 4_000,
+}
+
 /** These end no process. */
 const mild = [
   isolateLeader,
+  ...(process.platform === 'linux' ? [starveCpus] : []),
   ...named('pause-leader-5s', 'pause-follower-5s', 'slow-disk-on-follower', 'full-disk-on-leader', 'two-full-disks'),
 ]
 const kills = named('kill-leader', 'kill-majority', 'kill-all', 'kill-soon-after-election')

@@ -21,6 +21,7 @@ import { FeatureLoad } from '../feature-load.ts'
 import { admin as administrator } from '../fuzz/target.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
 import { setWallClock } from '../wall-clocks.ts'
+import { GapWatch, type Watched } from './availability.ts'
 import { episodes } from './episodes.ts'
 import { drawFault } from './faults.ts'
 import { gatewaysOf } from './gateways.ts'
@@ -39,11 +40,13 @@ export interface RoundDeps extends Omit<FaultContext, 'cluster'>, Pick<Scenario,
   readonly sites: Sites
   /** Adds to one of the run's totals. */
   readonly count: (name: string, amount?: number) => void
+  /** Called once while the workloads run, after their faults. */
+  readonly onLoaded: () => Promise<unknown>
 }
 
 const COMBINATIONS = 4
-/** Deliveries to each consumer before and after the faults. */
-const DELIVERIES = 10
+/** Acknowledgements and deliveries of each workload before and after the faults. */
+const MESSAGES = 10
 const RESTORE_SHARE = 0.3
 const UNMOUNT_SHARE = 0.25
 const UNMOUNTED_MAX_MS = 12_000
@@ -61,6 +64,9 @@ export class EnduranceRound {
   readonly workloads: CombinedWorkload[] = []
   /** From the end of the faults until every consumer had received new messages. */
   recoveryMs = 0
+  /** The caller polls it. */
+  readonly gaps = new GapWatch()
+  readonly #watched: Watched[] = []
   readonly #deps: RoundDeps
   readonly #dir: string
   /** Ends with a slash, which marks it as a store. */
@@ -76,8 +82,8 @@ export class EnduranceRound {
     this.#mirrors = new MirrorAdmin(deps.sites.standby.connection)
   }
 
-  /** Rejects on any violation. `onFault` is called just before the faults, and `onRecovery` when all consumers have resumed. */
-  async run(onFault: () => void, onRecovery: () => void): Promise<void> {
+  /** Rejects on any violation, except that the caller judges the gaps. */
+  async run(): Promise<void> {
     const { random, count, recoverWithinMs } = this.#deps
     mkdirSync(this.#backups, { recursive: true })
     while (this.workloads.length < COMBINATIONS) await this.#draw()
@@ -106,18 +112,20 @@ export class EnduranceRound {
       await load.start()
       await this.#createMirror()
       await this.#delivered()
-      onFault()
+      this.gaps.start(this.#watched, clock.monotonicMs())
       await this.#disturb(this.workloads, restores)
       const healedMs = clock.monotonicMs()
       await this.#delivered()
       this.recoveryMs = Math.round(clock.monotonicMs() - healedMs)
-      onRecovery()
       await this.#settled()
+      await this.#deps.onLoaded()
+      this.gaps.stop(clock.monotonicMs())
       await load.stop(recoverWithinMs)
     } catch (error) {
       // A violation often explains the timeout that follows it.
       if (load.violations.length === 0) throw error
     } finally {
+      this.gaps.stop(clock.monotonicMs())
       await load.close()
     }
     if (load.violations.length > 0) throw new Error(load.violations.join('; '))
@@ -125,6 +133,7 @@ export class EnduranceRound {
     for (const step of steps) await step()
     await this.#clear()
     await this.#runEpisode()
+    count('checks: bystander workloads')
     for (const { combination } of this.workloads)
       for (const feature of ['all', ...featuresOf(combination)]) count(`combinations: ${feature}`)
     rmSync(this.#dir, { recursive: true })
@@ -155,17 +164,19 @@ export class EnduranceRound {
     const refusal = refusalOf(combination)
     const number = round * COMBINATIONS + this.workloads.length
     const only = combination.kind === 'mqtt' ? FIRST : pick(random, [FIRST, SECOND])
+    const brokers = combination.placement === 'one' ? [only] : [FIRST, SECOND]
     const workload = new CombinedWorkload({
       combination,
       name: refusal === undefined ? `${PREFIX}${number}` : `${PREFIX}refused-${combination.placement}`,
       idPrefix: lettersOf(number),
-      brokers: combination.placement === 'one' ? [only] : [FIRST, SECOND],
+      brokers,
       user: application,
       gateways: gatewaysOf(sites),
     })
     note(`${workload.name}: ${featuresOf(combination).join(' ')}`)
-    if (refusal === undefined) this.workloads.push(workload)
-    else await this.#expectRefusal(refusal, () => workload.createTopic(this.#primary.admin))
+    if (refusal !== undefined) return this.#expectRefusal(refusal, () => workload.createTopic(this.#primary.admin))
+    this.workloads.push(workload)
+    this.#watched.push({ name: workload.name, counts: workload.counts, combination, brokers })
   }
 
   async #expectRefusal(refusal: RegExp, request: () => Promise<unknown>): Promise<void> {
@@ -188,10 +199,12 @@ export class EnduranceRound {
 
   async #delivered(): Promise<void> {
     const timeoutMs = this.#deps.recoverWithinMs
-    const waits = this.workloads.map(({ name, combination, counts }) => {
-      const label = `delivered to ${name} (${featuresOf(combination).join(' ')})`
-      return waitForCount({ clock, count: DELIVERIES, timeoutMs, label, current: () => counts.delivered })
-    })
+    const waits = this.workloads.flatMap(({ name, combination, counts }) =>
+      (['acknowledged', 'delivered'] as const).map((outcome) => {
+        const label = `${outcome} in ${name} (${featuresOf(combination).join(' ')})`
+        return waitForCount({ clock, count: MESSAGES, timeoutMs, label, current: () => counts[outcome] })
+      }),
+    )
     await Promise.all(waits)
   }
 
@@ -250,14 +263,21 @@ export class EnduranceRound {
     await sleep(random.integer(0, 1_000))
     await cluster.waitUntilServing(recoverWithinMs)
     const last = present(cluster.nodes.at(-1), 'a node')
+    const startMs = clock.monotonicMs()
     const isMisled = this.#primary.groups.includes(cluster) && random.next() < 0.5
     if (isMisled) await this.#mislead(last, pick(random, [8, DELETION_AHEAD_HOURS]), note)
     const context = { ...this.#deps, cluster, random, note }
     const { name, fault, holdMs } = drawFault(context, cluster === this.#primary.groups[0])
     note(name)
-    const heal = await fault(context)
-    await sleep(holdMs)
-    await heal()
+    try {
+      const heal = await fault(context)
+      await sleep(holdMs)
+      await heal()
+    } finally {
+      // The primary must not depend on its standby.
+      if (this.#primary.groups.includes(cluster))
+        this.gaps.disruptions.push({ name, broker: last.plan.broker, startMs, endMs: clock.monotonicMs() })
+    }
     count(`faults: ${name}`)
     await cluster.waitUntilServing(recoverWithinMs)
     if (isMisled) setWallClock(last.plan, 0)

@@ -20,6 +20,7 @@ import { featureRequirements } from '../features/index.ts'
 import { admin as administrator, security, tls } from '../fuzz/target.ts'
 import { destroy } from '../own-group.ts'
 import { clockSkewSkipReason, setWallClock, wallClockEnvironment } from '../wall-clocks.ts'
+import { probeEnvironment, SMALL_LIMITS } from './resources.ts'
 
 export const [FIRST, SECOND] = ['broker-a', 'broker-b'] as const
 /** The topics and groups that `application` may use begin with this. */
@@ -215,13 +216,15 @@ export async function startSites(
       properties(id, plans) {
         const node = plans.findIndex((plan) => plan.id === id) + (plans[0]?.broker === FIRST ? 0 : NODES)
         const differences = hasOddNodes && plans.at(-1)?.id === id ? DIFFERING_FILE : []
-        return [...common, ...(isPrimary ? gatewaysOf(node) : []), ...differences]
+        const limits = release === undefined ? SMALL_LIMITS : []
+        return [...common, ...limits, ...(isPrimary ? gatewaysOf(node) : []), ...differences]
       },
       environment(plan) {
-        if (!hasOddNodes || !plan.id.endsWith(String(NODES - 1)) || !hasWrongClocks) return {}
+        if (release !== undefined) return {}
+        if (!hasOddNodes || !plan.id.endsWith(String(NODES - 1)) || !hasWrongClocks) return probeEnvironment(plan)
         mkdirSync(plan.dir, { recursive: true })
         setWallClock(plan, 0)
-        return wallClockEnvironment(plan)
+        return { ...probeEnvironment(plan), ...wallClockEnvironment(plan) }
       },
     }
     mkdirSync(options.dir)

@@ -1,22 +1,34 @@
-/** Samples memory, file descriptors and disk space after each round, and judges whether they level off. */
+/** Collects the samples of memory, file descriptors, disk space and tables after each round, and judges whether they level off. */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { entryOf } from '../../src/tools/history/column.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 
-/** The growth that counts as noise, in addition to `GROWTH_RATIO`: a step of the heap, some connections, a memtable. */
-const SLACK = { 'MB of memory': 16, descriptors: 8, 'MB of disk': 8 } as const
-const GROWTH_RATIO = 0.1
+/** The growth that counts as noise: a share of the earlier value, plus an amount. A unit without one is only reported. */
+const TOLERANCES = {
+  // Compiled code still grows a little, because rare faults reach new paths.
+  'MB of heap after a collection': { percent: 5, amount: 2 },
+  'MB of buffers after a collection': { percent: 5, amount: 4 },
+  // The threads of script filters come and go, and the allocator keeps some of what is freed.
+  'MB of memory': { percent: 10, amount: 16 },
+  descriptors: { percent: 10, amount: 8 },
+  // The checkpoint holds the open block of the key index up to twice, and that block takes many rounds to fill.
+  'MB of disk': { percent: 10, amount: 2 },
+  'MB of objects': { percent: 10, amount: 8 },
+  MB: undefined,
+} as const
 /** With fewer samples, caches are still filling and a median means little. */
 export const MIN_SAMPLES = 18
 
-type Unit = keyof typeof SLACK
+type Unit = keyof typeof TOLERANCES
 
 const kibibytes = (pid: number | undefined): number =>
   Number(/VmRSS:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1])
 
 export class Usage {
   readonly #series = new Map<string, { readonly unit: Unit; readonly values: number[] }>()
+  readonly #rows = new Map<string, ReadonlyMap<string, number>[]>()
+  readonly #fills = new Map<string, number>()
 
   add(subject: string, unit: Unit, value: number): void {
     entryOf(this.#series, `${subject}, ${unit}`, () => ({ unit, values: [] })).values.push(value)
@@ -30,27 +42,66 @@ export class Usage {
   }
 
   /** Records the largest of the directories. */
-  addDirectories(subject: string, dirs: readonly string[]): void {
-    this.add(subject, 'MB of disk', Math.max(...dirs.map(bytesIn)) / 1e6)
+  addDirectories(subject: string, unit: Unit, dirs: readonly string[]): void {
+    this.add(subject, unit, Math.max(...dirs.map(bytesIn)) / 1e6)
+  }
+
+  /** Records the rows of each table. They are not judged, because some tables only approach a fixed limit. */
+  addRows(subject: string, rows: ReadonlyMap<string, number>): void {
+    entryOf(this.#rows, subject, () => []).push(rows)
+  }
+
+  /** Records which fraction of a budget is used. */
+  addFill(budget: string, fraction: number): void {
+    this.#fills.set(budget, Math.max(fraction, this.#fills.get(budget) ?? 0))
   }
 
   /** The median of each third of the run. The first is the warm-up, and the last must not exceed the second by more than noise. */
   report(): { readonly lines: readonly string[]; readonly violations: readonly string[] } {
     const [lines, violations]: [string[], string[]] = [[], []]
     for (const [name, { unit, values }] of this.#series) {
-      if (values.length < MIN_SAMPLES) {
-        lines.push(`${name}: ${values.at(-1)?.toFixed(1)} (growth is judged from ${MIN_SAMPLES} rounds on)`)
+      const medians = thirdsOf(values)
+      const text = `${name}: ${medians.map((value) => value.toFixed(1)).join(', ')}`
+      const [, middle, last] = medians
+      if (middle === undefined || last === undefined) {
+        lines.push(text)
         continue
       }
-      const third = values.length / 3
-      const medians = [0, 1, 2].map((at) => median(values.slice(Math.round(at * third), Math.round((at + 1) * third))))
-      const [, middle = 0, last = 0] = medians
-      const text = `${name}: ${medians.map((value) => value.toFixed(1)).join(', ')} in the thirds of the run`
-      lines.push(`${text}, at most ${Math.max(...values).toFixed(1)}`)
-      if (last > middle * (1 + GROWTH_RATIO) + SLACK[unit]) violations.push(`no leveling off: ${text}`)
+      const tolerance = TOLERANCES[unit]
+      const line = `${text} in the thirds of the run, at most ${Math.max(...values).toFixed(1)}`
+      if (tolerance === undefined) {
+        lines.push(line)
+        continue
+      }
+      const isLevel = last <= middle * (1 + tolerance.percent / 100) + tolerance.amount
+      lines.push(`${line}; ${isLevel ? 'level' : 'not level'} within ${tolerance.percent}% + ${tolerance.amount}`)
+      if (!isLevel) violations.push(`no leveling off: ${line}`)
     }
-    return { lines, violations }
+    if ([...this.#series.values()].some(({ values }) => values.length < MIN_SAMPLES))
+      lines.push(`these are the last values; growth is judged from ${MIN_SAMPLES} rounds on`)
+    return { lines: [...lines, ...this.#tableLines()], violations }
   }
+
+  *#tableLines(): Iterable<string> {
+    for (const [subject, samples] of this.#rows) {
+      const names = [...new Set(samples.flatMap((rows) => [...rows.keys()]))].sort()
+      const items = names.flatMap((name) => {
+        const medians = thirdsOf(samples.map((rows) => rows.get(name) ?? 0)).map(Math.round)
+        return medians.some((rows) => rows > 0) ? `${name} ${medians.join('/')}` : []
+      })
+      yield `${subject}${samples.length < MIN_SAMPLES ? '' : ', by third'}: ${items.join(', ')}`
+    }
+    const fills = [...this.#fills].filter(([, fraction]) => fraction > 0).sort((a, b) => b[1] - a[1])
+    if (fills.length > 0)
+      yield `highest use of each budget: ${fills.map(([name, fraction]) => `${name} ${(100 * fraction).toFixed(1)}%`).join(', ')}`
+  }
+}
+
+/** The median of each third, or only the last value if there are too few. */
+function thirdsOf(values: readonly number[]): number[] {
+  if (values.length < MIN_SAMPLES) return values.slice(-1)
+  const third = values.length / 3
+  return [0, 1, 2].map((at) => median(values.slice(Math.round(at * third), Math.round((at + 1) * third))))
 }
 
 /** Files may disappear meanwhile. */

@@ -100,7 +100,7 @@ export const featureScenarios: readonly Scenario[] = [
     family: 'features',
     number: '36, 37, 38',
     hypothesis:
-      'Random combinations of all features on a secured cluster of two groups reach their consumers under random faults, without an operator, and resources level off.',
+      'Random combinations of all features on a secured cluster of two groups reach their consumers under random faults, without an operator or an unexplained gap, and resources level off.',
     run: runEndurance,
     skipsFeatures: true,
     mode,

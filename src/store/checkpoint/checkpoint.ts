@@ -8,6 +8,7 @@
  * previous one then applies. When the deltas outgrow the full record, the file is replaced atomically.
  */
 import { crc32 } from 'node:zlib'
+import { FIXED_SIZES } from '../common/fixed-sizes.ts'
 import { CheckpointReader, type CheckpointImage } from './checkpoint-codec.ts'
 import { storeErrors, syncOrFail } from '../common/errors.ts'
 import { readFile, type FileSystem, type OpenFile } from '../fs/file-system.ts'
@@ -17,8 +18,6 @@ const MAGIC = 0x524d5143
 const VERSION = 2
 const FILE_HEADER_BYTES = 8
 const RECORD_HEADER_BYTES = 8
-/** The file is not compacted below this size. */
-const REWRITE_BYTES_MIN = 4 * 1024 * 1024
 /** The file size limit as a multiple of the full record. Startup reads the whole file. */
 const MAX_GROWTH_FACTOR = 2
 
@@ -73,7 +72,8 @@ export class Checkpoint {
 
   /** Whether the next record must be a full one. */
   get needsFullRecord(): boolean {
-    return this.#mustBeFull || this.#length > Math.max(REWRITE_BYTES_MIN, MAX_GROWTH_FACTOR * this.#fullRecordBytes)
+    const maxBytes = Math.max(FIXED_SIZES.checkpointRewriteBytes, MAX_GROWTH_FACTOR * this.#fullRecordBytes)
+    return this.#mustBeFull || this.#length > maxBytes
   }
 
   get bytesOnDisk(): number {

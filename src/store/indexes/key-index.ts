@@ -5,6 +5,7 @@
  */
 import { present } from '../../lib/assert.ts'
 import type { BufferPool } from '../../lib/buffer-pool.ts'
+import { FIXED_SIZES } from '../common/fixed-sizes.ts'
 import {
   BLOCK_BYTES,
   BLOCK_MEMORY_BYTES,
@@ -18,9 +19,6 @@ import { encodeKeyPart, type KeyIndexState } from './key-index-state.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { KeySink } from '../consumequeue/dispatcher.ts'
 import type { PageFiles } from '../pages/page-files.ts'
-
-/** Blocks per file: 43 MB. */
-const BLOCKS_PER_FILE = 64
 
 /** The key index state captured for one checkpoint. */
 export interface KeyIndexCapture {
@@ -166,15 +164,15 @@ export class KeyIndex implements KeySink {
 
   async #removeFilesBelow(sequence: number): Promise<void> {
     for (const file of this.#files.numbers()) {
-      if ((file + 1) * BLOCKS_PER_FILE <= sequence) await this.#files.remove(present(file, 'file number'))
+      if ((file + 1) * FIXED_SIZES.keyBlocksPerFile <= sequence) await this.#files.remove(present(file, 'file number'))
     }
   }
 }
 
 function fileOf(sequence: number): number {
-  return Math.floor(sequence / BLOCKS_PER_FILE)
+  return Math.floor(sequence / FIXED_SIZES.keyBlocksPerFile)
 }
 
 function positionOf(sequence: number): number {
-  return (sequence % BLOCKS_PER_FILE) * BLOCK_BYTES
+  return (sequence % FIXED_SIZES.keyBlocksPerFile) * BLOCK_BYTES
 }

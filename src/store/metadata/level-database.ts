@@ -13,6 +13,7 @@ import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Level } from 'level'
+import { FIXED_SIZES } from '../common/fixed-sizes.ts'
 import { corruption, type Database, type DatabaseChange } from './database.ts'
 import { isValidTableFile } from './table-file.ts'
 import { assert } from '../../lib/assert.ts'
@@ -473,7 +474,8 @@ export async function openLevelDatabase(directory: string, lazy?: LazyVerificati
   const isDeferred = isLarge && (await deferFileCheck(directory))
   const invalid: TableFile[] = []
   for (const file of isDeferred ? [] : files) if (await isInvalid(file)) invalid.push(file)
-  const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
+  const sizes = { writeBufferSize: FIXED_SIZES.levelWriteBufferBytes, cacheSize: FIXED_SIZES.levelCacheBytes }
+  const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer', ...sizes })
   const database = new LevelDatabase(level, lazy)
   try {
     await openDurably(level)

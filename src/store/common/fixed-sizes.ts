@@ -1,0 +1,13 @@
+/**
+ * Sizes up to which files and buffers grow before their space is reused. No option changes them. The endurance run lowers them in
+ * its own nodes, which would otherwise take hours to reach them (`chaos/endurance/probe.ts`).
+ */
+export const FIXED_SIZES = {
+  /** The checkpoint file is not compacted below this size. */
+  checkpointRewriteBytes: 4 * 1024 * 1024,
+  /** The memtable and the log file of each LevelDB database. This and the next are LevelDB's defaults. */
+  levelWriteBufferBytes: 4 * 1024 * 1024,
+  levelCacheBytes: 8 * 1024 * 1024,
+  /** 43 MB. It is part of the format of the key index. */
+  keyBlocksPerFile: 64,
+} as const
