@@ -28,9 +28,10 @@ async function backUpAndRestore(group: OwnGroup): Promise<void> {
     return beganMs
   }
 
+  const files = (): number => readdirSync(store, { recursive: true }).length + Number(existsSync(`${file}.partial`))
+
   /** Strikes as soon as the command has created a file. Resolves with whether it succeeded all the same. */
   async function interrupt(victim: 'the leader' | 'the command', ...args: string[]): Promise<boolean> {
-    const files = (): number => readdirSync(store, { recursive: true }).length + Number(existsSync(`${file}.partial`))
     const [leader, before] = [await cluster.waitForLeader(), files()]
     const running = create(...args)
     const hasSucceeded = running.then(

@@ -55,6 +55,9 @@ const everyFault = {
 } as const
 const NO_POWER_LOSS = { powerLoss: NEVER, powerLossAll: NEVER, crashDuringWrite: NEVER }
 
+const copyOn = ({ writes }: Machine, id: string, { offsetMessageId }: SendResult) =>
+  writes.copyOf(id, decodeOffsetMessageId(offsetMessageId).offset)
+
 /** Longer than an election takes, and than the flush window. */
 const QUIET_MS = 1_500
 
@@ -85,9 +88,6 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     slaveTimeout: 300,
   })
   cluster.log(`${isSyncMaster ? 'SYNC' : 'ASYNC'}_MASTER, ${flush} flush, ${inSyncReplicas} of ${nodes} replicas`)
-
-  const copyOn = ({ writes }: Machine, id: string, { offsetMessageId }: SendResult) =>
-    writes.copyOf(id, decodeOffsetMessageId(offsetMessageId).offset)
 
   let isMasterLost = false
 

@@ -15,6 +15,9 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 
+const next = (consumer: PullConsumer) =>
+  until('a message', async () => (await consumer.poll({ timeoutMs: 100 }))[0] ?? false)
+
 let cluster: Cluster
 let producer: Producer
 let directory: string
@@ -183,8 +186,6 @@ describe('dlq', () => {
   test('resends to a pull consumer that subscribes, and warns of one that assigns', async () => {
     const { queue } = await producer.send({ topic: 'Pulled', body: 'bad' })
     const options = { namesrv: cluster.namesrv, group: 'pulling', from: 'first' } as const
-    const next = (consumer: PullConsumer) =>
-      until('a message', async () => (await consumer.poll({ timeoutMs: 100 }))[0] ?? false)
     await using assigning = new PullConsumer(options).assign([queue])
     await assigning.deadLetter(await next(assigning))
     await until('the dead letter', async () => (await deadLetters('pulling')).length === 1)

@@ -115,16 +115,6 @@ export async function groupsThatDefine(
   return definitions.flatMap((one, at) => (isDefinition(one) && one.length > 0 ? (groups[at] ?? []) : []))
 }
 
-/** `configsByGroup` as settings. */
-export async function settingsByGroup(
-  connection: AdminConnection,
-  topic: string,
-  selector: BrokerSelector,
-): Promise<Map<string, TopicSettings>> {
-  const configs = await configsByGroup(connection, topic, selector)
-  return new Map(Array.from(configs, ([name, config]) => [name, settingsOf(config)]))
-}
-
 /**
  * The topic's configuration by broker group, before a change. A group that is down has the configuration that is defined for it, so that
  * the change does not mistake the topic for a new one.

@@ -12,7 +12,7 @@ function recording() {
   return {
     harness,
     create,
-    async send(count: number) {
+    send: async (count: number) => {
       for (let at = 0; at < count; at++)
         await harness.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 0 }), 'x')
     },
