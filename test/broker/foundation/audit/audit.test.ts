@@ -38,6 +38,13 @@ test('every operation that needs more than the permissions of a client or a read
   })
   // None of these changes anything.
   expect(unaudited.map(({ operation }) => operation.name).sort()).toEqual([
+    'checkDrain',
+    'checkMerge',
+    'checkRemoval',
+    'checkStaticTopic',
+    'checkTierRelease',
+    'checkTopicDeletion',
+    'checkTopicUpdate',
     'cleanUp',
     'closeBackup',
     'inspectMirrorSource',
