@@ -286,6 +286,7 @@ export abstract class PoppingConsumer extends MonitoredClient implements AsyncIt
     if (wasStarted) await this.#mode.stop?.()
     const unregistering = wasStarted ? this.#core.unregisterAll({ consumerGroup: this.#options.group }) : undefined
     await Promise.all([unregistering, this.#observed.close()])
+    await this.#feeds.finish()
     this.#state = 'closed'
     this.#core.close()
   }

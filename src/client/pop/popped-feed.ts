@@ -85,6 +85,7 @@ export class PoppedFeed implements Feed {
   readonly #acks = new Map<Checkpoint, Popped[]>()
   #inFlight = 0
   #isDropped = false
+  #running: Promise<unknown> | undefined
   /** Number of messages that the pops in progress have asked for. */
   #requested = 0
   /** For each pop in progress, a function that stops waiting for it, and the address that it was sent to. */
@@ -167,7 +168,13 @@ export class PoppedFeed implements Feed {
     const largePops = Math.floor(capacity.max / LARGE_POP_MESSAGES)
     const count = options.ordered ? 1 : Math.max(1, Math.min(largePops, CONCURRENT_POPS_MAX))
     const popBatch = Math.min(options.popBatch, Math.ceil(capacity.max / count))
-    await Promise.all(Array.from({ length: count }, () => this.#loop(popBatch)))
+    this.#running = Promise.all(Array.from({ length: count }, () => this.#loop(popBatch)))
+    await this.#running
+  }
+
+  /** After `drop`: resolves when the pops in progress have been answered. */
+  async whenAnswered(): Promise<void> {
+    if (this.#pops.size > 0) await this.#running
   }
 
   async #loop(popBatch: number): Promise<void> {

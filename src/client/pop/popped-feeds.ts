@@ -1,7 +1,11 @@
 /** Starts and stops POP feeds as queues are assigned and revoked. */
+import { deferred } from '../../lib/deferred.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
 import { PoppedFeed, type PoppedFeedDeps } from './popped-feed.ts'
+
+/** RaftMQ answers a consumer's pops when it unregisters. RocketMQ keeps them waiting. */
+const LAST_POPS_TIMEOUT_MS = 1_000
 
 export class PoppedFeeds {
   readonly #deps: Omit<PoppedFeedDeps, 'queue' | 'subscription'>
@@ -51,6 +55,15 @@ export class PoppedFeeds {
   /** Resolves when all acknowledgements and visibility changes have finished. */
   async whenSettled(): Promise<void> {
     await Promise.all(this.feeds.map((feed) => feed.whenSettled()))
+  }
+
+  /** After unregistering: returns what the last pops have taken, such as the message that the last acknowledgement unblocked. */
+  async finish(): Promise<void> {
+    const timeout = deferred<void>()
+    const timer = this.#deps.options.clock.after(LAST_POPS_TIMEOUT_MS, () => timeout.resolve())
+    await Promise.race([Promise.all(this.feeds.map((feed) => feed.whenAnswered())), timeout.promise])
+    timer.cancel()
+    await this.whenSettled()
   }
 
   #drop(isRevoked: (feed: PoppedFeed) => boolean): void {

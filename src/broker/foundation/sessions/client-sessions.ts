@@ -73,6 +73,8 @@ export class ClientSessions {
     { readonly heartbeat: WeakRef<Heartbeat>; readonly atMs: number }
   >()
 
+  readonly #leaveListeners: ((session: ClientSession) => void)[] = []
+
   constructor(deps: ClientSessionsDeps) {
     this.#deps = deps
     deps.clients.onGroupChanged((group) => {
@@ -113,11 +115,17 @@ export class ClientSessions {
     return { memberDigests: members, mismatchedTopics: mismatched }
   }
 
+  /** Calls `listener` when a consumer unregisters on this node. */
+  onConsumerLeft(listener: (session: ClientSession) => void): void {
+    this.#leaveListeners.push(listener)
+  }
+
   unregister(session: ClientSession, request: Unregistration): void {
     const { clients, relay } = this.#deps
     clients.unregister(request)
     this.#lastReported.delete(session)
     relay.reportToLeader({ kind: 'unregister', connectionId: relay.locationOf(session).connectionId, ...request })
+    if (request.consumerGroup !== undefined) for (const listener of this.#leaveListeners) listener(session)
   }
 
   /**

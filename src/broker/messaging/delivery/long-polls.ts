@@ -53,6 +53,8 @@ interface Held {
   readonly owner: string
   /** What the poll is charged to its owner's budget. 0 for a gateway's own poll (`wait`). */
   readonly bytes: number
+  /** The competitors of its connection, if it is one of them. */
+  readonly siblings: Set<Held> | undefined
 }
 
 /** The polls of one topic. */
@@ -73,6 +75,7 @@ export class LongPolls implements Lifecycle {
   readonly #byTopic = new Map<string, Polls>()
   /** By the period in which they are due, so that a sweep does not scan thousands of idle polls. */
   readonly #bySweep = new Map<number, Set<Held>>()
+  readonly #competitorsBySession = new WeakMap<object, Set<Held>>()
   readonly #task: PeriodicTask
   #readerCount = 0
   #isClosed = false
@@ -96,8 +99,19 @@ export class LongPolls implements Lifecycle {
     const bytes = POLL_BYTES + expressionBytes(filter?.type, filter?.expression ?? '')
     if (budget.refusal(owner, bytes) !== undefined) return false
     budget.charge(owner, bytes)
-    this.#add(poll, owner, bytes)
+    const { session } = requester
+    const siblings = poll.group === undefined ? undefined : (this.#competitorsBySession.get(session) ?? new Set())
+    if (siblings !== undefined) this.#competitorsBySession.set(session, siblings)
+    this.#add(poll, owner, bytes, siblings)
     return true
+  }
+
+  /**
+   * Answers the waiting pops of a connection now. The protocol cannot cancel a pop, so a closing consumer could otherwise disconnect
+   * while one takes messages, which would stay hidden for their whole visibility timeout.
+   */
+  endCompetitors(session: object): void {
+    for (const held of Array.from(this.#competitorsBySession.get(session) ?? [])) this.#resume(held, false)
   }
 
   /** Resolves when a poll that a gateway makes for itself is resumed. Gateways have few, so they are not charged. */
@@ -157,8 +171,9 @@ export class LongPolls implements Lifecycle {
       if (this.#remove(held) && held.bytes === 0) held.poll.resume(false)
   }
 
-  #add(poll: LongPoll, owner: string, bytes: number): void {
-    const held = { poll, dueMs: Math.min(poll.deadlineMs, poll.retryAtMs ?? Infinity), owner, bytes }
+  #add(poll: LongPoll, owner: string, bytes: number, siblings?: Set<Held>): void {
+    const held = { poll, dueMs: Math.min(poll.deadlineMs, poll.retryAtMs ?? Infinity), owner, bytes, siblings }
+    siblings?.add(held)
     addTo(this.#bySweep, sweepOf(held.dueMs), held)
     if (poll.group === undefined) this.#readerCount++
     for (const topic of poll.topics) {
@@ -173,6 +188,7 @@ export class LongPolls implements Lifecycle {
   #remove(held: Held): boolean {
     const { poll, dueMs, owner, bytes } = held
     if (!deleteFrom(this.#bySweep, sweepOf(dueMs), held)) return false
+    held.siblings?.delete(held)
     if (poll.group === undefined) this.#readerCount--
     if (bytes > 0) this.#deps.budgets.longPolls.release(owner, bytes)
     for (const topic of poll.topics) {

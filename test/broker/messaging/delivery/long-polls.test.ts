@@ -93,3 +93,15 @@ test('spreads the polls that one message wakes over turns, in which another owne
   await Promise.resolve()
   expect([resumed.length, resumed.indexOf('other')]).toEqual([1_001, 251])
 })
+
+test('ends the competing polls of one connection, and no others', () => {
+  const { hold, resumed, park } = setUp()
+  const neighbor = { ...requester, session: { ...requester.session } }
+  const poll = { topics: ['T'], group: 'G', deadlineMs: 1_000 }
+  hold.hold({ ...poll, resume: (mayWait) => resumed.push(`own ${mayWait}`) }, requester)
+  hold.hold({ ...poll, resume: () => resumed.push('neighbor') }, neighbor)
+  park('reader', 0, 1_000)
+  hold.endCompetitors(requester.session)
+  hold.endCompetitors(requester.session)
+  expect(resumed).toEqual(['own false'])
+})
