@@ -24,7 +24,7 @@ export interface OwnGroup extends OwnRoundContext {
 
 const PATIENCE_MS = 90_000
 
-const storeOf = ({ dir }: NodePlan): string => join(dir, 'store')
+export const storeOf = ({ dir }: NodePlan): string => join(dir, 'store')
 const configOf = ({ dir }: NodePlan): string => join(dir, 'broker.properties')
 
 /** Runs the CLI. The promise has the process as `child`, and rejects unless it succeeds. */

@@ -11,6 +11,7 @@ import { mirrorScenarios } from './mirrors.ts'
 import { networkScenarios } from './networks.ts'
 import { processScenarios } from './processes.ts'
 import { resourceScenarios } from './resources.ts'
+import { slaveScenarios } from './slaves.ts'
 import { upgradeScenarios } from './upgrades.ts'
 import { tierScenarios } from './tier.ts'
 
@@ -22,6 +23,7 @@ export const scenarios: readonly Scenario[] = [
   ...diskScenarios,
   ...corruptionScenarios,
   ...backupScenarios,
+  ...slaveScenarios,
   ...memberScenarios,
   ...groupScenarios,
   ...mirrorScenarios,

@@ -46,7 +46,9 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'kill-with-lag',
     'mirror-promoted-while-leaders-die',
     'power-in-flush-window',
+    'power-master-and-slave',
     'queues-move-while-leaders-die',
+    'slave-replaces-master',
     'tier-faults-while-leaders-die',
     'topic-grows',
   ])
