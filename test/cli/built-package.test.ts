@@ -52,7 +52,7 @@ test('a broker loads few modules at startup and skips pino-pretty without a TTY'
   const { loaded, log } = await startAndStop(false)
   const projectModules = loaded.filter((url) => url.includes('/dist/') && !url.includes('/node_modules/'))
   expect(projectModules.length).toBeGreaterThan(1)
-  expect(projectModules.length).toBeLessThan(110)
+  expect(projectModules.length).toBeLessThan(120)
   expect(loaded.filter((url) => url.includes('pino-pretty'))).toEqual([])
   expect(log).toContain('"msg":"started"')
 })

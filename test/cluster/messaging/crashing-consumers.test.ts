@@ -18,7 +18,7 @@ const access = () => ({ namesrv: cluster.namesrv, requestTimeoutMs: 60_000, log:
 const program = `
 import { writeSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
-import { PullConsumer, PushConsumer } from '${new URL('../../../dist/client/index.js', import.meta.url).href}'
+import { PullConsumer, PushConsumer } from '${new URL('../../../dist/packages/client/index.js', import.meta.url).href}'
 const [namesrv, name, kind] = process.argv.slice(1)
 const options = { namesrv, group: name, from: 'first', maxReconsumeTimes: 2, requestTimeoutMs: 60_000, commitIntervalMs: 600_000 }
 const consumer = kind === 'pull' ? new PullConsumer(options) : new PushConsumer(options)

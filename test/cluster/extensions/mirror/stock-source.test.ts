@@ -110,7 +110,7 @@ test('a promotion leaves out what the source has delivered or recalled since the
     timer('late', pastMs + 30_000)
   }
   const standby = await mirrorOf(stock)
-  await standby.succeed('mirror promote move')
+  await standby.succeed('mirror promote move --yes')
   // Two of the delayed messages and one timer have not been read again.
   expect((await standby.mirrors.list()).mirrors[0]?.promotion).toMatchObject({
     carried: { scheduled: 5 },

@@ -312,7 +312,7 @@ test('a drain moves both placements, and JMS applications continue in the remain
   expect(bodies(received)).toEqual(range(sent))
   for (const { delivery } of received) delivery.accept()
   await expect.poll(async () => (await admin.drainStatus(A)).remains, POLL).toEqual([])
-  await cli('remove', A)
+  await cli('remove', A, '--yes')
   await cluster.stop(present(cluster.nodes[0], 'a node'))
 
   expect(await cli('place')).toMatch(/mqtt +broker-b +held[^]*jms +broker-b +held/)
@@ -331,7 +331,7 @@ test('starts with empty state in another group once a lost holder is removed by 
   await (await mqtt.connect({}, 5, mqttAt(cluster, A))).publish('t', 'lost', 1, { retain: true })
   await cli('place', 'mqtt', '--to-broker', B)
   cluster.kill(present(cluster.leader(B), 'a leader'))
-  await cli('remove', B, '--force')
+  await cli('remove', B, '--force', '--yes')
   const client = await mqtt.connect({}, 5, mqttAt(cluster, A))
   await client.subscribe('t')
   await client.publish('t', 'end')
