@@ -54,10 +54,7 @@ const NOT_FOLLOWED: Readonly<Record<string, readonly [commands: number, runBy: s
   ],
   'migration.md: Migrate from RocketMQ': [2, 'It repeats the first commands of "Check the store" and "Live: mirror".'],
   'migration.md: Users and ACLs': [1, 'test/interop/scenarios/secured-migration.ts'],
-  'migration.md: Metadata in RocksDB': [
-    1,
-    'It needs a RocketMQ broker with RocksDB; the offline migration scenarios export the same way.',
-  ],
+  'migration.md: Metadata in RocksDB': [1, 'test/interop/scenarios/offline-migration.ts'],
   'migration.md: Check the store': [1, 'test/interop/scenarios/offline-migration.ts'],
   'migration.md: Convert the store': [1, 'test/interop/scenarios/offline-migration.ts'],
   'migration.md: After clients have used RaftMQ': [4, 'test/interop/scenarios/secured-migration.ts'],

@@ -45,12 +45,14 @@ test('a standby is resynchronized and promoted, and the source takes over again'
   await enter('source')
   await operator.run(['raftmq topic delete events1 --yes'])
   await eventually(() => operator.run(['raftmq topic create events1 --queues 1']))
+  // A queue of the same length would be noticed only at the next comparison of idle queues, minutes later.
   await operator.send('events1', 'recreated')
+  await operator.send('events1', 'longer')
   await enter('standby')
   await eventually(async () => expect((await operator.raftmq('mirror status')).error).toContain('mirror resync dr'))
   expect(await operator.follow('mirroring.md', 'Watch it')).toContain('would discard 1 message')
   await operator.run(['raftmq mirror status'])
-  await operator.expectMessages('events1', 'recreated')
+  await operator.expectMessages('events1', 'recreated', 'longer')
 
   await operator.follow('mirroring.md', 'Promote')
   await operator.untilRouted('orders', 'broker-a')
