@@ -9,7 +9,7 @@ import { PACKAGES, writePackages } from './client-packages.mjs'
 const ZOD = fileURLToPath(new URL('../node_modules/zod/', import.meta.url))
 
 /** The server's modules that are imported or started by path. */
-const ENTRIES = ['index', 'raft/index', 'cli/main', 'local-cluster/faults/fault-agent']
+const ENTRIES = ['index', 'raft/index', 'cli/main', 'local-cluster/faults/fault-agent', 'store/common/fixed-sizes']
 
 /**
  * Replaces the compiled modules in `directory` with the server's bundles and source maps, and writes the client
