@@ -40,6 +40,9 @@ const GROUP_SETTINGS: ReadonlySet<OperationName> = new Set<OperationName>([
   'updateGroups',
 ])
 
+/** They leave out the rows that the user may not view, so what counts is their result. */
+const FILTERED_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>(['summarizeGroups', 'summarizeTopics'])
+
 export interface Expectation {
   /** What the requests refer to. */
   readonly subject: Subject
@@ -61,13 +64,18 @@ export async function tryEveryField(caller: Caller, { subject, maySucceed }: Exp
     const isAllowed = (request: unknown): boolean =>
       (maySucceed !== 'nothing' && OPEN_OPERATIONS.has(operation)) ||
       (maySucceed === 'own' && (isHarmless || !pack(request).includes(HONEST_NAME)))
+    const revealsNothing = (outcome: unknown): boolean =>
+      FILTERED_OPERATIONS.has(operation) &&
+      Array.isArray(outcome) &&
+      ((maySucceed !== 'nothing' && outcome.length === 0) ||
+        (maySucceed === 'own' && !pack(outcome).includes(HONEST_NAME)))
     const valid = { label: 'unchanged', isAboveBound: false, value: validValue(description, subject) }
     for (const variants of [[valid], variantsOf(description, subject)]) {
       for (const { label, isAboveBound, value } of variants) {
         const outcome = await caller.attempt(operation, value, label.startsWith('waitMs') ? POLL_MS : undefined)
         requests++
         if (!isRejection(outcome)) successes++
-        const violation = violationIn(outcome, () => !isAboveBound && isAllowed(value))
+        const violation = violationIn(outcome, () => !isAboveBound && (isAllowed(value) || revealsNothing(outcome)))
         if (violation !== undefined) violations.push(`${operation} with ${label} ${violation}`)
       }
     }
