@@ -103,7 +103,10 @@ class Backups {
   start(): void {
     this.#isScheduled = true
     const repeat = async (): Promise<void> => {
-      for (; this.#isScheduled; await this.#run.host.sleep(this.#random.next() * 1_000)) await this.take()
+      while (this.#isScheduled) {
+        await this.take()
+        await this.#run.host.sleep(this.#random.next() * 1_000)
+      }
     }
     this.#job = repeat()
   }
