@@ -1,4 +1,5 @@
 /** Limits per topic and purges, from the side of operators, tenants and consumers, on secured groups. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { PopConsumer, Producer, PushConsumer } from '../../../../src/client/index.ts'
@@ -325,6 +326,8 @@ test.each([
   const send = (tag: string) => events.send(tag, { properties: `TAGS\u0001${tag}\u0002` })
   await send('rare')
   await until('the first message', () => received.length === 1)
+  // The first send may have measured the backlog before the consumer was registered. That measurement must expire.
+  await sleep(500)
   for (let at = 1; at <= 240; at++) await send(at % 60 === 0 ? 'rare' : 'common')
   await until('the rare messages', () => received.length === 5)
   const [queue] = await groups.admin().groupStats('rare')
