@@ -26,7 +26,7 @@ export interface ProcessClusterOptions {
   readonly baseFaults?: NodeFaults
   /** Additional entries of one node's `broker.properties`. */
   readonly properties?: (id: string, plans: readonly NodePlan[]) => Properties
-  /** A restart keeps what `raftmq config set` has saved in a node's file. By default the file is written anew. */
+  /** A restart keeps what `raftmq config set` has saved in a node's file. By default the file is overwritten. */
   readonly keepsSettings?: boolean
   /** Additional environment variables of one node. */
   readonly environment?: (plan: NodePlan) => Readonly<Record<string, string>>

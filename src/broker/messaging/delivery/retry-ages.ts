@@ -32,7 +32,7 @@ export function firstStoreMs(message: Pick<StoredMessage, 'topic' | 'properties'
   return Math.min(/^\d{1,15}$/.test(text ?? '') ? Number(text) : Infinity, message.storeTimestampMs)
 }
 
-/** Adds the age of `message` to the `properties` of its retry. The retry of a dead letter starts anew. */
+/** Adds the age of `message` to the `properties` of its retry. For a dead letter, the age restarts. */
 export function withAge(properties: Buffer, message: StoredMessage, topics: Pick<Topics, 'get'>): Buffer {
   const topic = isDlqTopic(message.topic) ? undefined : topics.get(subscribedTopicOf(message) ?? '')
   if (topic === undefined || limitsOf(topic).maxAgeMs === undefined) return properties
