@@ -192,6 +192,7 @@ export function fillLogicalQueues(tenant: Tenant, other: Tenant): Promise<string
 
 /** The group's `maxPendingMessageBytes`. The default depends on the disk. */
 export const PENDING_BYTES_MAX = 16 << 20
+const PENDING_BODY_BYTES = 16_384
 
 const PENDING_PROPERTIES = {
   scheduledMessages: `${PropertyName.TIMER_DELAY_SEC}\u000186400\u0002`,
@@ -205,19 +206,38 @@ export const fillPendingMessages =
     const sender = async (caller: Caller, { username }: Tenant) => {
       const topic = `${username}-${++names}`
       await caller.call('updateTopics', { topics: [topicConfig(topic)] })
-      const send = { topic, queueId: 0, body: Buffer.alloc(16_384), properties: PENDING_PROPERTIES[budget], bornMs: 0 }
+      const send = {
+        topic,
+        queueId: 0,
+        body: Buffer.alloc(PENDING_BODY_BYTES),
+        properties: PENDING_PROPERTIES[budget],
+        bornMs: 0,
+      }
       return (): Promise<unknown> => caller.call('send', send)
     }
     return tenant.connect(async (caller) => {
       const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
-      const { refusal, failure, bytes } = await repeat(await sender(caller, tenant), measure, STALLED_ROUNDS_MAX)
-      if (refusal?.message.includes(budget) !== true)
+      let acknowledged = 0
+      const fill = async (): Promise<number> => {
+        const send = await sender(caller, tenant)
+        const { refusal, failure, bytes } = await repeat(
+          () => send().then(() => acknowledged++),
+          measure,
+          STALLED_ROUNDS_MAX,
+        )
+        if (refusal?.message.includes(budget) === true) return bytes
         throw new Error(
           `${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`,
         )
+      }
+      await fill()
       await deleteOwnTopics(tenant)
-      if (!isRefusal(await (await sender(caller, tenant))().catch((error: unknown) => error)))
-        throw new Error(`deleting its topic has freed the tenant's share of ${budget}`)
+      // A send that the log refused is charged until the next measurement, so a few more may fit now.
+      const bytes = await fill()
+      if (bytes < acknowledged * PENDING_BODY_BYTES)
+        throw new Error(
+          `after deleting its topic, the tenant is charged only ${bytes} bytes of ${budget} for ${acknowledged} messages`,
+        )
       await other.connect(async (honest) => (await sender(honest, other))())
       return `${budget} ${Math.round(bytes / 1_024)} KiB`
     })

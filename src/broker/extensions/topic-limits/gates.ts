@@ -4,7 +4,7 @@
  * are stored or in flight, so concurrent sends cannot exceed a limit together. Delayed and half messages count from their send on.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode, withoutStack } from '../../../lib/errors.ts'
+import { withoutStack } from '../../../lib/errors.ts'
 import { TOPIC_IS_FULL } from '../../../lib/topic-flags.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
@@ -12,9 +12,13 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { Claim } from '../../messaging/deduplication/deduplicator.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
-import type { Release, RoomGuard } from '../../messaging/produce/write-guards.ts'
+import {
+  type Release,
+  type ReleaseDeps,
+  releaseWhenApplied,
+  type RoomGuard,
+} from '../../messaging/produce/write-guards.ts'
 import { keysOf, type Scope } from '../../foundation/common/scopes.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents } from './contents.ts'
@@ -26,7 +30,7 @@ import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface GatesDeps {
+export interface GatesDeps extends ReleaseDeps {
   readonly floors: Pick<Floors, 'scopeOf' | 'versionOf'>
   readonly topics: Pick<Topics, 'get'>
   readonly contents: Contents
@@ -34,8 +38,6 @@ export interface GatesDeps {
   readonly progress: ConsumerProgress
   readonly retention: Pick<RetentionService, 'nowMs'>
   readonly store: Pick<MessageStore, 'queueIds' | 'nextQueueOffset' | 'appendedBytes'>
-  readonly machine: Pick<StateMachine, 'whenApplied'>
-  readonly replica: { status(): { readonly lastIndex: number } }
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clock: Clock
   readonly tasks: Pick<Tasks, 'define'>
@@ -111,12 +113,7 @@ export class Gates implements Lifecycle, RoomGuard {
     if (admitted.length === 0) return undefined
     const hold = (sign: number): void => admitted.forEach(([{ held }, amount]) => add(held, amount, sign))
     hold(1)
-    return (outcome) => {
-      // An entry that has timed out may still commit.
-      const index = errorCode(outcome) === 'BROKER_OUTCOME_UNKNOWN' ? this.#deps.replica.status().lastIndex : outcome
-      if (typeof index === 'number') void this.#deps.machine.whenApplied(index).then(() => hold(-1))
-      else hold(-1)
-    }
+    return releaseWhenApplied(this.#deps, () => hold(-1))
   }
 
   /** Resolves once `admit` would not have to wait for these topics. Undefined if that is now. */

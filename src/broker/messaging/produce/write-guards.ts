@@ -6,13 +6,30 @@
 import { OUTBOX_TOPIC_PREFIX } from '../../../message/topic-name.ts'
 import { promised } from '../../foundation/api/broker-api.ts'
 import { type Interceptor, intercept, invoke, type Operation } from '../../foundation/api/operation.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
+import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { Claim } from '../deduplication/deduplicator.ts'
 import type { PreparedSend } from './send-validator.ts'
 
 /** Ends the room that was held for a write, given the index of its entry or its error. Without either, it stored nothing. */
 export type Release = (outcome?: number | Error) => void
+
+export interface ReleaseDeps {
+  readonly machine: Pick<StateMachine, 'whenApplied'>
+  readonly replica: { status(): { readonly lastIndex: number } }
+}
+
+/** Calls `end` once the store has the write, or never will. */
+export const releaseWhenApplied =
+  (deps: ReleaseDeps, end: () => void): Release =>
+  (outcome) => {
+    // An entry that has timed out may still commit.
+    const index = errorCode(outcome) === 'BROKER_OUTCOME_UNKNOWN' ? deps.replica.status().lastIndex : outcome
+    if (typeof index === 'number') void deps.machine.whenApplied(index).then(end)
+    else end()
+  }
 
 export interface WriteGuard {
   /** The guard is called only for writes that have a message of one of these topics. */

@@ -40,26 +40,27 @@ import { countListings } from './listings.ts'
 import { produceOperations } from './operations.ts'
 import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send-validator.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
-import type { Release, WriteGuards } from './write-guards.ts'
+import { type Release, type ReleaseDeps, releaseWhenApplied, type WriteGuards } from './write-guards.ts'
 
-export type WritePathDeps = SendValidatorDeps & {
-  readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
-  readonly admission: Admission
-  readonly throttle: WriteThrottle
-  readonly writeGuards: WriteGuards
-  readonly pendingBudgets: Pick<PendingBudgets, 'admit'>
-  readonly authorizer: Pick<Authorizer, 'require'>
-  readonly deduplicator: Pick<Deduplicator, 'begin'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  /** Present on a SYNC_MASTER. */
-  readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-  readonly appliedIndex: () => number
-  readonly stats: Pick<BrokerStats, 'put' | 'putFailed' | 'started' | 'finished'>
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
-  readonly clock: Clock
-  /** After `proposalTimeoutMs`, writes that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
-  readonly options: { readonly proposalTimeoutMs: number }
-}
+export type WritePathDeps = SendValidatorDeps &
+  ReleaseDeps & {
+    readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
+    readonly admission: Admission
+    readonly throttle: WriteThrottle
+    readonly writeGuards: WriteGuards
+    readonly pendingBudgets: Pick<PendingBudgets, 'admit'>
+    readonly authorizer: Pick<Authorizer, 'require'>
+    readonly deduplicator: Pick<Deduplicator, 'begin'>
+    readonly leadership: Pick<Leadership, 'readBarrier'>
+    /** Present on a SYNC_MASTER. */
+    readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
+    readonly appliedIndex: () => number
+    readonly stats: Pick<BrokerStats, 'put' | 'putFailed' | 'started' | 'finished'>
+    readonly warnings: Pick<RateLimitedLogger, 'warn'>
+    readonly clock: Clock
+    /** After `proposalTimeoutMs`, writes that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
+    readonly options: { readonly proposalTimeoutMs: number }
+  }
 
 export interface Write {
   readonly requester: RequestContext
@@ -104,7 +105,7 @@ interface Pending {
   readonly onStored: OnStored
   /** Set when it first waits for an earlier copy. */
   deadlineMs: number | undefined
-  /** Set once it holds room in a topic that has limits. */
+  /** Set once it holds room in a topic that has limits, or in a budget of pending messages. */
   release: Release | undefined
 }
 
@@ -337,10 +338,11 @@ export class WritePath implements CopyWriter {
     else if (typeof verdict === 'object') this.#submitAfter(verdict, write, pending, true)
     else {
       pending.release = verdict
-      const excess = writeGuards.charge(sends) ?? this.#deps.pendingBudgets.admit(sends)
-      if (excess === undefined) return true
+      const charge = writeGuards.charge(sends) ?? this.#deps.pendingBudgets.admit(sends)
+      if (typeof charge === 'function') pending.release = releaseBoth(verdict, releaseWhenApplied(this.#deps, charge))
+      if (!(charge instanceof Error)) return true
       verdict?.()
-      pending.onFailure(excess)
+      pending.onFailure(charge)
     }
     return false
   }
@@ -459,6 +461,13 @@ function usageOf(sends: readonly PreparedSend[], bytesOf = plainBytesOf): TopicU
   }
   return [...byTopic.values()]
 }
+
+const releaseBoth =
+  (first: Release | undefined, second: Release): Release =>
+  (outcome) => {
+    first?.(outcome)
+    second(outcome)
+  }
 
 const plainBytesOf = ({ draft }: PreparedSend): number => plainDraftLength(draft)
 

@@ -76,6 +76,8 @@ export class PendingBudgets implements Lifecycle {
   #charges: Charges = new Map()
   /** What was admitted since the running measurement began. */
   #admitted: Charges | undefined
+  /** The admitted writes that the store does not have yet, and that a measurement would therefore miss. */
+  readonly #inFlight = new Set<Charges>()
   #measured = { term: -1, endMs: 0, tookMs: 0 }
   #isNearLimit = false
   #diskBytes = 0
@@ -86,8 +88,8 @@ export class PendingBudgets implements Lifecycle {
     this.#task = deps.tasks.every({ ...spec, isDue: () => this.#isDue() }, () => this.#measure())
   }
 
-  /** Returns `BROKER_LIMIT_EXCEEDED`, or charges the sends. */
-  admit(sends: readonly { readonly draft: MessagesDraft }[]): Error | undefined {
+  /** Returns `BROKER_LIMIT_EXCEEDED`, or charges the sends and returns a function to call once they are applied or have failed. */
+  admit(sends: readonly { readonly draft: MessagesDraft }[]): Error | (() => void) | undefined {
     if (!sends.some(isPending)) return undefined
     const budgets = (this.#budgets ??= this.#createBudgets())
     const added: Charges = new Map()
@@ -99,11 +101,14 @@ export class PendingBudgets implements Lifecycle {
     }
     this.#charge(added)
     if (this.#admitted !== undefined) merge(this.#admitted, added)
-    return undefined
+    this.#inFlight.add(added)
+    return () => void this.#inFlight.delete(added)
   }
 
   roleChanged(): void {
-    if (!this.#deps.leadership.isReady) this.#releaseAll()
+    if (this.#deps.leadership.isReady) return
+    this.#inFlight.clear()
+    this.#releaseAll()
   }
 
   #createBudgets(): Record<Kind, Budget> {
@@ -137,6 +142,7 @@ export class PendingBudgets implements Lifecycle {
     const isCurrent = (): boolean => this.#task.isActive && leadership.isReady && leadership.term === term
     const found: Charges = new Map()
     const { endOffset } = store
+    for (const charges of this.#inFlight) merge(found, charges)
     this.#admitted = found
     this.#isNearLimit = false
     try {

@@ -280,7 +280,7 @@ export function createHarness(
     configuration,
     peers: { ids: [], handle() {}, sendRequest: unsupported },
     replica: { status: () => ({ electedUncleanly: true }) },
-    machine: { appliedIndex: 0 },
+    machine: { appliedIndex: 0, whenApplied: () => Promise.resolve() },
     state: { directory: { space: () => Promise.resolve(runtime.disks) } },
     fatal(error: Error): never {
       throw error
