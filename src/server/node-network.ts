@@ -126,6 +126,7 @@ export class NodeNetwork {
         nowMs: deps.groupClock.local.nowMs(),
       }),
       addresses: this.#addresses.configured,
+      hasRoute: (peer, advertised) => this.#addresses.hasRoute(peer, advertised),
       listen: options.peerListen,
       auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
       network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: PEER_SOCKET_LIMITS }),

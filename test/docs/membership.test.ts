@@ -48,17 +48,19 @@ test('a rolling upgrade and changes of the members under load', { timeout }, asy
     })
     expect(upgraded).toMatch(new RegExp(`ready to finalize.*is now at feature level ${NEXT_LEVEL}`, 's'))
 
-    await operator.follow('membership.md', 'Add a node')
-    operator.brokers.get('10.0.0.2 broker-a')?.kill()
-    await operator.follow('membership.md', 'Replace a node')
-    await operator.follow('membership.md', 'Remove a node')
-
     const file = operator.local('/etc/raftmq/broker-a.properties', '10.0.0.3')
     await operator.stop('broker-a', ['10.0.0.3'])
     writeFileSync(file, readFileSync(file, 'utf8').replace(/(?<=10\.0\.0\.3\\?:)40911/, '40912'))
     await operator.start('broker-a', ['10.0.0.3'])
     await operator.follow('membership.md', 'Change an address')
     expect(await operator.run(['raftmq member list'])).toContain(operator.local('10.0.0.3:40912'))
+
+    // The files of the new nodes have the old address of their leader.
+    await eventually(() => operator.run(['raftmq member transfer-leader --to-node n2']))
+    await operator.follow('membership.md', 'Add a node')
+    operator.brokers.get('10.0.0.2 broker-a')?.kill()
+    await operator.follow('membership.md', 'Replace a node')
+    await operator.follow('membership.md', 'Remove a node')
   })
   const { members } = await admin.members('broker-a')
   expect(members.map(({ id, role }) => `${id} ${role}`).toSorted()).toEqual(['n2 voter', 'n3 voter', 'n4 voter'])

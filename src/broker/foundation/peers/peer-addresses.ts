@@ -50,6 +50,11 @@ export class PeerAddresses {
     return this.#linked()
   }
 
+  /** Whether the file or an override says how to reach `peer` at the address `advertised`, which must then not be dialled directly. */
+  hasRoute(peer: string, advertised: string): boolean {
+    return this.#overrides.has(peer) || configuredPeerAddresses(this.#options).get(peer) === advertised
+  }
+
   #linked(): PeerMembers | undefined {
     const [committed] = this.#members
     if (committed === undefined) return undefined

@@ -50,6 +50,8 @@ export interface PeerLinkDeps {
   readonly peer: string
   readonly linkKind: LinkKind
   readonly address: PeerAddress
+  /** Where the peer says that it is, tried after `address` and its fallback. */
+  readonly announcedAddress: () => PeerAddress | undefined
   readonly identity: () => Identity
   readonly auth: PeerAuth | undefined
   readonly network: PeerNetwork
@@ -95,8 +97,8 @@ export class PeerLink {
   #isLeaving = false
   #redialMs: number
   #redial: Timer | undefined
-  /** Whether the next attempt uses the fallback address. */
-  #useFallback = false
+  /** Selects the address of the next attempt. */
+  #failedAttempts = 0
   /** The handshake timeout. If the peer's machine is down, the connection is never reset. */
   #handshakeTimer: Timer | undefined
   /** Checks since the last response. Counting checks rather than time avoids false alarms after a process pause. */
@@ -204,13 +206,14 @@ export class PeerLink {
   }
 
   async #dial(): Promise<void> {
-    const { address, network, options } = this.#deps
-    const { host, port } = (this.#useFallback ? address.fallback : undefined) ?? address
+    const { address, announcedAddress, network, options } = this.#deps
+    const candidates = [address, address.fallback, announcedAddress()].filter((one) => one !== undefined)
+    const { host, port } = candidates[this.#failedAttempts % candidates.length] ?? address
     let socket: PeerSocket
     try {
       socket = await network.dial(host, port, options.dialTimeoutMs)
     } catch {
-      this.#useFallback = !this.#useFallback
+      this.#failedAttempts++
       return this.#scheduleRedial()
     }
     if (this.#closed || this.#isLeaving) return socket.close()
@@ -308,7 +311,7 @@ export class PeerLink {
   #lost(): void {
     this.#socket = undefined
     // The handshake failed, so another process may be listening at this address.
-    if (!this.#open) this.#useFallback = !this.#useFallback
+    if (!this.#open) this.#failedAttempts++
     this.#open = false
     this.#handshakeTimer?.cancel()
     for (const [id, pending] of this.#pending) {

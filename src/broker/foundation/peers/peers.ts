@@ -41,6 +41,8 @@ export interface PeersDeps {
   readonly identity: () => Identity
   /** The members, including this node, to use until the log provides the membership. */
   readonly addresses: ReadonlyMap<string, PeerAddress>
+  /** See `PeerAddresses.hasRoute`. */
+  readonly hasRoute?: (peer: string, advertised: string) => boolean
   readonly listen: PeerAddress
   /** Undefined without a cluster secret. */
   readonly auth?: PeerAuth | undefined
@@ -243,6 +245,7 @@ export class Peers {
       peer,
       linkKind,
       address,
+      announcedAddress: () => this.#announcedAddress(peer),
       identity,
       auth,
       network,
@@ -258,6 +261,14 @@ export class Peers {
         for (const listener of this.#removedListeners) listener()
       },
     })
+  }
+
+  /** A new or lagging node learns of a member's move from the log, which it gets only if it can respond to its leader. */
+  #announcedAddress(peer: string): PeerAddress | undefined {
+    const advertised = this.isConnected(peer) ? this.#hellos.get(peer)?.peerAddress : undefined
+    return advertised === undefined || this.#deps.hasRoute?.(peer, advertised) === true
+      ? undefined
+      : parseAddress(advertised)
   }
 
   #recordHello(peer: string, hello: Hello): void {

@@ -33,6 +33,7 @@ function node(
     known?: typeof addresses
     maxUnflushedBytes?: number
     log?: Log
+    hasRoute?: boolean
   } = {},
 ): Peers {
   const listen = addresses.get(id) ?? { host: 'x', port: 9 }
@@ -53,6 +54,7 @@ function node(
   return new Peers({
     identity: () => ({ ...identity, nowMs: clock.nowMs() }),
     addresses: known,
+    hasRoute: () => more.hasRoute === true,
     listen,
     network,
     clock,
@@ -90,6 +92,19 @@ function envelope(from: string, to: string): Envelope {
 }
 
 describe('Peers', () => {
+  test.each([
+    ['reaches a member that has moved at the address that it announces', false],
+    ['does not bypass the configured route to a member', true],
+  ])('%s', async (_, hasRoute) => {
+    const [clock, network] = [new ManualClock(), new MemoryPeerNetwork()]
+    const known = new Map(addresses).set('n0', { host: 'unreachable', port: 7 })
+    const lagging = node('n1', network, clock, { known, hasRoute })
+    await node('n0', network, clock).start()
+    await lagging.start()
+    for (let round = 0; round < 3; round++) await settle(clock)
+    expect([lagging.isConnected('n0'), lagging.isReachable('n0')]).toEqual([true, !hasRoute])
+  })
+
   test('delivers a Raft message and its payload after reporting the sender’s incarnation', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
