@@ -28,12 +28,13 @@ const changes: readonly Step[] = variants(createTopic, {
   'an attribute without a + or - prefix': withAttributes('message.type=NORMAL'),
   'an attribute without a value': withAttributes('+message.type'),
   'a duplicate attribute': withAttributes('+message.type=NORMAL,+message.type=FIFO'),
-  'change queue.type': withAttributes('+queue.type=SimpleCQ'),
+  'change queue.type': withAttributes('+queue.type=BatchCQ'),
   'remove an attribute that is not set': withAttributes('-cleanup.policy'),
   'remove message.type': withAttributes('-message.type'),
   'a topic with reserve.time': withAttributes('+reserve.time=5', '#reserved'),
   'a compacted topic': withAttributes('+cleanup.policy=COMPACTION', '#compacted'),
   'a BatchCQ topic': withAttributes('+queue.type=BatchCQ', '#batched'),
+  'repeat queue.type': withAttributes('+queue.type=BatchCQ', '#batched'),
 })
 
 const groups: readonly Step[] = variants(

@@ -20,7 +20,15 @@ const emptyQueue: Difference = {
   raftmq: 'code=0 offset=0',
 }
 
+const repeated: Difference = {
+  reason: 'Stock tools send a command to every address of a group, so a change that is already in effect succeeds',
+  stock: 'code=1',
+  raftmq: 'code=0',
+}
+
 export const differences: Readonly<Record<string, Difference>> = {
+  'repeat queue.type': repeated,
+  'remove an attribute that is not set': repeated,
   'the offset in a nonexistent queue': emptyQueue,
   'the offset in an unknown topic': emptyQueue,
   'a negative number of redeliveries': {

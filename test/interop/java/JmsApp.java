@@ -2,10 +2,14 @@ package interop;
 
 import jakarta.jms.*;
 import jakarta.jms.Queue;
+import java.io.*;
 import java.net.*;
+import java.security.*;
+import java.security.cert.CertificateFactory;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicInteger;
+import javax.net.ssl.*;
 import org.apache.qpid.jms.JmsConnectionFactory;
 import org.apache.qpid.jms.message.JmsMessageSupport;
 import org.springframework.context.annotation.*;
@@ -15,10 +19,14 @@ import org.springframework.jms.core.JmsTemplate;
 
 /**
  * The stock Qpid JMS client and Spring JMS. The arguments are the AMQP addresses, the leader's first. Prints `ok NAME` or
- * `failed NAME` for each check, and `kill` when the leader is to be killed.
+ * `failed NAME` for each check, and `kill` when the leader is to be killed. With the system property `authority`, the path of a
+ * CA certificate, it connects with TLS as the user `app`.
  */
 public class JmsApp {
   static final long WAIT = 60_000;
+  static final String AUTHORITY = System.getProperty("authority");
+  static final String SCHEME = AUTHORITY == null ? "amqp://" : "amqps://";
+  static SSLContext tls;
   static String[] nodes;
 
   interface Check { void run(Connection connection, Session session) throws Exception; }
@@ -41,6 +49,10 @@ public class JmsApp {
     checks.put("temporary destinations", JmsApp::temporary);
     checks.put("RocketMQ interchange", JmsApp::interchange);
     checks.put("Spring", JmsApp::spring);
+    if (AUTHORITY != null) {
+      tls = trusting(AUTHORITY);
+      checks.put("access control", JmsApp::accessControl);
+    }
     checks.put("leader kill", JmsApp::leaderKill);
     int turn = 0;
     for (var check : checks.entrySet()) {
@@ -55,12 +67,32 @@ public class JmsApp {
     System.exit(0);
   }
 
+  static SSLContext trusting(String path) throws Exception {
+    KeyStore store = KeyStore.getInstance("PKCS12");
+    store.load(null, null);
+    try (InputStream file = new FileInputStream(path)) {
+      store.setCertificateEntry("authority", CertificateFactory.getInstance("X.509").generateCertificate(file));
+    }
+    TrustManagerFactory trust = TrustManagerFactory.getInstance("PKIX");
+    trust.init(store);
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, trust.getTrustManagers(), null);
+    return context;
+  }
+
+  static JmsConnectionFactory factory(String url) {
+    if (tls == null) return new JmsConnectionFactory(url);
+    JmsConnectionFactory factory = new JmsConnectionFactory("app", "app-secret", url);
+    factory.setSslContext(tls);
+    return factory;
+  }
+
   static Connection connect(int node, String options) throws JMSException {
-    return start("amqp://" + nodes[node % nodes.length] + options);
+    return start(SCHEME + nodes[node % nodes.length] + options);
   }
 
   static Connection start(String url) throws JMSException {
-    Connection connection = new JmsConnectionFactory(url).createConnection();
+    Connection connection = factory(url).createConnection();
     connection.start();
     return connection;
   }
@@ -323,7 +355,7 @@ public class JmsApp {
       send(session, queue, texts);
       for (int count = 1; count <= 17; count++) {
         Relay relay = new Relay(nodes[count % nodes.length]);
-        Connection doomed = start("amqp://127.0.0.1:" + relay.server.getLocalPort());
+        Connection doomed = start(SCHEME + "127.0.0.1:" + relay.server.getLocalPort());
         CompletableFuture<Message> handled = new CompletableFuture<>();
         CountDownLatch cut = new CountDownLatch(1);
         doomed.createSession(mode).createConsumer(queue).setMessageListener(message -> {
@@ -413,7 +445,7 @@ public class JmsApp {
     @Bean
     public DefaultJmsListenerContainerFactory jmsListenerContainerFactory() {
       DefaultJmsListenerContainerFactory factory = new DefaultJmsListenerContainerFactory();
-      factory.setConnectionFactory(new JmsConnectionFactory("amqp://" + nodes[1]));
+      factory.setConnectionFactory(factory(SCHEME + nodes[1]));
       factory.setSessionTransacted(true);
       factory.setErrorHandler(error -> {});
       return factory;
@@ -427,7 +459,7 @@ public class JmsApp {
   }
 
   static void spring(Connection connection, Session session) throws Exception {
-    JmsTemplate template = new JmsTemplate(new JmsConnectionFactory("amqp://" + nodes[2]));
+    JmsTemplate template = new JmsTemplate(factory(SCHEME + nodes[2]));
     template.setReceiveTimeout(WAIT);
     // More than the redelivery limit: every receive prefetches the rest and returns it.
     for (int n = 0; n < 20; n++) template.convertAndSend("spring.queue", Map.of("n", n));
@@ -438,9 +470,42 @@ public class JmsApp {
     }
   }
 
+  /** Only the user `other` may use `jms_private`, whose name resembles those of `app`. */
+  static void accessControl(Connection connection, Session session) throws Exception {
+    String url = SCHEME + nodes[1];
+    fails(JMSSecurityException.class, () -> factory(url).createConnection("app", "other-secret").start());
+    fails(JMSSecurityException.class, () -> factory(url).createConnection(null, null).start());
+    // The default trust store does not have the CA.
+    fails(JMSException.class, () -> new JmsConnectionFactory("app", "app-secret", url).createConnection().start());
+    try (Connection other = factory(url).createConnection("other", "other-secret")) {
+      other.start();
+      Session owner = other.createSession();
+      Queue queue = owner.createQueue("jms_private");
+      send(owner, queue, "private");
+      fails(JMSSecurityException.class, () -> send(session, queue, "forged"));
+      fails(JMSSecurityException.class, () -> session.createProducer(null).send(queue, session.createTextMessage("forged")));
+      fails(JMSSecurityException.class, () -> session.createConsumer(queue));
+      fails(JMSSecurityException.class, () -> session.createConsumer(session.createTopic("jms_private")));
+      fails(JMSSecurityException.class, () -> session.createSharedDurableConsumer(session.createTopic("jms_private"), "spy"));
+      fails(JMSSecurityException.class, () -> session.createConsumer(session.createQueue("%DLQ%JMS_Q_jms_private")));
+      fails(JMSSecurityException.class, () -> browse(session, queue, null));
+      fails(JMSSecurityException.class, () -> owner.createTemporaryQueue());
+      Queue allowed = session.createQueue("jms.allowed");
+      Session transacted = connection.createSession(Session.SESSION_TRANSACTED);
+      fails(JMSException.class, () -> {
+        MessageProducer producer = transacted.createProducer(null);
+        for (Queue each : List.of(allowed, queue)) producer.send(each, transacted.createTextMessage("forged"));
+        transacted.commit();
+      });
+      expect(owner.createConsumer(queue), "private");
+      send(session, allowed, "still connected");
+      expect(session.createConsumer(allowed), "still connected");
+    }
+  }
+
   static Connection failover(int first) throws JMSException {
     StringJoiner urls = new StringJoiner(",");
-    for (int n = 0; n < nodes.length; n++) urls.add("amqp://" + nodes[(first + n) % nodes.length]);
+    for (int n = 0; n < nodes.length; n++) urls.add(SCHEME + nodes[(first + n) % nodes.length]);
     return start("failover:(" + urls + ")?jms.prefetchPolicy.all=5");
   }
 

@@ -113,13 +113,14 @@ async function moveApplication(context: Context, release: StockRelease, topology
       const { extFields, body } = await pop(source, popped, 2)
       assert.equal(decodeRecords(body).length, 2)
       const extraInfo = `0 ${extFields?.['popTime']} ${INVISIBLE_MS} ${extFields?.['reviveQid']} 0 broker-a 0 0`
-      await sendRaw(source, RequestCode.ACK_MESSAGE, {
+      const { code, remark } = await sendRaw(source, RequestCode.ACK_MESSAGE, {
         consumerGroup: 'poppers',
         topic: popped,
         queueId: 0,
         offset: 0,
         extraInfo,
       })
+      assert.equal(code, 0, remark ?? '')
     }
     await application.sendRound(PENDING)
     await application.stop()

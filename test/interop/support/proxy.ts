@@ -5,9 +5,8 @@ import { startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
+import { PATIENCE_MS } from './scenario.ts'
 import type { Target } from './target.ts'
-
-const START_WITHIN_MS = 60_000
 
 export interface Proxy {
   /** `host:port` for clients. */
@@ -49,7 +48,7 @@ export async function startProxy(
   try {
     await new Promise<void>((resolve, reject) => {
       const fail = (reason: string): void => reject(new Error(`RocketMQ's proxy ${reason}:\n${output}`))
-      const timer = setTimeout(() => fail('did not start in a minute'), START_WITHIN_MS)
+      const timer = setTimeout(() => fail(`did not start within ${PATIENCE_MS} ms`), PATIENCE_MS)
       child.once('exit', (code) => {
         clearTimeout(timer)
         fail(`exited with code ${code}`)
