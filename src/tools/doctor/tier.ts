@@ -1,5 +1,5 @@
 /** What `raftmq doctor`, `raftmq status` and `raftmq tier status` say about tiered storage (docs/operations/retention.md). */
-import { type Activity, TierReport } from '../../broker/extensions/tier/report.ts'
+import { type Failure, TierReport } from '../../broker/extensions/tier/report.ts'
 import type { BrokerNode } from '../../client/admin/admin.ts'
 
 export interface TierFinding {
@@ -18,10 +18,9 @@ const GUIDE = '(docs/operations/retention.md)'
 /** A running group renews its claim every hour. */
 const ABANDONED_MS = 24 * 3_600_000
 
-const FAILURES: Readonly<Record<Activity, readonly [TierFinding['severity'], what: string, fix: string]>> = {
+const FAILURES: Readonly<Record<Failure['activity'], readonly [TierFinding['severity'], what: string, fix: string]>> = {
   upload: ['error', 'upload to', 'Repair the store. Until then the log grows, and a full disk rejects sends'],
   read: ['error', 'read from', 'Repair the store, or restore the object. Consumers wait, and skip nothing'],
-  verification: ['error', 'verify the objects in', 'Repair the store. Until then their segments are not deleted'],
   cleanup: ['warning', 'clean up', 'Allow the nodes to list and delete objects, or restore the object'],
 }
 

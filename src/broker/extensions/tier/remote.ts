@@ -21,7 +21,7 @@ import {
   storedLength,
   unsealPages,
 } from './objects.ts'
-import type { Activity, StoreAccess } from './report.ts'
+import type { Activity, Failure, StoreAccess } from './report.ts'
 
 export const tierErrors = defineErrors({
   TIER_CORRUPT: {
@@ -82,11 +82,15 @@ export class Remote {
   }
 
   /** The activities whose last attempt has failed recently. */
-  get problems(): { readonly activity: Activity; readonly reason: string }[] {
+  get problems(): Failure[] {
     const sinceMs = this.#deps.clock.monotonicMs() - FAILURE_SHOWN_MS
-    return [...this.#lastFailures].flatMap(([activity, { reason, atMs }]) =>
-      atMs < sinceMs ? [] : [{ activity, reason }],
-    )
+    return [...this.#lastFailures]
+      .filter(([, { atMs }]) => atMs >= sinceMs)
+      .map(([activity, { reason }]) =>
+        activity === 'verification'
+          ? { activity: 'upload', reason: `cannot verify the uploaded objects: ${reason}` }
+          : { activity, reason },
+      )
   }
 
   failed(activity: Activity, error: unknown): void {

@@ -12,10 +12,14 @@ export type StoreAccess = Guarded<typeof StoreAccess>
 export const ACTIVITIES = ['upload', 'read', 'verification', 'cleanup'] as const
 export type Activity = (typeof ACTIVITIES)[number]
 
+/** The CLI and the console of 0.1.0 ignore a whole report that has another activity, so a verification counts as an upload. */
+const Failure = shape({ activity: literal('upload', 'read', 'cleanup'), reason: isString })
+export type Failure = Guarded<typeof Failure>
+
 export const TierReport = shape({
   ...StoreAccess.fields,
   /** The activities whose last attempt has failed recently. */
-  failures: arrayOf(shape({ activity: literal(...ACTIVITIES), reason: isString })),
+  failures: arrayOf(Failure),
   /** The group's directory in the store. Undefined until it has a tiered topic. */
   prefix: maybe(isString),
   topics: isCount,

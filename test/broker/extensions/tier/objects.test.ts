@@ -266,3 +266,9 @@ describe('the page cache', () => {
     expect(cache.bytes).toBeLessThanOrEqual(2 ** 20)
   })
 })
+
+test('reports a failed verification as an activity that the CLI and the console of 0.1.0 accept', () => {
+  const { remote } = group(new MemoryStore(systemClock))
+  remote.failed('verification', new Error('access denied'))
+  expect(remote.problems).toEqual([{ activity: 'upload', reason: 'cannot verify the uploaded objects: access denied' }])
+})
