@@ -28,6 +28,8 @@ const NOT_CONTENT: ReadonlySet<string> = new Set([
   'tracestate',
   'baggage',
   JmsProperty.origin,
+  // The gateways of 0.1.0 do not set it, and the expiration is a part of the content.
+  JmsProperty.timeToLiveMs,
   MQTT_CLIENT_ID_PROPERTY,
   MQTT_AFTER_PROPERTY,
 ])
