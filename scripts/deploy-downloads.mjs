@@ -1,4 +1,4 @@
-// Fills the cache of npm run test:deploy from the packages of Debian and conda-forge. Nothing is installed on the host.
+// Fills the cache of npm run test:deploy from the packages of Debian, conda-forge and Go. Nothing is installed on the host.
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
@@ -15,11 +15,13 @@ const PACKAGES = {
   debootstrap: 'debootstrap',
   dockerd: 'docker.io',
   ip: 'iproute2',
+  ipset: 'ipset',
   iptables: 'iptables',
   runc: 'runc',
   'systemd-nspawn': 'systemd-container',
 }
 const KUBERNETES = ['server', 'node', 'client'].map((part) => `kubernetes-${part}=1.34`)
+const KUBE_ROUTER = 'github.com/cloudnativelabs/kube-router/v2/cmd/kube-router@v2.1.0'
 /** The installers mount /proc and may start daemons. */
 const CONTAIN = ['unshare', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
 
@@ -127,8 +129,17 @@ export function downloadEngines(engine) {
     ...(engine !== 'systemd' && { DEPLOY_CLIENTS: clients(), DEPLOY_NPM: npmPackages() }),
     ...(engine === 'kubernetes' && {
       DEPLOY_KUBERNETES: conda('kubernetes', ...KUBERNETES, 'etcd', 'cni-plugins', 'coredns'),
+      DEPLOY_KUBE_ROUTER: kubeRouter(),
     }),
   }
+}
+
+/** Enforces NetworkPolicy. It only writes firewall rules, so it is built without optimization to save time. */
+function kubeRouter() {
+  return cached(`kube-router-${digest(KUBE_ROUTER)}`, (directory) => {
+    const env = { ...process.env, CGO_ENABLED: '0', GOBIN: directory }
+    run(['go', 'install', '-gcflags=all=-N -l -dwarf=false', '-ldflags=-s', KUBE_ROUTER], { env })
+  })
 }
 
 /** A directory with `npm-cache`, with which the image builds offline, and with the `node_modules` of an image. */

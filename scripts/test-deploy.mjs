@@ -25,7 +25,7 @@ await main(async (args) => {
   const { Command, Option } = await import('commander')
   const commandLine = new Command('npm run test:deploy --')
     .description(
-      'The engines need root on Linux, apt-get and micromamba. They are downloaded to ~/.cache/raftmq-deploy.',
+      'The engines need root on Linux, apt-get and micromamba, and Kubernetes needs Go. They are downloaded to ~/.cache/raftmq-deploy.',
     )
     .argument('[suite...]', `${Object.keys(SUITES).join(', ')} (default: all); with --shell, a command`)
     .addOption(

@@ -1,9 +1,10 @@
 /**
  * Upgrades the chart and the image of the previous release to those of this checkout under load, rolls back, upgrades again and
- * finalizes (docs/operations/upgrades.md). The sandbox provides the image `raftmq:previous`.
+ * finalizes (docs/operations/containers.md). The sandbox provides the image `raftmq:previous`.
  */
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
+import { commandsOf } from '../docs/pages.ts'
 import { connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } from './kubernetes.ts'
 import type { Load } from './load.ts'
 import { stopAtFirstFailure } from './steps.ts'
@@ -11,8 +12,14 @@ import { doctorFindings, eventually, raftmq, run, sandbox, shell } from './tools
 
 const PREVIOUS = sandbox('PREVIOUS')
 const RETENTION = 'fileReservedTime=500'
-/** They are given to every command, because `--reuse-values` would also keep the defaults of the old chart. */
-const VALUES = `--set antiAffinity.type=preferred,broker.resources.requests.cpu=200m,broker.config.${RETENTION}`
+const GROUPS = ['broker-a', 'broker-b']
+const VALUES = [
+  'image.tag=previous',
+  'antiAffinity.type=preferred',
+  'broker.resources.requests.cpu=100m',
+  `broker.config.${RETENTION}`,
+  ...GROUPS.map((name, index) => `groups[${index}].name=${name}`),
+]
 
 let load: Load
 let environment: Record<string, string>
@@ -20,20 +27,52 @@ let environment: Record<string, string>
 const oldRaftmq = (args: readonly string[]): Promise<string> =>
   run(process.execPath, [join(PREVIOUS, 'dist/cli/main.js'), ...args], environment)
 
-const upgrade = (): Promise<string> => shell(`helm upgrade raftmq deploy/helm/raftmq ${WAIT} ${VALUES}`)
+/** The components that have a pod with the image of the previous release, or with the new one. */
+async function componentsWith(image: 'previous' | 'new'): Promise<string[]> {
+  const lines = await pods(String.raw`{.spec.containers[0].image} {.metadata.labels.app\.kubernetes\.io/component}`)
+  const matching = lines.filter((line) => line.includes(' raftmq:previous ') === (image === 'previous'))
+  return [...new Set(matching.map((line) => line.replace(/.* /, '')))]
+}
+
+/** Follows the guide. `meanwhile` runs when the StatefulSets have begun to update. */
+async function upgrade(meanwhile?: () => Promise<void>): Promise<void> {
+  for (const line of commandsOf('containers.md', 'Upgrade the release')) {
+    if (line.includes('resume')) {
+      expect(await componentsWith('previous')).toEqual(['console', 'proxy'])
+      await eventually(() => load.sendThrough(`raftmq-proxy.${DOMAIN}:8080`))
+    }
+    await shell(line)
+    if (line.startsWith('helm')) await meanwhile?.()
+  }
+}
+
+/** Sends SIGKILL once the group runs both releases. Deleting the pod would let the leader hand over. */
+async function killLeaderOfMixedGroup(): Promise<void> {
+  await eventually(async () => expect(await componentsWith('new')).toContain('broker-a'), undefined, 1_000)
+  await waitUntilReady(podOf('n2'))
+  await eventually(async () =>
+    shell(`id=$(kubectl get pod ${podOf(await load.leader())} -o jsonpath='{.status.containerStatuses[0].containerID}')
+      ctr -a /run/cri/containerd.sock -n k8s.io tasks kill --signal SIGKILL "$(basename "$id")"`),
+  )
+}
 
 const expectSetting = (setting: string): Promise<void> =>
   eventually(async () => expect(await oldRaftmq(['config', 'show', '--broker=broker-a'])).toContain(setting))
 
-/** `level` is the group's feature level, and `supported` that of the image which every pod must run. */
+/** `level` is the groups' feature level, and `supported` that of the image which every pod must run. */
 async function check(title: string, level: number, supported: number): Promise<void> {
   await eventually(async () => {
     const lines = await pods('{.spec.containers[0].image} {.status.containerStatuses[0].ready}')
     const isOld = supported === 1
     expect(lines.filter((line) => !line.endsWith(' true') || line.includes(' raftmq:previous ') !== isOld)).toEqual([])
   })
-  const row = new RegExp(`^broker-a +${level} +n0: ${supported}, n1: ${supported}, n2: ${supported}`, 'm')
-  await eventually(async () => expect(await raftmq(['upgrade', 'status'], environment)).toMatch(row))
+  await eventually(async () => {
+    const status = await raftmq(['upgrade', 'status'], environment)
+    for (const group of GROUPS)
+      expect(status).toMatch(
+        new RegExp(`^${group} +${level} +n0: ${supported}, n1: ${supported}, n2: ${supported}`, 'm'),
+      )
+  })
   await expectSetting(RETENTION)
   for (const address of [`raftmq-broker-a.${DOMAIN}:10911`, `raftmq-proxy.${DOMAIN}:8080`])
     await eventually(() => load.sendThrough(address))
@@ -52,27 +91,27 @@ afterAll(() => load?.close())
 
 test('the chart of the previous release installs its image', async () => {
   await shell('kubectl label namespace default pod-security.kubernetes.io/enforce=restricted')
-  await shell(`helm install raftmq ${PREVIOUS}/deploy/helm/raftmq ${WAIT} ${VALUES},image.tag=previous`)
+  await shell(`helm install raftmq ${PREVIOUS}/deploy/helm/raftmq ${WAIT} --set '${VALUES.join()}'`)
   ;({ load, environment } = await connect())
   await load.start()
   await check('previous release', 1, 1)
 })
 
-test('an upgrade replaces every pod, and keeps the secrets and the feature level', async () => {
-  await upgrade()
-  await deleteLeader()
+test('an upgrade replaces the proxies last, and keeps the secrets, the values and the feature level', async () => {
+  await upgrade(killLeaderOfMixedGroup)
   await check('upgrade', 1, 2)
 })
 
 test('helm rollback returns to the previous release', async () => {
-  await shell(`helm rollback raftmq 1 ${WAIT}`)
+  for (const line of commandsOf('containers.md', 'Roll back the release')) await shell(line)
   await check('rollback', 1, 1)
 })
 
 test('the second upgrade is finalized', async () => {
   await upgrade()
   await check('second upgrade', 1, 2)
-  await eventually(() => raftmq(['upgrade', 'finalize', '--broker', 'broker-a', '--yes'], environment))
+  for (const group of GROUPS)
+    await eventually(() => raftmq(['upgrade', 'finalize', '--broker', group, '--yes'], environment))
   await check('finalization', 2, 2)
   await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))
 })
@@ -83,4 +122,17 @@ test('a setting that is changed at run time now survives the pod of the leader',
   await deleteLeader()
   await expectSetting(setting)
   await check('deleted leader at level 2', 2, 2)
+})
+
+test('a rollback after the finalization stops at one broker of each group, and another upgrade repairs it', async () => {
+  await shell('helm rollback raftmq; kubectl rollout status deployment')
+  for (const group of GROUPS) {
+    const log = (): Promise<string> => shell(`kubectl logs raftmq-${group}-2`)
+    await eventually(async () => expect(await log()).toContain('cannot be rolled back'), undefined, 1_000)
+  }
+  await load.check('Helm, refused rollback')
+  const oldBrokers = (await pods('{.spec.containers[0].image}')).filter((line) => /broker.*previous/.test(line))
+  expect(oldBrokers).toHaveLength(GROUPS.length)
+  await upgrade()
+  await check('upgrade after a refused rollback', 2, 2)
 })

@@ -6,6 +6,7 @@ import { afterAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { commandsOf } from '../docs/pages.ts'
 import { CA_FILE, connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } from './kubernetes.ts'
+import { CLIENTS, type Client, evict, openPorts, registerNode, startClients } from './kubernetes-policies.ts'
 import type { Load } from './load.ts'
 import { compareModes, injectOtherFaults, killLeaderFiveTimes, stopAtFirstFailure } from './steps.ts'
 import { doctorFindings, eventually, raftmq, run, shell } from './tools.ts'
@@ -18,6 +19,19 @@ let environment: Record<string, string>
 
 const upgrade = (values: string): Promise<string> =>
   shell(`helm upgrade raftmq deploy/helm/raftmq --reuse-values ${WAIT} --set '${values}'`)
+
+async function expectOpen(expected: Record<Client, string[]>): Promise<void> {
+  for (const client of CLIENTS)
+    await eventually(async () => expect(await openPorts(client), client).toEqual(expected[client].toSorted()), 120_000)
+}
+
+async function expectPlaces(expected: unknown[]): Promise<void> {
+  const template = '{range .items[*]}{.spec.nodeName}{.status.conditions[0].message}{"\\n"}{end}'
+  for (const component of ['broker-a', 'broker-b', 'namesrv']) {
+    const get = `kubectl get pods -n mq -l app.kubernetes.io/component=${component} -o jsonpath='${template}'`
+    await eventually(async () => expect((await shell(get)).trim().split('\n').toSorted()).toEqual(expected))
+  }
+}
 
 stopAtFirstFailure(describeRelease)
 afterAll(() => load?.close())
@@ -45,6 +59,36 @@ test('the pods serve clients directly, by stable address and by proxy', async ()
   for (const port of [10_911, 10_909]) await eventually(() => load.sendThrough(`raftmq-broker-a.${DOMAIN}:${port}`))
   await eventually(() => load.sendThrough(`raftmq-proxy.${DOMAIN}:8080`))
   await run('curl', ['-fsS', '--cacert', CA_FILE, `https://raftmq-console.${DOMAIN}:8090/`])
+})
+
+test('the NetworkPolicy opens each port only to its listed sources', async () => {
+  await startClients()
+  const proxy = ['proxy:8080', 'proxy:8081']
+  const clients = ['broker:10909', 'broker:10911', 'namesrv:9876', ...proxy]
+  const metrics = ['broker:5557', 'namesrv:5557', 'proxy:5557']
+  const neighbor = [...clients, ...metrics, 'console:8090']
+  const member = [...neighbor, 'broker:40911']
+  await expectOpen({ member, neighbor, monitoring: metrics, shop: [] })
+
+  const shop = String.raw`networkPolicy.clients[0].namespaceSelector.matchLabels.kubernetes\.io/metadata\.name=shop`
+  await upgrade(`${shop},proxy.service.type=NodePort`)
+  const exposed = [...metrics, ...proxy]
+  await expectOpen({ member, neighbor: [...exposed, 'console:8090'], monitoring: exposed, shop: clients })
+  await shell('kubectl delete pods --all-namespaces -l client')
+})
+
+test('disruption budgets refuse a second eviction until the first pod is ready again', async () => {
+  const names = (await pods('')).map((line) => line.trim())
+  const pairs = ['broker-a', 'namesrv', 'proxy'].map((part) => names.filter((name) => name.includes(part)))
+  // As during a drain, the replacements cannot start.
+  await shell('kubectl cordon engines')
+  for (const [first = '', second = ''] of pairs) {
+    await eventually(() => evict(first))
+    await expect(evict(second)).rejects.toThrow('disruption budget')
+  }
+  await load.check('Helm, evictions')
+  await shell('kubectl uncordon engines')
+  for (const [, second = ''] of pairs) await eventually(() => evict(second, { dryRun: true }), undefined, 2_000)
 })
 
 test("the stable address keeps serving when the leader's pod is deleted", async () => {
@@ -114,4 +158,15 @@ test('brokers with a CPU limit sustain the load', async () => {
   const pod = podOf(await load.leader())
   expect(await shell(`kubectl exec ${pod} -- sh -c '${statistics}'`)).toMatch(/^nr_throttled [1-9]/m)
   await load.check('Helm, CPU limit')
+})
+
+test('by default, the scheduler never puts two members of a group or two name servers on one node', async () => {
+  await load.close()
+  await shell('kubectl cordon engines; helm uninstall raftmq')
+  for (const node of ['a', 'b']) await registerNode(node)
+  const [install] = commandsOf('containers.md', 'Kubernetes')
+  await shell(`${present(install, 'a command')} --set 'groups[0].name=broker-a,groups[1].name=broker-b'`)
+  await expectPlaces([expect.stringMatching(/2 node\(s\) didn't match pod anti-affinity/), 'a', 'b'])
+  await registerNode('c')
+  await expectPlaces(['a', 'b', 'c'])
 })

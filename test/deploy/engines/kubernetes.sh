@@ -1,4 +1,4 @@
-# A Kubernetes cluster with one node, whose components are plain processes. Its network plugin does not enforce NetworkPolicy.
+# A Kubernetes cluster with one node, whose components are plain processes. kube-router enforces NetworkPolicy.
 
 node_ip=10.213.0.1
 pki=/etc/kubernetes/pki
@@ -7,7 +7,7 @@ cri=/run/cri/containerd.sock
 load_image() { docker save "$1" | ctr --address "$cri" --namespace k8s.io images import - >/dev/null; }
 
 start_kubernetes() {
-  export PATH=$DEPLOY_KUBERNETES/bin:$PATH
+  export PATH=$DEPLOY_KUBERNETES/bin:$DEPLOY_KUBE_ROUTER:$PATH
   # Docker drops forwarded packets.
   iptables --policy FORWARD ACCEPT
   start_control_plane
@@ -32,7 +32,8 @@ start_control_plane() {
     --kubelet-preferred-address-types InternalIP --service-account-issuer engines \
     --service-account-key-file $pki/sa.pub --service-account-signing-key-file $pki/sa.key
   await kubectl get --raw /readyz
-  daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
+  # A test registers nodes that have no kubelet, and so send no heartbeats.
+  daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 --node-monitor-grace-period 24h \
     --root-ca-file $pki/ca.crt --service-account-private-key-file $pki/sa.key
   daemon kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
 }
@@ -108,6 +109,9 @@ EOF
   daemon coredns -conf /run/Corefile
   echo "nameserver $node_ip" >/etc/resolv.conf
   await kubectl wait --for=condition=Ready node/engines
+  daemon kube-router --kubeconfig "$KUBECONFIG" --run-router=false --run-service-proxy=false --enable-cni=false \
+    --service-cluster-ip-range 10.96.0.0/16
+  await iptables --list-rules KUBE-ROUTER-FORWARD
 }
 
 # A default storage class. A volume serves one claim and is never reused.
