@@ -87,6 +87,7 @@ import { topicLimitFeature } from './extensions/topic-limits/feature.ts'
 import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
 import { temporaryModeFeature } from './management/temporary-mode/feature.ts'
 import { messageStatusFeature } from './management/message-status/feature.ts'
+import type { FlushBarrier } from './foundation/cluster/flush-barrier.ts'
 
 /** Each feature may use the tables and services of those before it. */
 export const features = [
@@ -168,6 +169,7 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly leadership: Leadership
   readonly replica: Replica<Draft>
   readonly machine: StateMachine
+  readonly flushBarrier: FlushBarrier
   readonly isQueueClosed: IsQueueClosed
   readonly isFenced: TableDeps['isFenced']
   readonly counters: Pick<QueueCounters, 'peek'>

@@ -28,6 +28,7 @@ import type { NodeState } from './node-state.ts'
 import type { ProtocolGateways } from './protocol-gateways.ts'
 import { type BrokerParts, featuresOf, namesrvsOf } from './running-broker.ts'
 import { openObjectStore } from '../object-store/open.ts'
+import { FlushBarrier } from '../broker/foundation/cluster/flush-barrier.ts'
 
 export interface NodeServicesDeps
   extends Pick<
@@ -62,8 +63,11 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   const identity = identityOf(options)
   const bootTimestampMs = clock.nowMs()
   const namesrvs = { client: network.client, namesrvs: namesrvsOf(options, parts) }
+  const flushBarrier = new FlushBarrier({ mode: tables.mode, replica, proposals: core.proposals })
   const context: NodeContext = {
     ...deps,
+    flushBarrier,
+    otherGroups: flushBarrier.guardCalls(deps.otherGroups),
     identity,
     clock,
     random,

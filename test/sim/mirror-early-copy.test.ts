@@ -1,7 +1,7 @@
 /** What happens to scheduled messages between the early copy of a promotion and its fence, in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Sites, STANDBY } from '../../sim/mirror/sites.ts'
-import { addressOf, BROKER } from '../../sim/node/machine.ts'
+import { addressOf, BROKER, CLIENT_HOST } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { call, senderTo } from '../../sim/cluster/row-kinds.ts'
 import { FencedSource } from '../../src/broker/extensions/mirror/fenced-source.ts'
@@ -21,7 +21,7 @@ const [topic, bystander, name] = ['tasks', 'eu_tasks', 'out']
 const inSeconds = (seconds: number): string => `TIMER_DELAY_SEC\x01${seconds}`
 const LEVELS = { '5 s': 'DELAY\x012', '1 min': 'DELAY\x015' }
 
-async function twoSites(level = 2) {
+async function twoSites(level = 2, standbyProperties = {}) {
   const group = await idleGroup({ nodes: 3 }, (cluster) => {
     if (level === 1) cluster.moreFeaturesOf = () => [atLevel1]
   })
@@ -29,7 +29,10 @@ async function twoSites(level = 2) {
   const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a request completes', work)
   const sites = new Sites(cluster, host, 3)
   await sites.standbyNamesrv.start()
-  for (const machine of cluster.machinesOf(STANDBY)) cluster.boot(machine)
+  for (const machine of cluster.machinesOf(STANDBY)) {
+    machine.properties = { ...machine.properties, ...standbyProperties }
+    cluster.boot(machine)
+  }
   const leaderOf = (site: string) => present(cluster.leaderOf(site), 'a leader')
   for (const one of [topic, bystander]) await run(host.admin.createTopic({ topic: one, queues: 1 }))
   await run(sites.createMirror(name, [`${topic}*`]))
@@ -255,3 +258,27 @@ test('a mirror does not inherit the staged messages of a deleted one, and leaves
   await wait(10_000)
   expect([(await state()).phase, await delivered()]).toEqual(['promoted', ['timer']])
 })
+
+test.each([STANDBY, BROKER])(
+  'with async flush, a power loss in %s does not undo its part of a promotion',
+  async (site) => {
+    const { cluster, sites, run, sendRequest, send, leaderOf, schedule, ask, wait, delivered } = await twoSites(2, {
+      maxUnflushedMs: '1900',
+    })
+    const config = Buffer.from('flushDiskType=ASYNC_FLUSH')
+    expect((await sendRequest(RequestCode.UPDATE_BROKER_CONFIG, {}, config, leaderOf(site))).code).toBe(0)
+    await schedule(['timer'], inSeconds(6))
+    await wait(1_000)
+    const [retire, change] = [vi.spyOn(FencedSource.prototype, 'retire'), vi.spyOn(MirrorSession.prototype, 'change')]
+    const isReliedOn = (): boolean =>
+      site === STANDBY ? retire.mock.calls.length > 0 : change.mock.calls.some(([, { phase }]) => phase === 'opening')
+    await ask('promoteMirror')
+    expect(await cluster.run(cluster.scheduler.nowMs + 5_000, isReliedOn)).toBe(true)
+    for (const machine of cluster.machinesOf(site)) cluster.powerLoss(machine, true)
+    for (const machine of cluster.machinesOf(site)) cluster.boot(machine)
+    for (const { host } of cluster.machinesOf(site)) cluster.network.reset(CLIENT_HOST, host)
+    await wait(7_000)
+    expect([(await run(sites.stateOf(name))).phase, await delivered()]).toEqual(['promoted', ['timer']])
+    expect((await send(topic, 'late', leaderOf(BROKER))).code).not.toBe(ResponseCode.SUCCESS)
+  },
+)

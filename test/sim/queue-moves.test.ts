@@ -1,52 +1,13 @@
 /** Moves of a static queue in simulated time: a power loss on a whole group with async flush, and many consumer groups. */
-import { expect, onTestFinished, test } from 'vitest'
-import { createHarness } from '../../sim/cluster/harness.ts'
-import { senderTo } from '../../sim/cluster/row-kinds.ts'
-import { tearDown } from '../../sim/node/harness.ts'
-import { addressOf } from '../../sim/node/machine.ts'
+import { expect, test } from 'vitest'
 import { readQueue } from '../../sim/node/read-queue.ts'
-import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
-import { parseNumbers } from '../../sim/runtime/step-numbers.ts'
-import { queryOffset, updateOffset } from '../../src/client/core/broker-client.ts'
-import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { sendHeader } from './scripted-requests.ts'
-
-const topic = 'orders'
-
-/** Starts two groups without workloads, with one static queue in the metadata group. */
-async function start(onLine: (line: string) => void = () => {}) {
-  const harness = createHarness({ seed: 1, without: parseNumbers('1-9,1041'), trace: onLine })
-  const { cluster, host, operator, offsets } = harness
-  onTestFinished(() => tearDown({ ...harness, tables: offsets }))
-  const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a step completes', work)
-  const retry = <T>(work: () => Promise<T>): Promise<T> => run(host.retryForever(async () => work()))
-  const leaderOf = (group: string) => present(cluster.leaderOf(group), 'a leader')
-  await cluster.startNameServers()
-  await run(operator.startCluster())
-  const home = present((await run(host.admin.describeCluster()))?.metadataGroup, 'the metadata group')
-  const other = present(
-    operator.groups.find((name) => name !== home),
-    'another group',
-  )
-  await run(host.admin.createStaticTopic(topic, { queueCount: 1, brokerNames: [home] }))
-  const [queue, address] = [{ topic, brokerName: home, queueId: 0 }, () => addressOf(leaderOf(home))]
-  return {
-    ...harness,
-    run,
-    retry,
-    leaderOf,
-    home,
-    other,
-    request: senderTo(host.invoke, address()),
-    commit: (group: string, queueOffset: number) => updateOffset(host.invoke, address(), { group, queue, queueOffset }),
-    offsetOf: (group: string) => queryOffset(host.invoke, address(), { group, queue }),
-  }
-}
+import { topic, twoGroups } from './two-groups.ts'
 
 test('with async flush, a power loss on either side of a move loses nothing that was flushed before', async () => {
   let onMoved: (() => void) | undefined
-  const { cluster, host, operator, run, retry, leaderOf, home, other, request, commit, offsetOf } = await start(
+  const { cluster, host, operator, run, retry, leaderOf, home, other, request, commit, offsetOf } = await twoGroups(
     (line) => {
       if (line.includes('moved a static queue')) onMoved?.()
     },
@@ -82,7 +43,7 @@ test('with async flush, a power loss on either side of a move loses nothing that
 
 test('the pause of a move does not grow with the consumer groups, whose offsets may change meanwhile', async () => {
   const pausesMs: number[] = []
-  const { host, operator, run, home, other, request, commit, offsetOf } = await start((line) => {
+  const { host, operator, run, home, other, request, commit, offsetOf } = await twoGroups((line) => {
     const [, pausedMs] = /pausedMs=(\d+)/.exec(line) ?? []
     if (pausedMs !== undefined) pausesMs.push(Number(pausedMs))
   })

@@ -34,6 +34,8 @@ export class Leader {
   #firstIndex: Index = 0
   /** Starts as `durable`: the configured flush mode is unknown until the first entry of this term is applied. */
   readonly #flushRule: FlushRule
+  /** This entry must be durable to commit, whatever the policy. */
+  #flushIndex: Index = 0
   /** True if the leader has appended entries that it has not yet acknowledged to itself through the outbox. */
   #selfAckPending = false
   /**
@@ -118,6 +120,14 @@ export class Leader {
   setFlushPolicy(policy: FlushPolicy): void {
     this.#flushRule.setPolicy(policy)
     this.#updateFlushPolicy()
+  }
+
+  /** Returns whether all committed entries are durable on a quorum. If not, they will be when the next new entry commits. */
+  flushCommitted(): boolean {
+    if (this.#followers.quorumDurable >= Math.max(this.#node.commit, this.#firstIndex)) return true
+    this.#flushIndex = this.#node.log.lastIndex + 1
+    this.#updateFlushPolicy()
+    return false
   }
 
   get requiresFsync(): boolean {
@@ -378,11 +388,12 @@ export class Leader {
   #updateFlushPolicy(): void {
     const { id, membership, memberships, commit, nowMs, config, log, durable } = this.#node
     const changingAt = memberships.currentIndex > commit ? memberships.currentIndex : undefined
+    const flushingAt = this.#flushIndex > commit ? this.#flushIndex : undefined
     const sinceMs = nowMs - config.electionTimeoutMinMs
     const self = this.#followers.get(id)
     if (self !== undefined) self.durable = Math.max(self.durable, Math.min(durable, self.match))
     const isUp = (voter: NodeId): boolean => this.#followers.isUp(voter, sinceMs)
-    this.#flushRule.update(log.lastIndex, changingAt, () => toleratesFailure(membership, isUp))
+    this.#flushRule.update(log.lastIndex, changingAt ?? flushingAt, () => toleratesFailure(membership, isUp))
     this.#node.requireFsync(this.#flushRule.isDurable)
     this.#advanceCommit()
   }

@@ -183,6 +183,13 @@ export class Replica<Draft> {
     this.#schedule()
   }
 
+  /** See `Leader.flushCommitted`. Returns false on any other node. */
+  flushCommitted(): boolean {
+    const isDurable = this.#core.leaderState?.flushCommitted() ?? false
+    this.#schedule()
+    return isDurable
+  }
+
   /**
    * After an unclean election, reports that the possible data loss is recorded in a committed entry, or that there is
    * none. No node becomes trusted until this is called.

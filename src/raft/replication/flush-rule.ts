@@ -31,13 +31,13 @@ export class FlushRule {
   }
 
   /**
-   * Applies the policy to entries after `lastIndex`; existing entries keep their requirement. An uncommitted membership
-   * entry, at `pendingChangeIndex`, must always be durable: after losing it, the group would wait for removed members
-   * and reject new ones.
+   * Applies the policy to entries after `lastIndex`; existing entries keep their requirement. The uncommitted entry at
+   * `requiredIndex` must be durable under any policy. A membership entry always must: after losing it, the group would
+   * wait for removed members and reject new ones.
    */
-  update(lastIndex: Index, pendingChangeIndex: Index | undefined, hasRedundancy: () => boolean): void {
+  update(lastIndex: Index, requiredIndex: Index | undefined, hasRedundancy: () => boolean): void {
     const isDurable = this.#policy === 'durable' || (this.#policy === 'writtenWhileHealthy' && !hasRedundancy())
-    if (pendingChangeIndex !== undefined) this.#durableFrom = Math.min(this.#durableFrom, pendingChangeIndex)
+    if (requiredIndex !== undefined) this.#durableFrom = Math.min(this.#durableFrom, requiredIndex)
     else if (!isDurable) this.#durableFrom = Infinity
     else if (this.#durableFrom === Infinity) this.#durableFrom = lastIndex + 1
   }

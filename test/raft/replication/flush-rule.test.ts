@@ -51,6 +51,24 @@ describe('the flush rule', () => {
     expect(node.setDurableCalls.at(-1)).toBe(false)
   })
 
+  test('a requested flush holds back the next entry until it is durable, whatever policy is set meanwhile', () => {
+    const node = leader('written')
+    expect(node.core.leaderState?.flushCommitted()).toBe(true)
+    node.isDurable = false
+    node.propose()
+    node.drain()
+    node.ack('b', 3, 2)
+    expect(node.core.leaderState?.flushCommitted()).toBe(false)
+    node.core.leaderState?.setFlushPolicy('written')
+    node.propose()
+    node.drain()
+    for (const peer of ['b', 'c']) node.ack(peer, 4, 2)
+    expect(node.core.node.commit).toBe(3)
+    for (const peer of ['b', 'c']) node.ack(peer, 4, 4)
+    node.wait(20)
+    expect([node.core.node.commit, node.setDurableCalls.at(-1)]).toEqual([4, false])
+  })
+
   test('after a switch to sync flush, new entries commit only once all earlier ones are durable', () => {
     const node = leader('written')
     node.isDurable = false

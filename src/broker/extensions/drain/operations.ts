@@ -77,15 +77,26 @@ export const drainOperations = defineOperations({
     ...internal,
   }),
   /** Returns what remains in this group. If nothing does and `close` is set, the group refuses all messages until `reopenGroup`. */
-  checkRemains: operation({ request: shape({ close: isBoolean }), result: Remainders, ...internal }),
+  checkRemains: operation({
+    request: shape({ close: isBoolean }),
+    result: Remainders,
+    ...internal,
+    flushes: 'handler',
+  }),
   reopenGroup: operation({ request: noFields, result: none, ...internal }),
   /** The number of messages that this group has yet to hand to `target`. */
-  countHandOvers: operation({ request: shape({ target: field.name }), result: isCount, ...internal }),
+  countHandOvers: operation({
+    request: shape({ target: field.name }),
+    result: isCount,
+    ...internal,
+    flushes: 'handler',
+  }),
   /** Those of `topics` that this group has, with the consumer groups that have offsets in them. */
   findTopics: operation({
     request: shape({ topics: arrayOf(field.name, TOPICS_PER_CALL), withGroups: isBoolean }),
     result: arrayOf(shape({ topic: isString, isWritable: isBoolean, groups: arrayOf(isString) })),
     ...internal,
+    flushes: 'handler',
   }),
   /**
    * Recalls a timer message if it is here. Otherwise returns false, once the messages that this group has moved so far have reached their

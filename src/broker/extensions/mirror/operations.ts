@@ -146,6 +146,7 @@ export const mirrorOperations = defineOperations({
     ...toChange,
     audit: ({ name, topics, isDryRun }) =>
       isDryRun === true ? undefined : ['topics fenced', { mirror: name, topics }],
+    flushes: 'handler',
   }),
   /** Opens the topics that the mirror `name` has fenced, or only those of the fence `id`. Returns their number. */
   unfenceTopics: operation({
@@ -153,6 +154,7 @@ export const mirrorOperations = defineOperations({
     result: isCount,
     ...toChange,
     audit: ({ name }) => ['topics unfenced', { mirror: name }],
+    flushes: 'handler',
   }),
   /**
    * A page of what is pending for the fenced topics or, as a preview, for those that `unfenced` selects. Pass `cursor` to continue; it is
@@ -176,6 +178,7 @@ export const mirrorOperations = defineOperations({
     result: none,
     ...toChange,
     audit: ({ id }) => ['pending messages of fenced topics dropped', { fence: id }],
+    flushes: 'handler',
   }),
 })
 

@@ -28,6 +28,7 @@ import { StockHandover } from './stock-handover.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
 import { PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
+import type { FlushBarrier } from '../../foundation/cluster/flush-barrier.ts'
 
 export interface PromoterDeps extends StagingDeps {
   readonly topics: Pick<Topics, 'get'>
@@ -38,6 +39,7 @@ export interface PromoterDeps extends StagingDeps {
   readonly stalePositions: Pick<StalePositions, 'replacing'>
   readonly groups: Pick<SubscriptionGroups, 'get'>
   readonly polls: Pick<LongPolls, 'wakeAll'>
+  readonly flushBarrier: Pick<FlushBarrier, 'before'>
   readonly log: Log
 }
 
@@ -151,8 +153,15 @@ export class Promoter {
     })
   }
 
-  /** Tries to complete the present phase. */
-  async step(): Promise<void> {
+  /** Tries to complete the present phase. It must be durable first, because its steps fence or empty the source. */
+  step(): Promise<void> {
+    const { phase } = this.#session.mirror
+    return this.#deps.flushBarrier.before(() =>
+      this.#session.mirror.phase === phase ? this.#step() : Promise.resolve(),
+    )
+  }
+
+  async #step(): Promise<void> {
     const session = this.#session
     const { phase, isForced } = session.mirror
     if (phase === 'opening') return this.#open()

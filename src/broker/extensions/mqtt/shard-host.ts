@@ -31,6 +31,7 @@ import { isSpreadable, type MqttRejection } from './shapes.ts'
 import { mqttCommands } from './table.ts'
 import { present } from '../../../lib/assert.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import type { FlushBarrier } from '../../foundation/cluster/flush-barrier.ts'
 
 export interface ShardHostDeps {
   readonly queue: Pick<MqttQueue, 'end' | 'start' | 'create'>
@@ -43,6 +44,7 @@ export interface ShardHostDeps {
   readonly progress: Pick<ConsumerProgress, 'readersOf' | 'slowest'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'readBarrier' | 'term'>
+  readonly flushBarrier: Pick<FlushBarrier, 'before'>
   readonly polls: Pick<LongPolls, 'wait'>
   readonly clock: Clock
 }
@@ -178,11 +180,11 @@ export class ShardHost {
    * outcome is unknown.
    */
   #sealed(shard: number): Promise<unknown> {
-    const { leadership, proposals } = this.#deps
+    const { leadership, proposals, flushBarrier } = this.#deps
     const key = `${shard} ${leadership.term}`
     if (this.#seal?.key !== key) {
       const done = Promise.allSettled(this.#writes).then(() =>
-        proposals.commandWithRecords(mqttCommands.change([]), []),
+        flushBarrier.before(() => proposals.commandWithRecords(mqttCommands.change([]), [])),
       )
       this.#seal = { key, done }
       done.catch(() => (this.#seal = undefined))

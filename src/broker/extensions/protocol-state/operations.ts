@@ -12,5 +12,6 @@ export const protocolStateOperations = defineOperations({
     runsOn: 'cluster',
     isInternal: true,
     permissions: noPermissions,
+    flushes: 'caller',
   }),
 })

@@ -61,6 +61,7 @@ export const stateMoveOperations = defineOperations({
     result: none,
     runsOn: 'cluster',
     ...internal,
+    flushes: 'caller',
   }),
 
   // The steps of a move, which its source calls on its target. Each is safe to repeat.
@@ -71,6 +72,7 @@ export const stateMoveOperations = defineOperations({
     result: shape({ cursor: isString }),
     runsOn: 'leader',
     ...internal,
+    flushes: 'both',
   }),
 
   /** Creates or updates a topic. With `restartAt`, its queue is instead emptied and continues at that queue offset. */
@@ -79,6 +81,7 @@ export const stateMoveOperations = defineOperations({
     result: CopyPosition,
     runsOn: 'leader',
     ...internal,
+    flushes: 'handler',
   }),
 
   /** Appends records to the copy of the topic. Returns false unless they start at the end of that copy. */
@@ -87,6 +90,7 @@ export const stateMoveOperations = defineOperations({
     result: isBoolean,
     runsOn: 'leader',
     ...internal,
+    flushes: 'handler',
   }),
 
   /** Imports a `PagePart`. Returns false unless it is the part that the target expects next. */
@@ -95,6 +99,7 @@ export const stateMoveOperations = defineOperations({
     result: isBoolean,
     runsOn: 'leader',
     ...internal,
+    flushes: 'both',
   }),
 
   /** The source has released the state, so the target may serve it. */
@@ -103,6 +108,7 @@ export const stateMoveOperations = defineOperations({
     result: none,
     runsOn: 'leader',
     ...internal,
+    flushes: 'both',
   }),
 })
 

@@ -18,11 +18,9 @@ import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
 import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
 import { type InterceptorDeps, QueueRouter, type QueueRouterDeps, staticTopicInterceptors } from './routing.ts'
 import { StaticTopics } from './static-topics.ts'
-import { FlushBarrier, type FlushBarrierDeps } from '../../foundation/replication/flush-barrier.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 
-export type StaticTopicDeps = Omit<ReconcilerDeps, 'deleteHere' | 'flushBarrier'> &
-  FlushBarrierDeps &
+export type StaticTopicDeps = Omit<ReconcilerDeps, 'deleteHere'> &
   DefinitionsDeps &
   QueueRouterDeps &
   TopicDeletionDeps & { readonly cluster: Pick<Cluster, 'call'> }
@@ -57,11 +55,9 @@ export const staticTopicFeature = defineFeature({
     listen(new Evacuation(deps))
     listen(new Deletions(deps))
     const deleteHere = (topic: string) => deleteLocalTopic(deps, topic, BROKER_OWNER)
-    const flushBarrier = new FlushBarrier(deps)
     return {
-      flushBarrier,
       queueRouter: listen(new QueueRouter(deps)),
-      staticReconciler: listen(new Reconciler({ ...deps, deleteHere, flushBarrier })),
+      staticReconciler: listen(new Reconciler({ ...deps, deleteHere })),
     }
   },
   handlers: (deps: DefinitionsDeps & ReceiverDeps & StatusDeps & InterceptorDeps) => ({

@@ -11,7 +11,6 @@ import type { Operation, RequestOf } from '../../foundation/api/operation.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { FlushBarrier } from '../../foundation/replication/flush-barrier.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
@@ -25,7 +24,6 @@ export interface QueueMoveDeps {
   readonly staticTopics: StaticTopics
   readonly queueHomes: QueueHomes
   readonly queueCopier: QueueCopier
-  readonly flushBarrier: FlushBarrier
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly commits: Pick<OffsetCommits, 'flushed'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'localMin'>
@@ -102,8 +100,6 @@ export class QueueMove {
   }
 
   async #activate(delivered: RequestOf<typeof operations.activateQueue>): Promise<void> {
-    // If a power loss undid the release, the queue would have two homes.
-    await this.#deps.flushBarrier.wait()
     this.#requireState('released')
     await this.#call(operations.activateQueue, delivered)
   }

@@ -145,12 +145,14 @@ export const staticTopicOperations = defineOperations({
     request: shape({ ...move, brokerName: field.name }),
     result: none,
     runsOn: 'cluster',
+    flushes: 'caller',
   }),
   /** Makes a group apply the current definition of a static topic. Returns the group's ordinary topic of that name, if it has one. */
   syncStaticTopic: operation({
     ...betweenGroups,
     request: ofTopic,
     result: shape({ ordinary: maybe(isTopicConfig), obstacle: maybe(isString) }),
+    flushes: 'handler',
   }),
   /** Returns the reason why this group cannot keep the messages of a topic with these attributes for as long as they ask, if it cannot. */
   checkStaticRetention: operation({
@@ -173,6 +175,7 @@ export const staticTopicOperations = defineOperations({
     ...betweenGroups,
     request: shape({ ...move, start: maybe(isCount), outlivesLog: maybe(isBoolean) }),
     result: shape({ isActive: isBoolean, position: maybe(CopyPosition) }),
+    flushes: 'handler',
   }),
   /** Returns the queue offset that the copy needs next. */
   copyQueueRecords: operation({
@@ -185,7 +188,12 @@ export const staticTopicOperations = defineOperations({
     request: shape({ ...delivered, page: isCount, rows: arrayOf(QueueRow, ROWS_PER_PAGE) }),
     result: none,
   }),
-  activateQueue: operation({ ...betweenGroups, request: shape({ ...delivered, pages: isCount }), result: none }),
+  activateQueue: operation({
+    ...betweenGroups,
+    request: shape({ ...delivered, pages: isCount }),
+    result: none,
+    flushes: 'both',
+  }),
 })
 
 export type StaticTopicHandlers = Handlers<typeof staticTopicOperations>

@@ -5,7 +5,6 @@ import { decodeRecords } from '../../../message/record.ts'
 import { brokerError, queueMoved } from '../../foundation/common/errors.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import type { Deduplicator } from '../../messaging/deduplication/deduplicator.ts'
-import type { FlushBarrier } from '../../foundation/replication/flush-barrier.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
@@ -22,7 +21,6 @@ export interface ReceiverDeps {
   readonly staticTopics: StaticTopics
   readonly queueHomes: QueueHomes
   readonly queueCopier: QueueCopier
-  readonly flushBarrier: FlushBarrier
   readonly drainTable: Pick<DrainTable, 'isClosed'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly counters: Pick<QueueCounters, 'peek'>
@@ -86,8 +84,6 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
         if (wasActivated(request)) return
         // A restart or a page that timed out may still be waiting in the log. Let it apply first, so that the checks see the final row.
         await propose(queueHomeCommands.barrier())
-        // The source drops its messages once the queue is open here. If a power loss undoes only the opening, `Reconciler` repeats it.
-        await deps.flushBarrier.wait()
         if (wasActivated(request)) return
         requireDelivered(request, request.pages)
         await propose(queueHomeCommands.set(request, { id: request.id, state: 'held', generation: request.generation }))

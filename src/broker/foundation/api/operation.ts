@@ -31,6 +31,11 @@ export interface OperationPolicy {
   readonly isOrdered?: true | undefined
   /** Its request has a `sendId`, which makes it safe to retry after all (`message/send-id.ts`). */
   readonly takesSendId?: true | undefined
+  /**
+   * Between groups: the side on whose state the other one relies, which a power loss must therefore not undo (`FlushBarrier`). The group
+   * of the `caller` flushes before the request, and that of the `handler` before the response. That side must be a leader.
+   */
+  readonly flushes?: 'caller' | 'handler' | 'both'
   /** Clients may call it by name, with a JSON request and result (`raftmq call`, `Admin.call`). */
   readonly isPublic?: true | undefined
   /** Only an administrator may call it under ACL 1.0, whatever its `permissions`. */

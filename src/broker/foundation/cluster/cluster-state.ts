@@ -74,6 +74,8 @@ const commands = defineCommands(TABLE, {
 
 export const clusterCommands = {
   ...commands,
+  /** Changes nothing, because it has no rows and no position. */
+  barrier: () => commands.cache('', []),
   /** Proposed in the current metadata group, which accepts no change after this entry. */
   handOver: (to: string, logId: string) => commands.move(null, to, logId, 1),
   /**

@@ -21,10 +21,12 @@ import { type BrokerGroupState, type Position, Propagation } from './shapes.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 import { isBug } from '../tasks/failures.ts'
+import type { FlushBarrier } from './flush-barrier.ts'
 
 export interface ClusterDeps extends ClusterMembershipDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'view' | 'readBarrier'>
   readonly broker: BrokerApi
+  readonly flushBarrier: Pick<FlushBarrier, 'beforeCall'>
   readonly fatal: (error: Error) => void
   readonly tasks: Pick<Tasks, 'define'>
 }
@@ -197,7 +199,7 @@ export class Cluster implements Lifecycle {
     request: Request,
     execute: () => Promise<Result>,
   ): Promise<Result> {
-    const { clusterState, identity } = this.#deps
+    const { clusterState, flushBarrier, identity } = this.#deps
     if (this.#firstContact !== undefined && (this.#hasOthers || !this.isMetadataGroup)) await this.#firstContact.promise
     // The sender may know before this group that the metadata has moved here.
     if (!this.isMetadataGroup && context.principal.isPassedOn === true) await this.sync().catch(rethrowAssertion)
@@ -205,7 +207,9 @@ export class Cluster implements Lifecycle {
     if (position === undefined || this.problem !== undefined) throw unavailable(this.problem ?? 'there is no cluster')
     if (!this.isMetadataGroup) {
       if (context.principal.isPassedOn !== true)
-        return this.#passOn(position.metadataGroup, operation, context, request)
+        return flushBarrier.beforeCall(operation, () =>
+          this.#passOn(position.metadataGroup, operation, context, request),
+        )
       throw unavailable(`the metadata has moved from ${identity.brokerName} to ${position.metadataGroup}; retry`)
     }
     if (this.#senders.isSuperseded(context.principal))

@@ -91,6 +91,7 @@ export const clusterOperations = defineOperations({
     request: shape({ stamp: field.shortText, after: field.rowKey }),
     result: shape({ status: GroupStatus, page: maybe(shape({ rows: arrayOf(SharedRow), reached: maybe(Position) })) }),
     ...betweenGroups,
+    flushes: 'handler',
   }),
 
   /** A page of all rows, in the order of their ids. */
@@ -98,6 +99,7 @@ export const clusterOperations = defineOperations({
     request: shape({ clusterId: field.shortText, after: field.rowKey }),
     result: shape({ rows: arrayOf(SharedRow), isLast: isBoolean }),
     ...betweenGroups,
+    flushes: 'handler',
   }),
 
   registerBrokerGroup: operation({
@@ -111,5 +113,6 @@ export const clusterOperations = defineOperations({
     request: shape({ clusterId: field.shortText, body: field.payload, isDryRun: isBoolean }),
     result: strings,
     ...betweenGroups,
+    flushes: 'handler',
   }),
 })

@@ -12,6 +12,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { AdminTurns } from '../limits/admin-turns.ts'
 import { ownerOf } from '../limits/owner.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
+import type { FlushBarrier } from '../cluster/flush-barrier.ts'
 
 export interface LocalBrokerDeps {
   /** `operations` and `handlers` are keyed by the name of the operation. */
@@ -20,6 +21,7 @@ export interface LocalBrokerDeps {
   readonly featureLevel: LevelGate
   readonly authorizer: Authorizer
   readonly cluster: Pick<Cluster, 'run'>
+  readonly flushBarrier: Pick<FlushBarrier, 'guardHandler'>
   readonly stats: Pick<BrokerStats, 'rejected'>
   readonly auditor: Pick<Auditor, 'run'>
   readonly clock: Pick<Clock, 'endOfTurn'>
@@ -34,8 +36,10 @@ export class LocalBroker implements BrokerApi {
   constructor(deps: LocalBrokerDeps) {
     this.#deps = deps
     this.#adminTurns = new AdminTurns(deps.clock)
-    for (const [name, { featureLevel: level = 1 }] of deps.operations)
-      this.#implementations.set(name, { handler: present(deps.handlers[name], `the handler of ${name}`), level })
+    for (const [name, operation] of deps.operations) {
+      const handler = deps.flushBarrier.guardHandler(operation, present(deps.handlers[name], `the handler of ${name}`))
+      this.#implementations.set(name, { handler, level: operation.featureLevel ?? 1 })
+    }
   }
 
   call<Request, Result>(

@@ -128,6 +128,7 @@ export const definitionOperations = defineOperations({
     result: arrayOf(Outcome),
     runsOn: 'leader',
     ...internal,
+    flushes: 'handler',
   }),
 
   /** Responds once this group has dealt with the definitions that it has. */
@@ -138,6 +139,7 @@ export const definitionOperations = defineOperations({
     result: none,
     runsOn: 'cluster',
     ...internal,
+    flushes: 'caller',
   }),
 
   /** Removes a definition, and leaves what it defines. */

@@ -21,5 +21,6 @@ export const outboxOperations = defineOperations({
     runsOn: 'leader',
     isInternal: true,
     permissions: noPermissions,
+    flushes: 'both',
   }),
 })

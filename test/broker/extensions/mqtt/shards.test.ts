@@ -20,6 +20,7 @@ function startHost() {
       placements,
       rules: { preparePublish: () => ({}), sessionKey: (clientId: string) => clientId },
       topics: { has: () => true },
+      flushBarrier: { before: (step: () => unknown) => step() },
       authorizer: { scopeOf: () => '' },
       writePath: {
         throttle: { batchLimit: () => undefined },

@@ -41,6 +41,7 @@ import { errorReplies } from '../../../../src/gateway/remoting/bindings/response
 import type { BrokerApi } from '../../../../src/broker/foundation/api/broker-api.ts'
 import { assert } from '../../../../src/lib/assert.ts'
 import { defaultLimits } from '../../../support/limits.ts'
+import { FlushBarrier } from '../../../../src/broker/foundation/cluster/flush-barrier.ts'
 
 export { FakeOrigin } from './fakes.ts'
 export { pullHeader, sendHeader } from './request-headers.ts'
@@ -281,6 +282,7 @@ export function createHarness(
     peers: { ids: [], handle() {}, sendRequest: unsupported },
     replica: { status: () => ({ electedUncleanly: true }) },
     machine: { appliedIndex: 0, whenApplied: () => Promise.resolve() },
+    flushBarrier: new FlushBarrier({ mode: tables.mode, replica: { flushCommitted: () => true }, proposals }),
     state: { directory: { space: () => Promise.resolve(runtime.disks) } },
     fatal(error: Error): never {
       throw error
@@ -301,7 +303,7 @@ export function createHarness(
   }
   const replaced: readonly AnyFeature[] = [maintenanceFeature, groupFeature, settingsFeature]
   // Not started: tests start and stop the scheduled jobs individually.
-  const services = new RunningFeatures<Tables & Services & Pick<NodeContext, 'clock'>>(
+  const services = new RunningFeatures<Tables & Services & Pick<NodeContext, 'clock' | 'flushBarrier'>>(
     [standIns, ...features.filter((one) => !replaced.includes(one))],
     context,
     replicated.provisions,
