@@ -23,6 +23,8 @@ export interface ExpirationDeps extends Omit<LiteProgressDeps, 'topics' | 'group
   readonly options: { readonly minLiteTTl: number; readonly liteTtlCheckInterval: number }
 }
 
+type Page = ReturnType<MessageStore['logical']['list']>
+
 const PERIOD_MS = 1_000
 const PAGE_KEYS = 256
 
@@ -104,8 +106,16 @@ export class Expiration implements Lifecycle {
       await proposals.command(liteCommands.apply(changes.slice(at, at + PAGE_KEYS)))
   }
 
-  /** Resolves with the lite topics that are kept. */
-  async #expire(topic: string, bound: readonly string[], idleSinceMs: number) {
+  /** Removes a key now, unless it has unconsumed messages. */
+  async release(topic: string, name: string): Promise<void> {
+    const bound = await boundGroups(this.#deps)
+    const queue = this.#deps.store.logical.state(name)
+    if (queue !== undefined)
+      await this.#expire(topic, bound.get(topic) ?? [], Infinity, { queues: [queue], cursor: undefined })
+  }
+
+  /** Examines all lite topics, or `only` some. Resolves with those that are kept. */
+  async #expire(topic: string, bound: readonly string[], idleSinceMs: number, only?: Page) {
     const { store, groups, liteKeys, liteProgress, proposals, clock } = this.#deps
     const bindings = bound.map((group) => ({ topic, group, isWildcard: isWildcard(groups.get(group)) }))
     const wildcards = bindings.filter((binding) => binding.isWildcard)
@@ -123,7 +133,7 @@ export class Expiration implements Lifecycle {
     const spend = workMeter(clock)
     const kept = { count: 0, example: '' }
     for (let cursor: number | undefined = 0; cursor !== undefined; await spend(PAGE_KEYS)) {
-      const page = store.logical.list({ topic, cursor, limit: PAGE_KEYS })
+      const page: Page = only ?? store.logical.list({ topic, cursor, limit: PAGE_KEYS })
       const idle = page.queues.filter(({ lastStoredMs }) => lastStoredMs < idleSinceMs)
       const unscannedMs = idle.length === 0 ? Infinity : await this.#firstUnscannedMs(wildcards)
       const removable: { readonly name: string; readonly key: string; readonly max: number }[] = []

@@ -6,11 +6,14 @@ import type { SubscriptionGroups } from '../../foundation/metadata/subscription-
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
 import { type Keeper, PopRecipients, type PopRecipientsDeps } from '../../messaging/pop/recipients.ts'
+import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { LiteClients, type LiteClientsDeps } from './clients.ts'
 import { LiteCursors } from './cursors.ts'
 import { Expiration, type ExpirationDeps } from './expiration.ts'
 import type { Binding } from './groups.ts'
 import { type LiteHandlersDeps, liteHandlers } from './handlers.ts'
+import { KeyHomes, type KeyHomesDeps } from './key-homes.ts'
+import { keyRouting, type KeyRoutingDeps } from './key-routing.ts'
 import { liteChanges, liteCommands, LiteKeys } from './keys.ts'
 import { liteOperations } from './operations.ts'
 import { LitePops, type LitePopsDeps } from './pops.ts'
@@ -26,7 +29,9 @@ export interface LiteTableDeps extends TableDeps {
 }
 
 type LiteDeps = BasicDeps &
+  KeyHomesDeps &
   PopRecipientsDeps & {
+    readonly writeGuards: Pick<WriteGuards, 'add'>
     readonly popRecipients: Keeper[]
     readonly progress: Pick<ConsumerProgress, 'register'>
   } & Omit<LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps, 'liteProposer' | 'liteProgress'>
@@ -69,15 +74,19 @@ export const liteFeature = defineFeature({
       release: async ({ holder }, nowMs) => (await liteProposer.propose(liteChanges.release(holder, nowMs))) === true,
     })
     deps.popRecipients.push(listen(recipients))
-    return {
-      liteProposer,
-      liteProgress,
-      litePops: listen(new LitePops(deps)),
-      liteClients: listen(new LiteClients(deps)),
-      liteExpiration: listen(new Expiration({ ...deps, liteProgress })),
-    }
+    const litePops = listen(new LitePops(deps))
+    const liteClients = listen(new LiteClients(deps))
+    const liteExpiration = listen(new Expiration({ ...deps, liteProgress }))
+    const liteKeyHomes = listen(new KeyHomes(deps, liteExpiration))
+    deps.writeGuards.add(liteKeyHomes)
+    return { liteProposer, liteProgress, litePops, liteClients, liteExpiration, liteKeyHomes }
   },
-  handlers: (deps: LiteHandlersDeps & LiteReportsDeps) => ({ ...liteHandlers(deps), ...liteReports(deps) }),
+  handlers: (deps: LiteHandlersDeps & LiteReportsDeps & KeyRoutingDeps) => ({
+    ...liteHandlers(deps),
+    ...liteReports(deps),
+    claimLiteKey: deps.liteKeyHomes.answer.bind(deps.liteKeyHomes),
+  }),
+  interceptors: (deps) => keyRouting(deps),
   budgets: {
     liteKeys: {
       size: 3 / 4,

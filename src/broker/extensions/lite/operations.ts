@@ -15,7 +15,14 @@ import {
 } from '../../../lib/guards.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
-import { onCluster, onGroup, onSubscription, onTopic, toConsume } from '../../foundation/api/permissions.ts'
+import {
+  noPermissions,
+  onCluster,
+  onGroup,
+  onSubscription,
+  onTopic,
+  toConsume,
+} from '../../foundation/api/permissions.ts'
 import { bytes, int32, noFields, none, ofTopic, pairs, PopRecipient, strings } from '../../foundation/api/shapes.ts'
 
 const groupFields = { topic: field.name, group: field.name }
@@ -219,6 +226,19 @@ export const liteOperations = defineOperations({
     runsOn: 'leader',
     isPublic: true,
     permissions: ({ group }) => onGroup(group, 'Sub', 'Update'),
+  }),
+
+  /**
+   * Asks whether this group has a key that the group `from` is about to store. `name` is its logical queue. `unknown`: this group has yet to
+   * learn that `from` has the topic. `queues` counts the topic's write queues here.
+   */
+  claimLiteKey: operation({
+    request: shape({ topic: field.name, name: field.shortText, from: field.name }),
+    result: shape({ state: literal('held', 'free', 'unknown'), queues: isInteger }),
+    runsOn: 'leader',
+    isInternal: true,
+    featureLevel: 2,
+    permissions: noPermissions,
   }),
 })
 

@@ -9,20 +9,17 @@ import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { WorkShares } from '../../../lib/fair-shares.ts'
 import { isObject } from '../../../lib/guards.ts'
 import type { Random } from '../../../lib/prng.ts'
-import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
-import { parseSendId } from '../../../message/send-id.ts'
-import { decodeSendParts, EXECUTED_PARTS_MAX } from '../../../message/send-parts.ts'
+import { decodeSendParts } from '../../../message/send-parts.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { SenderTerms } from '../../foundation/cluster/sender-terms.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { PartResult, PullRequest } from '../../foundation/api/shapes.ts'
+import type { PullRequest } from '../../foundation/api/shapes.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
-import { IN_OTHER_LOG } from '../../messaging/deduplication/topic-windows.ts'
 import { drainOperations } from '../drain/operations.ts'
 import { Retrier } from '../../foundation/forwarding/retrier.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
@@ -32,7 +29,7 @@ import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { ACKS_MAX } from '../../messaging/pop/ack.ts'
 import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
-import { EXCESS_PART, failedPart } from '../../messaging/produce/send-many.ts'
+import { sendEach } from '../../messaging/produce/send-many.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { decodeRecallHandle } from '../../messaging/schedule/recall-handle.ts'
@@ -63,7 +60,6 @@ import {
   type LeadershipState,
   needsLeader,
   type Operation,
-  type RequestOf,
   type ResultOf,
 } from '../../foundation/api/operation.ts'
 import { type BrokerApi, callAsync, fail, promised } from '../../foundation/api/broker-api.ts'
@@ -213,7 +209,6 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
   const isStatic = ({ topic }: { readonly topic?: string | undefined }): boolean =>
     topic !== undefined && queueHomes.isStatic(topic)
   const isOfStatic = ({ topicName }: TopicConfig): boolean => queueHomes.isStatic(topicName)
-  const messageIdPrefix = encodeOffsetMessageId(identity.storeHost, 0).slice(0, -16)
 
   const ofQueue = <Request extends Queue, Result>(
     operation: Operation<Request, Result>,
@@ -288,43 +283,6 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
     return { ...request, filter: { type: known.expressionType, expression } }
   }
 
-  /** Executes each part of a `sendMany` as a separate send, with the send id that the part has within the request. */
-  async function sendEach(request: RequestOf<typeof produceOperations.sendMany>, context: RequestContext) {
-    const { defaultTopic, defaultTopicQueueNums } = request
-    const id = request.sendId === undefined ? undefined : parseSendId(request.sendId)
-    let isIdempotent = id !== undefined
-    const parts = decodeSendParts(request.parts).map(
-      async ({ topic, queueId, bornMs, start, end }, at): Promise<PartResult> => {
-        if (at >= EXECUTED_PARTS_MAX) return EXCESS_PART
-        const sendId = id && `${id.producerId}:${id.sequence + at}:${id.firstPending}`
-        const send = { topic, queueId, bornMs, body: request.parts.subarray(start, end), isBatch: true }
-        try {
-          const result = await callAsync(deps.broker, produceOperations.send, context, {
-            sendId,
-            defaultTopic,
-            defaultTopicQueueNums,
-            ...send,
-          })
-          isIdempotent &&= result.isIdempotent === true
-          // The response has one message id prefix, that of this group. An offset in another group's log would identify the wrong message
-          // here.
-          const offsetOf = (messageId: string): number =>
-            messageId.startsWith(messageIdPrefix) ? decodeOffsetMessageId(messageId).offset : IN_OTHER_LOG
-          const offsets = result.messageId.split(',').map(offsetOf)
-          return { status: result.status, queueId: result.queueId, queueOffset: result.queueOffset, offsets }
-        } catch (error) {
-          return failedPart(error)
-        }
-      },
-    )
-    return {
-      parts: await Promise.all(parts),
-      messageIdPrefix,
-      retainsRequest: true,
-      isIdempotent: isIdempotent || undefined,
-    }
-  }
-
   return [
     intercept(produceOperations.send, (next) => (received, context, done) => {
       if (!isStatic(received)) return next(received, context, done)
@@ -336,10 +294,10 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
       const parts = staticTopics.keys.length === 0 || request.parts.length === 0 ? [] : decodeSendParts(request.parts)
       if (!parts.some(isStatic)) return next(request, context, done)
       if (router.isHolding || parts.some(({ topic, queueId }) => queueId < 0 || queueHomes.closesQueue(topic, queueId)))
-        return sendEach(request, context)
+        return sendEach(deps, request, context)
       invoke(next, request, context, (...outcome) => {
         if (errorCode(outcome[0]) !== 'BROKER_QUEUE_MOVED') return done(...outcome)
-        sendEach(request, context).then(
+        sendEach(deps, request, context).then(
           (result) => done(undefined, result),
           (error: unknown) => fail(done, error),
         )

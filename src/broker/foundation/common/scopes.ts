@@ -41,6 +41,11 @@ export const whileNotEmpty =
   () =>
     rows.size > 0
 
+export const whileSeveral =
+  (rows: { readonly size: number }): Condition =>
+  () =>
+    rows.size > 1
+
 /** While some row has `value` in a secondary index. */
 export const whileIndexed =
   (index: Pick<SetMap, 'count'>, value: string): Condition =>

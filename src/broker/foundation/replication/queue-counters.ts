@@ -51,6 +51,11 @@ export class QueueCounters {
     return queueOffset
   }
 
+  /** Whether a logical queue has a message that is proposed and not applied yet. */
+  isListing(name: string): boolean {
+    return this.#logical.has(name)
+  }
+
   /** Called when the messages of a logical queue before `next` are applied. */
   listed(name: string, next: number): void {
     if ((this.#logical.get(name) ?? Infinity) <= next) this.#logical.delete(name)

@@ -5,26 +5,30 @@
 import { present } from '../../../lib/assert.ts'
 import type { Timer } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import { encodeOffsetMessageId } from '../../../message/message-id.ts'
-import type { SendId } from '../../../message/send-id.ts'
+import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../message/message-id.ts'
+import { parseSendId, type SendId } from '../../../message/send-id.ts'
 import { decodeSendParts, EXECUTED_PARTS_MAX, type SendPart } from '../../../message/send-parts.ts'
+import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED, type RequestOf } from '../../foundation/api/operation.ts'
 import type { SendRequest, PartResult } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import { IN_OTHER_LOG } from '../deduplication/topic-windows.ts'
 import { countListings } from './listings.ts'
-import type { ProduceHandlers, produceOperations } from './operations.ts'
+import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { bornHost, type PreparedSend } from './send-validator.ts'
 import { type SendDeps, sendIdOf } from './send.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { checkBatchWork } from './batch-work.ts'
+
+type Identity = Pick<SendDeps['identity'], 'storeHost'>
 
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
 const OFFSET_HEX_DIGITS = 16
 
 /** Clients of 0.1.0 limit a request only by its size, and send such a part again. */
-export const EXCESS_PART: PartResult = {
+const EXCESS_PART: PartResult = {
   status: 'failed',
   errorCode: 'BROKER_BUSY',
   message: `more than ${EXECUTED_PARTS_MAX} parts`,
@@ -33,7 +37,7 @@ export const EXCESS_PART: PartResult = {
 export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMany'> {
   const { writePath, clock, options } = deps
   const { validator } = writePath
-  const messageIdPrefix = encodeOffsetMessageId(deps.identity.storeHost, 0).slice(0, -OFFSET_HEX_DIGITS)
+  const messageIdPrefix = messageIdPrefixOf(deps.identity)
 
   return {
     sendMany(request, requester, done) {
@@ -157,6 +161,51 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
   }
 }
 
+/** Executes each part of a `sendMany` as a separate send, with the send id that the part has within the request. */
+export async function sendEach(
+  deps: { readonly broker: BrokerApi; readonly identity: Identity },
+  request: RequestOf<typeof produceOperations.sendMany>,
+  context: RequestContext,
+) {
+  const messageIdPrefix = messageIdPrefixOf(deps.identity)
+  const { defaultTopic, defaultTopicQueueNums } = request
+  const id = request.sendId === undefined ? undefined : parseSendId(request.sendId)
+  let isIdempotent = id !== undefined
+  const parts = decodeSendParts(request.parts).map(
+    async ({ topic, queueId, bornMs, start, end }, at): Promise<PartResult> => {
+      if (at >= EXECUTED_PARTS_MAX) return EXCESS_PART
+      const sendId = id && `${id.producerId}:${id.sequence + at}:${id.firstPending}`
+      const send = { topic, queueId, bornMs, body: request.parts.subarray(start, end), isBatch: true }
+      try {
+        const result = await callAsync(deps.broker, produceOperations.send, context, {
+          sendId,
+          defaultTopic,
+          defaultTopicQueueNums,
+          ...send,
+        })
+        isIdempotent &&= result.isIdempotent === true
+        // The response has one message id prefix, that of this group. An offset in another group's log would identify the wrong message
+        // here.
+        const offsetOf = (messageId: string): number =>
+          messageId.startsWith(messageIdPrefix) ? decodeOffsetMessageId(messageId).offset : IN_OTHER_LOG
+        const offsets = result.messageId.split(',').map(offsetOf)
+        return { status: result.status, queueId: result.queueId, queueOffset: result.queueOffset, offsets }
+      } catch (error) {
+        return failedPart(error)
+      }
+    },
+  )
+  return {
+    parts: await Promise.all(parts),
+    messageIdPrefix,
+    retainsRequest: true,
+    isIdempotent: isIdempotent || undefined,
+  }
+}
+
+const messageIdPrefixOf = (identity: Identity): string =>
+  encodeOffsetMessageId(identity.storeHost, 0).slice(0, -OFFSET_HEX_DIGITS)
+
 const hasSeveralTopics = (sends: readonly PreparedSend[]): boolean =>
   sends.some(({ topic }) => topic !== sends[0]?.topic)
 
@@ -186,7 +235,7 @@ function select(batch: MutableSend, part: SendPart): SendRequest {
   return batch
 }
 
-export function failedPart(error: unknown): PartResult {
+function failedPart(error: unknown): PartResult {
   if (errorCode(error) === 'RMQ_ASSERTION') throw error
   return { status: 'failed', errorCode: errorCode(error), message: errorMessage(error) }
 }

@@ -1,0 +1,211 @@
+/**
+ * Keeps the messages of a key in one broker group, its home, wherever producers send them (decision 46). The home is the group that has
+ * messages of the key, so nothing else is stored. Before a group stores the first one, it asks the other groups of the topic.
+ */
+import { type Clock, sleep } from '../../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { isLiteQueue } from '../../../message/logical-queues.ts'
+import { topicKind } from '../../../message/topic-name.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
+import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { FlushBarrier } from '../../foundation/cluster/flush-barrier.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { type Scope, whileSeveral, within } from '../../foundation/common/scopes.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { GroupTopics } from '../../management/health/group-topics.ts'
+import type { PreparedSend } from '../../messaging/produce/send-validator.ts'
+import type { WriteGuard } from '../../messaging/produce/write-guards.ts'
+import type { Expiration } from './expiration.ts'
+import { liteOperations } from './operations.ts'
+
+export interface KeyHomesDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly store: Pick<MessageStore, 'logical'>
+  readonly counters: Pick<QueueCounters, 'isListing'>
+  readonly brokerGroups: Pick<BrokerGroups, 'size' | 'namesIn'>
+  readonly groupTopics: Pick<GroupTopics, 'mayHave'>
+  readonly cluster: Pick<Cluster, 'isLeaving'>
+  readonly otherGroups: Pick<OtherGroups, 'call'>
+  readonly flushBarrier: Pick<FlushBarrier, 'before'>
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
+  readonly clock: Clock
+}
+
+export interface Home {
+  readonly brokerName: string
+  readonly queues: number
+}
+
+/** Reserves a key for the sends that have not reached the log yet. */
+interface Claim {
+  sends: number
+  /** Set until the key is known to belong here. Resolves with undefined if it does. */
+  search: Promise<Home | undefined> | undefined
+  /** Another group has claimed the key during the search, which must therefore be repeated. */
+  hasYielded: boolean
+}
+
+type ClaimKey = typeof liteOperations.claimLiteKey
+
+/** Below the 3 s timeout of stock clients, so that they learn that a send was not stored. */
+const SEARCH_MS = 2_000
+const POLL_MS = 50
+
+export class KeyHomes implements Lifecycle, WriteGuard {
+  readonly scope: Scope
+  readonly #deps: KeyHomesDeps
+  readonly #expiration: Pick<Expiration, 'release'>
+  /** By logical queue, in `#term`. */
+  readonly #claims = new Map<string, Claim>()
+  #term = 0
+
+  constructor(deps: KeyHomesDeps, expiration: Pick<Expiration, 'release'>) {
+    this.#deps = deps
+    this.#expiration = expiration
+    const { brokerGroups, topics, featureLevel, identity } = deps
+    this.scope = within(whileSeveral(brokerGroups), (topic) => {
+      const config = topics.get(topic)
+      return (
+        config !== undefined &&
+        isLiteTopic(config) &&
+        featureLevel.current >= 2 &&
+        topicKind(topic, [identity]) === 'user'
+      )
+    })
+  }
+
+  roleChanged(): void {
+    const { term } = this.#deps.leadership
+    if (term !== this.#term) this.#claims.clear()
+    this.#term = term
+  }
+
+  /** The last check, for sends of every protocol. */
+  refusalOfWrite(send: PreparedSend): Error | undefined {
+    const topic = send.topic?.topicName
+    if (topic === undefined || this.#isAlone(topic)) return undefined
+    const name = keysOf(send).find((one) => !this.#isHere(one))
+    return name === undefined ? undefined : unknownHome(name, 'it has not been looked up')
+  }
+
+  /** Whether other groups may have keys of the topic. */
+  isRouted(topic: string): boolean {
+    return this.scope(topic) && !this.#isAlone(topic)
+  }
+
+  isShared(topic: string): boolean {
+    return this.#othersWith(topic).length > 0
+  }
+
+  needsSearch(topic: string, name: string): boolean {
+    return !this.#isHere(name) && !this.#isAlone(topic)
+  }
+
+  /** Reserves a key until `release` is called. `search` is undefined if the key belongs here, and otherwise finds its home. */
+  claim(topic: string, name: string): Pick<Claim, 'search'> & { readonly release: () => void } {
+    const claim = this.#claims.get(name) ?? { sends: 0, search: undefined, hasYielded: false }
+    const drop = (): void => void (this.#claims.get(name) === claim && this.#claims.delete(name))
+    if (claim.sends++ === 0 && this.needsSearch(topic, name))
+      claim.search = this.#search(topic, name, claim).finally(() => claim.search && drop())
+    this.#claims.set(name, claim)
+    return { search: claim.search, release: () => void (--claim.sends === 0 && drop()) }
+  }
+
+  async answer({ topic, name, from }: RequestOf<ClaimKey>): Promise<ResultOf<ClaimKey>> {
+    const { leadership, cluster, flushBarrier, topics, identity } = this.#deps
+    const decide = async (): Promise<ResultOf<ClaimKey>> => {
+      await leadership.readBarrier()
+      const queues = topics.get(topic)?.writeQueueNums ?? 0
+      const claim = this.#claims.get(name)
+      // If two groups search at once, the one whose name sorts first gets the key.
+      if (this.#isHere(name) || (claim !== undefined && identity.brokerName < from)) return { state: 'held', queues }
+      if (claim !== undefined) claim.hasYielded = true
+      // This group would not ask `from` in turn.
+      return { state: this.#othersWith(topic).includes(from) ? 'free' : 'unknown', queues }
+    }
+    if (!cluster.isLeaving()) return decide()
+    if (this.#isHere(name)) await this.#expiration.release(topic, name)
+    return flushBarrier.before(decide)
+  }
+
+  async #search(topic: string, name: string, claim: Claim): Promise<Home | undefined> {
+    const { clock } = this.#deps
+    for (const endMs = clock.monotonicMs() + SEARCH_MS; ; await sleep(clock, POLL_MS)) {
+      claim.hasYielded = false
+      const found = await this.#survey(topic, name, Math.max(POLL_MS, endMs - clock.monotonicMs()))
+      if (typeof found === 'object') return found
+      if (found === undefined && !claim.hasYielded) return (claim.search = undefined)
+      if (clock.monotonicMs() >= endMs) throw unknownHome(name, found ?? 'another group is claiming it')
+    }
+  }
+
+  /** Resolves with the home as soon as one responds. Otherwise resolves with the reason why there may be one, if any. */
+  #survey(topic: string, name: string, timeoutMs: number): Promise<Home | string | undefined> {
+    const { otherGroups, groupTopics, identity } = this.#deps
+    const from = identity.brokerName
+    // The cluster-wide list has one history, so of two groups that are in it, the later one knows the earlier one.
+    const ownDoubt = groupTopics.mayHave(from, topic)
+      ? undefined
+      : `the metadata group has not recorded that ${from} has the topic`
+    return new Promise((resolve, reject) => {
+      const ask = async (brokerName: string): Promise<string | undefined> => {
+        try {
+          const { state, queues } = await otherGroups.call(
+            brokerName,
+            liteOperations.claimLiteKey,
+            { topic, name, from },
+            timeoutMs,
+          )
+          if (state === 'held') resolve({ brokerName, queues })
+          return state === 'unknown' ? `${brokerName} has outdated metadata` : undefined
+        } catch (error) {
+          if (errorCode(error) === 'RMQ_ASSERTION') throw error
+          // A group at feature level 1 stores any key anyway.
+          return errorCode(error) === 'BROKER_UNSUPPORTED'
+            ? undefined
+            : `${brokerName} did not respond (${errorMessage(error)})`
+        }
+      }
+      Promise.all(this.#othersWith(topic).map(ask)).then((doubts) => resolve(doubts.find(Boolean) ?? ownDoubt), reject)
+    })
+  }
+
+  #isHere(name: string): boolean {
+    const { store, counters } = this.#deps
+    const claim = this.#claims.get(name)
+    return (
+      (claim !== undefined && claim.search === undefined) ||
+      counters.isListing(name) ||
+      store.logical.state(name) !== undefined
+    )
+  }
+
+  #isAlone(topic: string): boolean {
+    const { groupTopics, identity } = this.#deps
+    return groupTopics.mayHave(identity.brokerName, topic) && this.#othersWith(topic).length === 0
+  }
+
+  #othersWith(topic: string): string[] {
+    const { brokerGroups, groupTopics, identity } = this.#deps
+    return brokerGroups
+      .namesIn('active', 'draining')
+      .filter((name) => name !== identity.brokerName && groupTopics.mayHave(name, topic))
+  }
+}
+
+/** The logical queues of the keys of a send. A scheduled or half message has no place in the order of its key, and stays where it is sent. */
+export const keysOf = ({ names = [], topic, draft }: PreparedSend): string[] =>
+  draft.topic === topic?.topicName ? [...new Set(names.filter(isLiteQueue))] : []
+
+const unknownHome = (name: string, reason: string): Error =>
+  busy(`another broker group may have earlier messages of ${name}: ${reason}; retry later`)
