@@ -2,12 +2,14 @@
 import { jmsWorkload, mqttWorkload } from '../../testkit/workloads/gateways.ts'
 import { type WorkloadName, workloadNames, workloads } from '../../testkit/workloads/index.ts'
 import { lite } from '../../testkit/workloads/lite.ts'
+import { priorities } from '../../testkit/workloads/priorities.ts'
 import type { Workload } from '../../testkit/workloads/workload.ts'
 import type { Mode, Scenario } from '../scenario.ts'
 import { amqpClients } from './amqp.ts'
+import { batches } from './batches.ts'
 import { mqttClients } from './mqtt.ts'
 
-export type FeatureName = WorkloadName | 'mqttQos1' | 'mqttQos2' | 'amqp' | 'lite'
+export type FeatureName = WorkloadName | 'mqttQos1' | 'mqttQos2' | 'amqp' | 'lite' | 'priorities' | 'batches'
 
 export interface FeatureRequirements {
   /** Broker settings that enable the feature or shorten its timers. */
@@ -42,6 +44,8 @@ export const featureRequirements: Readonly<Partial<Record<FeatureName, FeatureRe
 /** `gatewayPorts` has the port of the feature's gateway on each node. */
 export function workloadOf(name: FeatureName, gatewayPorts: readonly number[]): Workload {
   if (name === 'lite') return lite
+  if (name === 'priorities') return priorities
+  if (name === 'batches') return batches
   if (name === 'amqp') return jmsWorkload(amqpClients(gatewayPorts), { queues: 2 })
   if (name !== 'mqttQos1' && name !== 'mqttQos2') return workloads[name]
   const qos = name === 'mqttQos1' ? 1 : 2

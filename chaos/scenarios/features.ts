@@ -5,7 +5,7 @@
 import { everyFeature } from '../features/index.ts'
 import type { Scenario } from '../scenario.ts'
 import { runEndurance } from '../endurance/run.ts'
-import { killLeader, killTwoLeaders } from './processes.ts'
+import { kill, killLeader, killTwoLeaders } from './processes.ts'
 
 /** The features' invariants require a mode without loss. */
 const mode = { flush: 'sync', replication: 'sync' } as const
@@ -57,6 +57,32 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
+  },
+  {
+    name: 'kill-leader-of-priorities',
+    family: 'features',
+    number: '38',
+    hypothesis: 'Through a leader kill, concurrent consumers receive a backlog in the order of its priorities.',
+    features: ['priorities'],
+    skipsFeatures: true,
+    mode,
+    fault: killLeader,
+    holdMs: 1_000,
+    recoverWithinMs: 20_000,
+  },
+  {
+    name: 'power-of-batch-queues',
+    family: 'features',
+    number: '1, 4',
+    hypothesis:
+      'After a power failure of the leader or of all nodes, each message of a batch is stored once, at its acknowledged position.',
+    features: ['batches'],
+    skipsFeatures: true,
+    mode,
+    discardUnsynced: true,
+    fault: (context) => (context.round % 2 === 0 ? kill(context, context.cluster.nodes) : killLeader(context)),
+    holdMs: 300,
+    recoverWithinMs: 60_000,
   },
   {
     name: 'kill-leader-of-mqtt',

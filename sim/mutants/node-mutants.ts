@@ -381,4 +381,12 @@ export const nodeMutants: readonly Mutant[] = [
     scope: 'node',
     reference: 'RocketMQ RIP-83: a failover forgets which lite topics are blocked',
   },
+  {
+    name: 'a pop moves on to a lower priority while another reads a higher one',
+    file: 'broker/messaging/pop/pops',
+    find: 'this.#deps.claims.has(queueKey(queue)) && this.#remaining(queue) > 0',
+    replace: 'false',
+    scope: 'node',
+    reference: 'RocketMQ RIP-80: a pop skips a locked queue',
+  },
 ]

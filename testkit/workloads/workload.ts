@@ -16,6 +16,7 @@ export interface Workload {
   readonly topics: readonly string[]
   /** Default: 2. */
   readonly queues?: number
+  readonly topicSettings?: { readonly messageType?: string; readonly queueType?: 'BatchCQ' }
   /** Lowercase letters that no other workload uses. */
   readonly idPrefix: string
   /** The number of concurrent senders. Each sends one message after the other. */
@@ -95,7 +96,8 @@ export class WorkloadRun {
   async prepare(): Promise<void> {
     const { driver, queues } = this
     const createTopic = driver.createTopic ?? ((options) => driver.admin.createTopic(options))
-    for (const topic of this.workload.topics) await driver.retry(() => createTopic({ topic, queues }))
+    for (const topic of this.workload.topics)
+      await driver.retry(() => createTopic({ topic, queues, ...this.workload.topicSettings }))
     this.#started = await this.workload.start(this)
   }
 

@@ -2,6 +2,7 @@
 import type { Random } from '../../../src/lib/prng.ts'
 import { type WorkloadName, workloadNames, workloads } from '../../../testkit/workloads/index.ts'
 import { lite } from '../../../testkit/workloads/lite.ts'
+import { priorities } from '../../../testkit/workloads/priorities.ts'
 import { stepRandom } from '../../runtime/steps.ts'
 import { RESERVED_HOURS } from '../node-options.ts'
 import { OverloadWorkload } from './overload.ts'
@@ -32,6 +33,7 @@ const UPGRADE = 12_417
 const HELD_MESSAGES = 41_047
 const COMPACTION = 39_375
 const LITE = 40_690
+const PRIORITIES = 51_061
 
 /** The step number of each workload that the simulator shares with the chaos suite. */
 const sharedSteps: Readonly<Record<WorkloadName, number>> = {
@@ -65,6 +67,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [JMS]: (deps) => sharedWorkload(jms(deps), deps),
   [HELD_MESSAGES]: (deps) => new HeldMessagesWorkload(deps),
   [LITE]: (deps) => sharedWorkload(lite, deps),
+  [PRIORITIES]: (deps) => sharedWorkload(priorities, deps),
   [UPGRADE]: (deps) => new UpgradeWorkload(deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
 }
@@ -85,6 +88,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [UPGRADE]: 0.12,
   [COMPACTION]: 0.1,
   [LITE]: 0.05,
+  [PRIORITIES]: 0.05,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {
