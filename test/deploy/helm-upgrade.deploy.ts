@@ -93,7 +93,7 @@ test('the chart of the previous release installs its image', async () => {
   await shell('kubectl label namespace default pod-security.kubernetes.io/enforce=restricted')
   await shell(`helm install raftmq ${PREVIOUS}/deploy/helm/raftmq ${WAIT} --set '${VALUES.join()}'`)
   ;({ load, environment } = await connect())
-  await load.start()
+  await load.start(1)
   await check('previous release', 1, 1)
 })
 

@@ -12,7 +12,6 @@ import { GapMeter } from '../../src/tools/load/gap.ts'
 import { eventually } from './tools.ts'
 
 const TOPIC = 'deploy'
-const SENDERS = 4
 
 export class Load {
   readonly admin: Admin
@@ -33,11 +32,11 @@ export class Load {
     this.#consumer = new PushConsumer({ group: 'live', from: 'first', ...this.#options }).subscribe(TOPIC)
   }
 
-  async start(): Promise<void> {
+  async start(senders = 4): Promise<void> {
     await eventually(() => this.admin.createTopic({ topic: TOPIC, queues: 4 }))
     await this.#producer.start()
     await this.#consumer.run(({ body }) => this.#delivered.add(body.toString()))
-    this.#senders = Array.from({ length: SENDERS }, (_, sender) => this.#send(sender))
+    this.#senders = Array.from({ length: senders }, (_, sender) => this.#send(sender))
     await this.progress()
   }
 
@@ -94,6 +93,8 @@ export class Load {
     } finally {
       await reader.close()
     }
+    // `raftmq doctor` would report the abandoned group as stuck.
+    await eventually(() => this.admin.deleteGroup(group))
     const undelivered = (): string[] => acknowledged.filter((body) => !this.#delivered.has(body))
     await eventually(() => expect(undelivered(), 'acknowledged but not delivered').toEqual([]))
     const failures = this.#failures.splice(0)
