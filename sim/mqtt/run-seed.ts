@@ -1,4 +1,6 @@
 /** Runs one seed of the mqtt scope: several broker groups, over which MQTT is spread and between which its sessions move. */
+import type { Placements } from '../../src/broker/extensions/protocol-state/placements.ts'
+import { defineFeature } from '../../src/broker/foundation/api/feature.ts'
 import { clusterSchedule, interrupted } from '../cluster/faults.ts'
 import { createHarness, type Harness, WORKLOAD_STEPS } from '../cluster/harness.ts'
 import { clearFaults, environmentSteps, type Schedule, scheduleFaults } from '../node/fault-schedule.ts'
@@ -11,6 +13,17 @@ import { MqttWorkload } from './workload.ts'
 
 const BOOTSTRAP_MS = 20_000
 const SETTLE_MS = 60_000
+
+/** Stands for a cluster that has used shards with 0.1.0. */
+const withShards = defineFeature({
+  directory: 'extensions/with-shards',
+  requires: ['extensions/protocol-state'],
+  featureLevel: 1,
+  services({ placements }: { readonly placements: Placements }) {
+    placements.hasHadShards = () => true
+    return {}
+  },
+})
 
 const faults = {
   ...clusterSchedule.faults,
@@ -38,6 +51,7 @@ export async function runMqttSeed(request: SeedRequest): Promise<SeedReport> {
   const { seed, without = new Set() } = request
   const harness = createHarness({ ...request, without: new Set(WORKLOAD_STEPS) })
   const { cluster, operator } = harness
+  cluster.moreFeaturesOf = () => [withShards]
   const workload = new MqttWorkload(harness)
   let steps: { readonly last: number } | undefined
   let violation: unknown

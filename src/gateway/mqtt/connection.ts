@@ -540,8 +540,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { stats } = this.#deps
     const { messageId: packetId = 0, qos } = packet
     const message = messageOf(this.#resolveAlias(packet), packet, userProperties)
-    // A client that is told of a failure may publish again, which would deliver a QoS 2 message twice.
-    const mustRetain = message.retain && qos === 2 && this.#version === 5 ? true : undefined
+    // A client that is told of a failure may publish again, which would deliver a QoS 2 message twice. A 3.1.1 client can only be
+    // disconnected, after which it always does.
+    const mustRetain = message.retain && qos >= (this.#version === 5 ? 2 : 1) ? true : undefined
     // The stored record repeats the client id, and the topic of an alias.
     this.#updates.add(
       { kind: 'publish', packetId, message, mustRetain },
@@ -550,8 +551,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         if (outcome === undefined || outcome === 'notRetained') stats.received[qos]++
         if (outcome !== undefined) count(stats.rejected, outcome)
         if (qos === 0) return
-        // A message that was not retained is stored. Closing the connection would only make a 3.1.1 client send it again.
-        const rejection = outcome !== 'notRetained' ? outcome : this.#version === 5 ? 'quotaExceeded' : undefined
+        const rejection = outcome === 'notRetained' ? 'quotaExceeded' : outcome
         // MQTT 3.1.1 has no negative acknowledgement, and a positive one would promise that the message is stored.
         if (rejection !== undefined && this.#version < 5)
           return this.fail(new ProtocolError(rejection, 'a publish was refused'))

@@ -10,7 +10,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { bodies, Client } from '../../gateway/amqp/harness.ts'
-import { Clients, eventually, PERSISTENT } from '../../gateway/mqtt/harness.ts'
+import { allowShards, Clients, eventually, PERSISTENT } from '../../gateway/mqtt/harness.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith, terminal } from '../../support/terminal.ts'
@@ -98,6 +98,7 @@ async function twoGroups() {
   const admin = opened(new Admin({ namesrv: cluster.namesrv }))
   /** Resolves when the proxy of `mqtt` publishes to the shard. */
   async function spread(mqtt: Clients): Promise<void> {
+    allowShards()
     await vi.waitFor(() => admin.call('broker-a', 'spreadMqtt', { brokerNames: ['broker-b'] }), eventually)
     await (await mqtt.connect()).subscribe('unused')
   }

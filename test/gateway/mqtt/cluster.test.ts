@@ -198,14 +198,28 @@ test('delivers a message that it has no room to retain, and forgets the previous
   await watcher.subscribe('state', { rh: 2 })
   const codes = []
   for (const client of [old, modern])
-    for (const qos of [0, 1, 2] as const)
+    for (const qos of client === old ? ([0] as const) : ([0, 1, 2] as const))
       codes.push(await client.publish('state', `${client.version}/${qos}`.padEnd(2_000), qos, { retain: true }))
-  expect(codes).toEqual([0, 0, 0, 0, 0x97, 0x97])
+  expect(codes).toEqual([0, 0, 0x97, 0x97])
   await old.publish('state', 'end')
-  expect((await watcher.receiveUntil('end')).map((text) => text.trim())).toEqual(['4/0', '4/1', '4/2', '5/0', '5/1'])
+  expect((await watcher.receiveUntil('end')).map((text) => text.trim())).toEqual(['4/0', '5/0', '5/1'])
   await watcher.subscribe('state')
   await old.publish('state', 'end')
   expect(await watcher.receiveUntil('end')).toEqual([])
+})
+
+test('disconnects a 3.1.1 client instead of acknowledging a message that it has no room to retain', async () => {
+  const { clients } = await start(fleet)
+  const [watcher, other] = [await clients.connect(), await clients.connect({}, 4)]
+  await other.publish('state', 'kept', 1, { retain: true })
+  await watcher.subscribe('state', { rh: 2 })
+  for (const qos of [1, 2] as const) {
+    const old = await clients.connect({}, 4)
+    await expect(old.publish('state', 'x'.repeat(2_000), qos, { retain: true })).rejects.toThrow(/closed/)
+  }
+  await watcher.subscribe('state')
+  await other.publish('state', 'end')
+  expect(await watcher.receiveUntil('end')).toEqual(['kept'])
 })
 
 test('abandoned sessions leave room for clean ones, and expire when the limit is lowered', async () => {

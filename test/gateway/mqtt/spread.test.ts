@@ -10,7 +10,7 @@ import { present } from '../../../src/lib/assert.ts'
 import type { RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { opened } from '../../support/open.ts'
 import { runWith, terminal } from '../../support/terminal.ts'
-import { addressesOf, addressOf, Clients, eventually, PERSISTENT, startMqttCluster } from './harness.ts'
+import { addressesOf, addressOf, allowShards, Clients, eventually, PERSISTENT, startMqttCluster } from './harness.ts'
 
 const [A, B, C] = ['broker-a', 'broker-b', 'broker-c']
 const commands = runWith([clusterCommand])
@@ -42,7 +42,7 @@ async function start(options: StartClusterOptions, credentials?: { accessKey: st
   const storedIn = async (broker: string): Promise<number> =>
     (await admin.topicStats('MQTT')).find(({ queue }) => queue.brokerName === broker)?.maxOffset ?? 0
   const remains = async (broker: string): Promise<string> => JSON.stringify((await admin.drainStatus(broker)).remains)
-  return { cluster, admin, mqtt, cli, spread, storedIn, remains }
+  return { cluster, admin, mqtt, cli, spread, storedIn, remains, upgrade: allowShards() }
 }
 
 /** Publishes `<name> 0` and so on, of which every fourth must go to the holder. */
@@ -71,6 +71,18 @@ async function receive(client: RawMqttClient, count: number): Promise<string[]> 
 
 const numbersOf = (payloads: readonly string[], name: string): string[] =>
   payloads.filter((text) => text.startsWith(`${name} `)).map((text) => text.slice(name.length + 1))
+
+test('only a cluster that has used shards can add them, and it can leave them', async () => {
+  const { cli, spread, upgrade } = await start({ brokers: 3 })
+  upgrade()
+  await expect(spread(B)).rejects.toThrow(/only a cluster that has used shards/)
+  const upgradeAgain = allowShards()
+  await spread(B)
+  upgradeAgain()
+  await spread(B, C)
+  await cli('place', 'mqtt', '--no-spread')
+  await expect.poll(() => cli('place', 'mqtt'), eventually).not.toMatch(/broker-[bc]/)
+})
 
 test('stores each message in one group, and keeps the order of each publisher for every kind of subscriber', async () => {
   const { cluster, admin, mqtt, cli, spread, storedIn } = await start({ brokers: 3 })

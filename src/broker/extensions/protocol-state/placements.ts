@@ -44,6 +44,11 @@ export class Placements implements TopicLocator {
     return placementTable.get(name) ?? { brokerName: founder, epoch: 0, origin: founder, target: founder }
   }
 
+  /** Only such a cluster may add shards, because they have shown no gain (decision 48). */
+  hasHadShards(): boolean {
+    return (this.#deps.placementTable.get('mqtt')?.lastShardId ?? 0) > 0
+  }
+
   /**
    * The MQTT shard that this group stores, if any. A group has only one MQTT queue, so it cannot act as a shard while that queue still
    * contains a copy of the holder's.

@@ -62,6 +62,11 @@ export const stateMoveFeature = defineFeature({
       const isOpen = (name: string): boolean =>
         placements.listed('mqtt').shards?.find(({ brokerName }) => brokerName === name)?.state === 'open'
       const added = [...new Set(brokerNames)].filter((name) => name !== listed.brokerName && !isOpen(name))
+      if (added.length > 0 && !placements.hasHadShards())
+        throw illegal(
+          `cannot add an MQTT shard in ${added.join(', ')}: only a cluster that has used shards can add them; ` +
+            'to give MQTT a group of its own, see raftmq cluster place mqtt --to-broker',
+        )
       for (const name of added) {
         requireActive(brokerGroups, name)
         if (name === listed.target) throw illegal(`the MQTT state is moving to ${name}; wait until it has arrived`)

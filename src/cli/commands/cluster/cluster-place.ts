@@ -1,6 +1,6 @@
 /** `raftmq cluster place`: shows or changes which broker group holds the MQTT and JMS state. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Argument, type Command } from 'commander'
+import { Argument, type Command, Option } from 'commander'
 import {
   PLACEMENT_NAMES,
   type PlacementName,
@@ -40,12 +40,12 @@ export function addPlaceCommand(cluster: Command, io: ClientIo): void {
   renamedOption(place, io, '--to', '--to-broker')
     .addArgument(new Argument('[state]', 'the state to show or move').choices(PLACEMENT_NAMES))
     .option('--to-broker <name>', 'move it to this broker group')
-    .option(
-      '--spread <brokers>',
-      'store MQTT messages in these groups too, separated by commas, and in no others',
-      (text) => text.split(','),
+    .addOption(
+      new Option('--spread <brokers>', 'change the MQTT shards of a cluster that has used them')
+        .argParser((text) => text.split(','))
+        .hideHelp(),
     )
-    .option('--no-spread', 'store new MQTT messages only in the holder')
+    .option('--no-spread', 'close the MQTT shards of a cluster from 0.1.0')
     .option('--no-wait', 'return once the move is recorded; it continues without this command either way')
     .action((name: PlacementName | undefined, flags: PlaceFlags) =>
       withConnection(flags, io, async (connection) => {
