@@ -62,6 +62,8 @@ const chaosModes = [
 
 const endurance = [{ name: 'chaos', args: ['--scenario', 'everything', '--minutes', '90', '--record'] }]
 
+const upgrade = [{ name: 'chaos', args: ['--scenario', 'upgrade-from-previous-release', '--record'] }]
+
 const fuzz = [
   { name: 'fuzz', args: ['--seconds', '1800'] },
   { name: 'fuzz', args: ['--seconds', '600', '--tls'] },
@@ -78,7 +80,7 @@ const fuzz = [
 
 const deploy = [{ name: 'test-deploy', args: [] }]
 
-const suites = { tests, deploy, simulation, chaos, 'chaos-modes': chaosModes, endurance, fuzz }
+const suites = { tests, deploy, simulation, chaos, 'chaos-modes': chaosModes, endurance, upgrade, fuzz }
 const names = Object.keys(suites)
 
 const USAGE = `npm run nightly: runs the long suites (${names.join(', ')}); set NIGHTLY_SUITE to run only one`

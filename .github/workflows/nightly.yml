@@ -17,11 +17,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, deploy, simulation, chaos, chaos-modes, endurance, fuzz]
+        suite: [tests, deploy, simulation, chaos, chaos-modes, endurance, upgrade, fuzz]
     steps:
       - uses: actions/checkout@v6
         with:
-          # The deploy suite upgrades from an earlier revision.
+          # The deploy and upgrade suites build the previous release from the history.
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: npm ci

@@ -46,6 +46,7 @@ const SENDS_PER_QUEUE_PER_SECOND = 10
 const BODY_BYTES = 64
 const POLL_INTERVAL_MS = 50
 /** Longer than the lease of a queue lock that a consumer could not release. */
+const POLL_INTERVAL_MAX_MS = 1_000
 const TIMEOUT_MS = 90_000
 /** The leader batches offset commits and logs them every 200 ms. */
 const OFFSETS_LOGGED_WITHIN_MS = 1_000
@@ -284,11 +285,13 @@ export class ConsumerRound {
 
 type Condition = () => boolean | Promise<boolean>
 
-/** Resolves with whether the condition became true in time. An error counts as false. */
+/** Resolves with whether the condition became true in time. An error counts as false. The polls slow down, to spare a busy machine. */
 async function reached(condition: Condition, timeoutMs: number): Promise<boolean> {
-  for (const endMs = clock.monotonicMs() + timeoutMs; ; await sleep(clock, POLL_INTERVAL_MS)) {
+  for (const startMs = clock.monotonicMs(); ; ) {
     if (await Promise.resolve(condition()).catch(() => false)) return true
-    if (clock.monotonicMs() > endMs) return false
+    const waitedMs = clock.monotonicMs() - startMs
+    if (waitedMs > timeoutMs) return false
+    await sleep(clock, Math.min(POLL_INTERVAL_MS + waitedMs / 10, POLL_INTERVAL_MAX_MS))
   }
 }
 

@@ -7,11 +7,9 @@ import { join } from 'node:path'
 import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
-import { errorMessage } from '../../src/lib/errors.ts'
 import { type Random, seededRandom } from '../../src/lib/prng.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
-import { waitForCount } from '../../src/tools/load/load-record.ts'
 import { BystanderWorkload } from '../../testkit/workloads/bystanders.ts'
 import { drawCombination, featuresOf, pick, refusalOf } from '../../testkit/workloads/combinations.ts'
 import { COMBINED_QUEUES, CombinedWorkload } from '../../testkit/workloads/combined.ts'
@@ -22,6 +20,7 @@ import { admin as administrator } from '../fuzz/target.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
 import { setWallClock } from '../wall-clocks.ts'
 import { GapWatch, type Watched } from './availability.ts'
+import { audit, mirrorCaughtUp, progress } from './checks.ts'
 import { episodes } from './episodes.ts'
 import { drawFault } from './faults.ts'
 import { gatewaysOf } from './gateways.ts'
@@ -56,9 +55,6 @@ const HOUR_SECONDS = 3_600
 /** `bodyOf` allows only letters in the prefix of an id. */
 const lettersOf = (number: number): string =>
   String(number).replaceAll(/\d/g, (digit) => 'abcdefghij'.charAt(Number(digit)))
-
-const endOf = async ({ admin }: Site, topic: string): Promise<number> =>
-  (await admin.topicStats(topic)).reduce((sum, { maxOffset }) => sum + maxOffset, 0)
 
 export class EnduranceRound {
   readonly workloads: CombinedWorkload[] = []
@@ -99,7 +95,7 @@ export class EnduranceRound {
     })
     const load = new FeatureLoad({
       workloads: new Map<string, Workload>([
-        ...this.workloads.map((one) => [`${one.name} (${featuresOf(one.combination).join(' ')})`, one] as const),
+        ...this.workloads.map((one) => [one.description, one] as const),
         ['bystanders', bystanders],
       ]),
       namesrv: this.#primary.namesrv,
@@ -111,11 +107,11 @@ export class EnduranceRound {
     try {
       await load.start()
       await this.#createMirror()
-      await this.#delivered()
+      await progress(this.workloads, MESSAGES, recoverWithinMs)
       this.gaps.start(this.#watched, clock.monotonicMs())
       await this.#disturb(this.workloads, restores)
       const healedMs = clock.monotonicMs()
-      await this.#delivered()
+      await progress(this.workloads, MESSAGES, recoverWithinMs)
       this.recoveryMs = Math.round(clock.monotonicMs() - healedMs)
       await this.#settled()
       await this.#deps.onLoaded()
@@ -195,17 +191,6 @@ export class EnduranceRound {
     const refused = this.workloads.filter((one) => one.combination.mirror && !this.#mirrored.includes(one))
     for (const one of refused) await this.#expectRefusal(/static topics cannot be mirrored/, () => create([one]))
     if (this.#mirrored.length > 0) await repeat('the mirror exists', () => create(this.#mirrored))
-  }
-
-  async #delivered(): Promise<void> {
-    const timeoutMs = this.#deps.recoverWithinMs
-    const waits = this.workloads.flatMap(({ name, combination, counts }) =>
-      (['acknowledged', 'delivered'] as const).map((outcome) => {
-        const label = `${outcome} in ${name} (${featuresOf(combination).join(' ')})`
-        return waitForCount({ clock, count: MESSAGES, timeoutMs, label, current: () => counts[outcome] })
-      }),
-    )
-    await Promise.all(waits)
   }
 
   /** Strikes one or both groups, and sometimes the standby, while the queues of `workloads` move and are compacted. */
@@ -296,37 +281,19 @@ export class EnduranceRound {
     )
   }
 
-  async #settled(): Promise<void> {
-    const { admin } = this.#primary
-    await this.#primary.recovered(this.#deps.recoverWithinMs)
-    await repeat('the moves have finished', async () => {
-      const queues = (await admin.staticTopics()).flatMap((topic) => topic.queues)
-      const pending = [...queues.filter(({ movingTo }) => movingTo !== undefined), ...(await admin.queueMoves())]
-      if (pending.length > 0) throw new Error(JSON.stringify(pending))
-    })
+  #settled(): Promise<void> {
+    return this.#primary.settled(this.#deps.recoverWithinMs)
   }
 
-  async #audit(workloads: readonly CombinedWorkload[], reader: string, { connection }: Site): Promise<void> {
-    for (const workload of workloads) {
-      await workload.audit(reader, connection).catch((error: unknown) => {
-        const features = featuresOf(workload.combination).join(' ')
-        throw new Error(`${workload.name} (${features}), ${reader}: ${errorMessage(error)}`, { cause: error })
-      })
-      this.#deps.count(`topics read again: ${reader}`)
-    }
+  async #audit(workloads: readonly CombinedWorkload[], reader: string, site: Site): Promise<void> {
+    await audit(workloads, reader, site)
+    this.#deps.count(`topics read again: ${reader}`, workloads.length)
   }
 
   async #auditMirror(): Promise<void> {
     const { sites, recoverWithinMs } = this.#deps
     if (this.#mirrored.length === 0) return
-    await sites.standby.recovered(recoverWithinMs)
-    await repeat('the mirror has caught up', async () => {
-      const problems = (await this.#mirrors.list()).mirrors.flatMap(({ progress }) => progress.problems)
-      if (problems.length > 0) throw new Error(problems.map(({ message }) => message).join('; '))
-      for (const { topic } of this.#mirrored)
-        if ((await endOf(sites.standby, topic)) !== (await endOf(sites.primary, topic)))
-          throw new Error(`${topic} lags`)
-    })
+    await mirrorCaughtUp(sites, this.#mirrored, recoverWithinMs)
     await this.#audit(this.#mirrored, 'the mirror', sites.standby)
     await until('the mirror is deleted', async () => {
       const { mirrors, unavailable } = await this.#mirrors.list()

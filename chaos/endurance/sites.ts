@@ -33,6 +33,16 @@ const GATEWAYS = { grpc: 'grpcServerPort', amqp: 'amqpPort', mqtt: 'mqttPort' } 
 
 /** The last node of each primary group would delete the log at any hour, if its own file counted. */
 const DIFFERING_FILE = [['deleteWhen', Array.from({ length: 24 }, (_, hour) => hour).join(';')]] as const
+/** In an upgrade, a chosen leader must last while other nodes start, and an open transaction must outlast a phase. */
+const PATIENT_NODES = Object.entries({
+  raftHeartbeatMs: '1000',
+  raftElectionTimeoutMinMs: '6000',
+  raftElectionTimeoutMaxMs: '9000',
+  slowDiskLimitMs: '60000',
+  transactionCheckInterval: '5000',
+})
+const PATIENT_CLIENTS = { routeRefreshMs: 20_000, connectTimeoutMs: 20_000, requestTimeoutMs: 20_000 }
+const QUICK_CLIENTS = { routeRefreshMs: 2_000, heartbeatIntervalMs: 5_000 }
 /** Whether the last node of each primary group can be given a wrong clock. */
 export const hasWrongClocks = clockSkewSkipReason() === undefined
 /** A clock that is this far ahead shows the hour of `deleteWhen`. */
@@ -52,11 +62,15 @@ export class Site {
   /** Kills the name server, and starts that of a compiled package in its place. */
   readonly restartNamesrv: (build: string) => Promise<void>
 
-  constructor(groups: readonly [ProcessCluster, ProcessCluster], ca: string, restartNamesrv: Site['restartNamesrv']) {
+  constructor(
+    groups: readonly [ProcessCluster, ProcessCluster],
+    access: Site['access'],
+    restartNamesrv: Site['restartNamesrv'],
+  ) {
     this.groups = groups
     this.restartNamesrv = restartNamesrv
     this.namesrv = groups[0].namesrv
-    this.access = { ...administrator, tls: { ca }, log: silentLog, routeRefreshMs: 2_000, heartbeatIntervalMs: 5_000 }
+    this.access = { ...administrator, log: silentLog, ...access }
     this.connection = new AdminConnection({ ...this.access, namesrv: this.namesrv })
     this.admin = new Admin(this.connection)
   }
@@ -72,6 +86,17 @@ export class Site {
       const { groups, problems } = await this.admin.health()
       if (problems.length > 0 || groups.length !== this.groups.length)
         throw new Error(problems.map(({ problem }) => problem).join('; ') || 'a group has not joined')
+    })
+  }
+
+  /** Like `recovered`, and also waits for the moves of static queues. */
+  async settled(withinMs: number): Promise<void> {
+    const { admin } = this
+    await this.recovered(withinMs)
+    await repeat('the moves have finished', async () => {
+      const queues = (await admin.staticTopics()).flatMap((topic) => topic.queues)
+      const pending = [...queues.filter(({ movingTo }) => movingTo !== undefined), ...(await admin.queueMoves())]
+      if (pending.length > 0) throw new Error(JSON.stringify(pending))
     })
   }
 
@@ -130,6 +155,7 @@ export interface Sites {
   readonly standby: Site
   /** The certificate of every server. */
   readonly ca: string
+  readonly caPath: string
   /** The gateway ports of the primary's nodes. */
   readonly ports: Readonly<Record<keyof typeof GATEWAYS, readonly number[]>>
   readonly tierDir: string
@@ -216,7 +242,7 @@ export async function startSites(
       properties(id, plans) {
         const node = plans.findIndex((plan) => plan.id === id) + (plans[0]?.broker === FIRST ? 0 : NODES)
         const differences = hasOddNodes && plans.at(-1)?.id === id ? DIFFERING_FILE : []
-        const limits = release === undefined ? SMALL_LIMITS : []
+        const limits = release === undefined ? SMALL_LIMITS : PATIENT_NODES
         return [...common, ...limits, ...(isPrimary ? gatewaysOf(node) : []), ...differences]
       },
       environment(plan) {
@@ -242,7 +268,8 @@ export async function startSites(
     }
     const groups = [startGroup(0), startGroup(1)] as const
     await Promise.allSettled(groups)
-    const site = new Site(await Promise.all(groups), ca, restartNamesrv)
+    const timing = release === undefined ? QUICK_CLIENTS : PATIENT_CLIENTS
+    const site = new Site(await Promise.all(groups), { tls: { ca }, ...timing }, restartNamesrv)
     cleanups.push(() => site.connection.close())
     await site.recovered(START_TIMEOUT_MS)
     return site
@@ -252,12 +279,18 @@ export async function startSites(
   await Promise.allSettled(starting)
   const [primary, standby] = await Promise.all(starting)
   await createApplication(new Access(primary.connection))
-  return { primary, standby, ca, ports, tierDir, secured }
+  return { primary, standby, ca, caPath, ports, tierDir, secured }
 }
 
 async function createApplication(access: Access): Promise<void> {
   const { accessKey, secretKey: password } = application
-  const rules = [`Topic:${PREFIX}*`, `Group:${PREFIX}*`, 'Topic:MQTT', `Topic:MQTT/${PREFIX}*`].map((resource) => ({
+  const rules = [
+    `Topic:${PREFIX}*`,
+    `Group:${PREFIX}*`,
+    `Topic:%LMQ%${PREFIX}*`,
+    'Topic:MQTT',
+    `Topic:MQTT/${PREFIX}*`,
+  ].map((resource) => ({
     resource,
     actions: ['Pub', 'Sub', 'Get'],
     sourceIps: [],

@@ -18,6 +18,14 @@ export interface RealDriverDeps extends Pick<Driver, 'brokerName' | 'random' | '
   readonly access?: Omit<ClientOptions, 'namesrv'> | undefined
 }
 
+/** Each lasts ten seconds. */
+const RETRY_SERIES = 9
+
+function retryInSeries<T>(work: () => Promise<T>, series: number): Promise<T> {
+  const result = retryUntilSuccess(systemClock, work)
+  return series === 1 ? result : result.catch(() => retryInSeries(work, series - 1))
+}
+
 export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDriver {
   const options = { namesrv, log: silentLog, ...access }
   const connection = new AdminConnection(options)
@@ -42,7 +50,7 @@ export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDr
     nowMs: () => systemClock.nowMs(),
     sleep: (delayMs) => sleep(systemClock, delayMs),
     // An overloaded machine can keep a group in elections for longer than one series of retries lasts.
-    retry: (work) => retryUntilSuccess(systemClock, work).catch(() => retryUntilSuccess(systemClock, work)),
+    retry: (work) => retryInSeries(work, RETRY_SERIES),
     nodeAddress() {
       // The result serves the next request. If the lookup fails, the previous addresses remain.
       lookUpNodes().catch(() => undefined)

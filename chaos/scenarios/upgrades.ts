@@ -1,4 +1,4 @@
-/** Rolling upgrades to a build with one more feature level (`testkit/next-level.ts`), and rollbacks from it. */
+/** Rolling upgrades and rollbacks: to a build with one more feature level (`testkit/next-level.ts`), and from the previous release. */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../src/client/admin/admin.ts'
@@ -7,6 +7,7 @@ import { errorMessage } from '../../src/lib/errors.ts'
 import type { LaunchOptions, NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { NEXT_LEVEL } from '../../testkit/next-level.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
+import { runUpgrade } from '../upgrade/run.ts'
 
 const BROKER = 'broker-a'
 const NEXT: LaunchOptions = {
@@ -115,5 +116,19 @@ export const upgradeScenarios: readonly Scenario[] = [
     },
     holdMs: 0,
     recoverWithinMs: 60_000,
+  },
+  {
+    name: 'upgrade-from-previous-release',
+    family: 'restart',
+    number: '32',
+    hypothesis:
+      'A secured cluster of the previous release is upgraded, rolled back, upgraded again and finalized without a loss, and its clients, proxy, mirror and backups keep working.',
+    run: runUpgrade,
+    isLong: true,
+    skipsFeatures: true,
+    mode: { flush: 'sync', replication: 'sync' },
+    fault: () => Promise.reject(new Error('an upgrade from the previous release has its own faults')),
+    holdMs: 0,
+    recoverWithinMs: 180_000,
   },
 ]

@@ -53,6 +53,7 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'slave-replaces-master',
     'tier-faults-while-leaders-die',
     'topic-grows',
+    'upgrade-from-previous-release',
   ])
 })
 

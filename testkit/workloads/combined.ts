@@ -69,6 +69,8 @@ export interface CombinedDeps {
   readonly namesrv?: string
   /** See `Workload`. */
   readonly pauseFactor?: number
+  /** Multiplies the periods and timeouts of the Node.js consumer. Default: 1. */
+  readonly periodFactor?: number
 }
 
 const ownLibrary = { LiteConsumer, mayBeStored, PopConsumer, Producer, PushConsumer, sql, TransactionProducer }
@@ -118,6 +120,10 @@ export class CombinedWorkload implements Workload {
     this.name = name
     this.topic = combination.kind === 'mqtt' ? MQTT_TOPIC : name
     this.group = combination.consumer === 'amqp' ? `JMS_Q_${name}` : name
+  }
+
+  get description(): string {
+    return `${this.name} (${featuresOf(this.combination).join(' ')})`
   }
 
   /** Whether the messages must stay readable after the log has expired. */
@@ -233,8 +239,10 @@ export class CombinedWorkload implements Workload {
     const { topic, group } = this
     const expression: Filter = filter === 'sql' ? this.#library.sql(ACCEPTING_SQL) : filter === 'tag' ? ACCEPTED : '*'
     const common = { ...this.#access, group, maxReconsumeTimes: 1_000 }
-    const popping = { ...driver.clientOptions(), ...common, invisibleMs: INVISIBLE_MS, pollMs: 1_000 }
-    const timing = { commitIntervalMs: 300, rebalanceIntervalMs: 1_000, suspendTimeoutMs: 1_000 }
+    const { periodFactor: factor = 1 } = this.#deps
+    const periodMs = 1_000 * factor
+    const popping = { ...driver.clientOptions(), ...common, invisibleMs: INVISIBLE_MS * factor, pollMs: periodMs }
+    const timing = { commitIntervalMs: 300 * factor, rebalanceIntervalMs: periodMs, suspendTimeoutMs: periodMs }
     const pulling = { ...driver.consumerOptions(), ...common, ...timing, ordered: consumer === 'ordered' }
     const client =
       consumer === 'lite'
