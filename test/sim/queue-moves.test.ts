@@ -1,6 +1,10 @@
-/** Moves of a static queue in simulated time: a power loss on a whole group with async flush, and many consumer groups. */
+/** Moves of a static queue in simulated time: a power loss on a whole group with async flush, many consumer groups, and expiring pops. */
 import { expect, test } from 'vitest'
+import { addressOf } from '../../sim/node/machine.ts'
 import { readQueue } from '../../sim/node/read-queue.ts'
+import { WALL_START_MS } from '../../sim/runtime/process-clock.ts'
+import { subscriptionOf } from '../../src/client/core/subscription.ts'
+import { pop } from '../../src/client/pop/pop-requests.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { sendHeader } from './scripted-requests.ts'
 import { topic, twoGroups } from './two-groups.ts'
@@ -70,4 +74,33 @@ test('the pause of a move does not grow with the consumer groups, whose offsets 
   expect(await run(Promise.all(checked.map(([group]) => offsetOf(group))))).toEqual(checked.map(([, one]) => one))
   const [first = 0, second = 0, withGroups] = pausesMs
   expect(withGroups).toBeLessThan(1.5 * Math.max(first, second))
+})
+
+test('a popped message whose invisible time ends during a move is redelivered once', async () => {
+  const { cluster, host, operator, run, retry, leaderOf, home, other, request } = await twoGroups()
+  const sent = Array.from({ length: 60 }, (_, n) => `m${n}`)
+  const popOne = async (invisibleMs: number): Promise<string[]> => {
+    const bornMs = Math.floor(cluster.scheduler.nowMs + WALL_START_MS)
+    const fields = { group: 'workers', topic, brokerName: home, subscription: subscriptionOf(topic, '*', 0), bornMs }
+    const options = { maxMessages: 1, invisibleMs, pollMs: 500, isFromFirst: true, ordered: false }
+    const popped = await run(
+      pop(host.invoke, addressOf(leaderOf(home)), { ...fields, ...options }, { timeoutMs: 3_000 }),
+    )
+    return popped.map(({ message }) => String(message.body))
+  }
+  await run(host.admin.createGroup('workers'))
+  for (const [n, body] of sent.entries()) {
+    await retry(() => request({ code: RequestCode.SEND_MESSAGE, header: sendHeader(topic), body: Buffer.from(body) }))
+    expect(await popOne(3_000 + 200 * n)).toEqual([body])
+  }
+  // Slow disks leave time for a redelivery to be proposed behind the seal.
+  for (const { disk } of cluster.machines) disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 100 }
+  for (const endMs = cluster.scheduler.nowMs + 16_000; cluster.scheduler.nowMs < endMs; )
+    for (const target of [other, home])
+      await run(host.admin.moveQueue(topic, 0, target).then(() => operator.waitForMoves()))
+  for (const { disk } of cluster.machines) disk.faults.slowSyncRate = 0
+  await cluster.run(cluster.scheduler.nowMs + 5_000)
+  const again: string[] = []
+  for (let next = await popOne(600_000); next.length > 0; next = await popOne(600_000)) again.push(...next)
+  expect(again.toSorted()).toEqual(sent.toSorted())
 })

@@ -149,7 +149,8 @@ export class QueueMove {
   /** Sends the rest of a closed queue, and returns the request that activates it. */
   async #deliver() {
     const { queueHomes, commits, clock } = this.#deps
-    await commits.flushed()
+    // Commands that were proposed before the seal was applied, such as a POP redelivery, may still change the consumers' state.
+    await Promise.all([this.#propose(queueHomeCommands.barrier()), commits.flushed()])
     const end = this.#end
     while (this.position < end) await this.#copyPage()
     if (this.position > end) throw busy(`the copy ends at ${this.position}, after the queue, and starts again`)
