@@ -118,8 +118,13 @@ export class MetadataCopier {
       if (deleted.length + written.length > 0) await this.#propose(clusterCommands.cache('', [...deleted, ...written]))
       after = last
     }
-    await this.#propose(clusterCommands.cache('', [], position))
-    const fields = { from, metadataGroup: position.metadataGroup, version: position.version, ...counts }
+    // The pages are from different times. Without these changes, the group would serve a mixture until its next poll.
+    const since = { stamp: position.stamp, after: '' }
+    const { page } = await otherGroups.call(from, clusterOperations.readMetadataChanges, since)
+    const { rows = [], reached = position } = page ?? {}
+    shared.check(rows)
+    await this.#propose(clusterCommands.cache('', rows, reached))
+    const fields = { from, metadataGroup: reached.metadataGroup, version: reached.version, ...counts }
     if (wasSource) log.warn(fields, "another group has newer cluster-wide metadata, which has replaced this group's")
     else log.info(fields, 'copied the cluster-wide metadata')
   }

@@ -2,10 +2,14 @@ import { expect, test } from 'vitest'
 import { userCommands } from '../../../../src/broker/foundation/auth/users.ts'
 import { clusterCommands } from '../../../../src/broker/foundation/cluster/cluster-state.ts'
 import { decide, type Surroundings } from '../../../../src/broker/foundation/cluster/founding.ts'
+import { MetadataCopier } from '../../../../src/broker/foundation/cluster/metadata-copier.ts'
+import { clusterOperations } from '../../../../src/broker/foundation/cluster/operations.ts'
 import type { GroupStatus } from '../../../../src/broker/foundation/cluster/shapes.ts'
+import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import { chargedTo, type Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { definitionCommands } from '../../../../src/broker/management/definitions/definitions-table.ts'
 import { present } from '../../../../src/lib/assert.ts'
+import { silentLog } from '../../../../src/lib/log.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { detachedTables } from '../../../support/tables.ts'
 
@@ -64,6 +68,24 @@ test('changes are copied in bounded pages, also those of one large entry, and co
     a.apply(definitionCommands.define(`group:g${at}`, { revision: 1, config: 'x'.repeat(300_000) }))
   expect(copyChanges(a, b)).toEqual([3, 3, 3])
   expect(b.rows()).toEqual(a.rows())
+})
+
+test('a full copy ends at a position whose rows it has, although they changed meanwhile', async () => {
+  const [[a], b] = [pair(), group()]
+  const { shared } = a.clusterState
+  const start = a.position()
+  const call = async <Result>(_name: string, { name }: { readonly name: string }): Promise<Result> => {
+    if (name !== clusterOperations.readMetadataRows.name)
+      return trusted({ page: a.clusterState.changesSince(start.stamp, '') })
+    a.apply(create('before the page'))
+    const page = shared.page(shared.idsAfter(''))
+    a.apply(create('after the page'))
+    return trusted(page)
+  }
+  const proposals = { command: async <Result>(command: Command<Result>): Promise<Result> => trusted(b.apply(command)) }
+  const deps = { ...b, otherGroups: { call }, proposals, identity: { brokerName: 'b' }, log: silentLog }
+  await new MetadataCopier(deps, () => expect.unreachable()).join('a', start, '')
+  expect([b.position(), b.rows()]).toEqual([a.position(), a.rows()])
 })
 
 test('the journal is bounded', () => {
