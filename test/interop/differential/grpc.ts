@@ -25,6 +25,7 @@ export const grpcDifferences: Readonly<Record<string, Difference>> = {
     raftmq: 'MESSAGE_NOT_FOUND',
   },
   'send: a negative priority': precise('BAD_REQUEST'),
+  'recall: another topic': precise('BAD_REQUEST'),
   'send: a large batch': precise('MESSAGE_BODY_TOO_LARGE'),
   'end: an unknown id': precise('INVALID_TRANSACTION_ID'),
   'send: a missing topic': { ...precise('TOPIC_NOT_FOUND'), stock: 'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE' },
