@@ -74,6 +74,26 @@ test('a key stays in its group through a spread, other queue counts, an election
   expect(fresh.filter((key) => here.includes(key) === there.includes(key))).toEqual([])
 })
 
+test('a delayed message follows its key after a spread, and can be recalled there', async () => {
+  const { host, run, wait, home, other, createIn, send, bodiesIn } = await start()
+  await createIn(home)
+  for (const key of KEYS) await run(send(home, `${key}0`))
+  await createIn(other, 8)
+  await wait(1_000)
+  const producer = new Producer(host.producerOptions('shop'))
+  await run(producer.start())
+  for (const liteTopic of KEYS) {
+    await run(producer.send({ topic, liteTopic, body: `${liteTopic}1`, delayMs: 1_000 }))
+    const { recallHandle = '' } = await run(producer.send({ topic, liteTopic, body: `${liteTopic}x`, delayMs: 3_000 }))
+    await run(producer.recall({ topic, recallHandle }))
+  }
+  await run(producer.close())
+  await wait(5_000)
+  for (const key of KEYS) await run(send(other, `${key}2`))
+  const stored = await bodiesIn(home)
+  for (const key of KEYS) expect(stored.filter((body) => body[0] === key)).toEqual([0, 1, 2].map((n) => key + n))
+})
+
 test('while a group is down, the others refuse the keys that it may have, until it is removed', async () => {
   const { cluster, host, run, home, other, createIn, send } = await start()
   for (const group of [home, other]) await createIn(group)

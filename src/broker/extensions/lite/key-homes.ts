@@ -5,7 +5,7 @@
 import { type Clock, sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
-import { topicKind } from '../../../message/topic-name.ts'
+import { SystemTopic, topicKind } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
@@ -203,9 +203,9 @@ export class KeyHomes implements Lifecycle, WriteGuard {
   }
 }
 
-/** The logical queues of the keys of a send. A scheduled or half message has no place in the order of its key, and stays where it is sent. */
-export const keysOf = ({ names = [], topic, draft }: PreparedSend): string[] =>
-  draft.topic === topic?.topicName ? [...new Set(names.filter(isLiteQueue))] : []
+/** The logical queues of the keys of a send. A half message has none, because its producer ends the transaction where it sent it. */
+export const keysOf = ({ names = [], draft }: PreparedSend): string[] =>
+  draft.topic === SystemTopic.transactionHalf ? [] : [...new Set(names.filter(isLiteQueue))]
 
 const unknownHome = (name: string, reason: string): Error =>
   busy(`another broker group may have earlier messages of ${name}: ${reason}; retry later`)
