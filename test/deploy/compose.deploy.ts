@@ -90,6 +90,8 @@ test('Prometheus scrapes every server, and every dashboard query returns data', 
   // Debian and conda-forge have no Grafana.
   await compose('up --wait prometheus')
   await eventually(async () => expect(await query('up == 1')).toHaveLength(7))
+  // Only a server with a CPU limit reports throttling.
+  await run('docker', ['update', '--cpus', '1', (await compose('ps --quiet n0')).trim()])
   // The counter of rejections has no series before the first one.
   await eventually(async () => {
     await load.sendThrough('127.0.0.1:10911', 'no/such/topic').catch(() => undefined)
