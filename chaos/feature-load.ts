@@ -93,9 +93,14 @@ export class FeatureLoad {
   async stop(withinMs: number): Promise<void> {
     await Promise.all(this.#running.map(({ run }) => run.stop()))
     const endMs = systemClock.monotonicMs() + withinMs
-    const isWaiting = (): boolean => this.#running.some(({ run }) => run.unfinished.length > 0)
-    while (isWaiting() && systemClock.monotonicMs() < endMs) await sleep(systemClock, POLL_INTERVAL_MS)
-    await Promise.all(this.#running.map((one) => this.#verify(one)))
+    // Asking a workload can start its periodic work, so the verdict uses the answers that ended the wait.
+    const ask = () => this.#running.map((one) => ({ one, unfinished: one.run.unfinished }))
+    let answers = ask()
+    while (answers.some(({ unfinished }) => unfinished.length > 0) && systemClock.monotonicMs() < endMs) {
+      await sleep(systemClock, POLL_INTERVAL_MS)
+      answers = ask()
+    }
+    await Promise.all(answers.map(({ one, unfinished }) => this.#verify(one, unfinished)))
     await this.close()
   }
 
@@ -112,8 +117,7 @@ export class FeatureLoad {
     this.#history.close()
   }
 
-  async #verify({ name, run, driver }: Running): Promise<void> {
-    const { unfinished } = run
+  async #verify({ name, run, driver }: Running, unfinished: readonly string[]): Promise<void> {
     driver.guard(() => {
       if (unfinished.length === 0) return
       const message = `${unfinished.length} acknowledged messages were never consumed, starting with ${unfinished[0]}`
