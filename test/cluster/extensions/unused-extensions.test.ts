@@ -42,8 +42,11 @@ class MeasuringClock {
   async functionsRunBy(work: () => Promise<void>): Promise<string[]> {
     const session = new Session()
     session.connect()
-    const held = (this.#held = new Set<() => void>())
+    let held = (this.#held = new Set<() => void>())
     try {
+      // A first round looks up routes and connects. Meanwhile the tasks that are already running come to an end.
+      await work()
+      held = this.#held = new Set(held)
       await session.post('Profiler.enable')
       await session.post('Profiler.startPreciseCoverage', { callCount: true })
       await session.post('Profiler.takePreciseCoverage')
@@ -100,8 +103,6 @@ test('a plain send and pull run no file of an extension that their topic does no
     await until('the messages are readable', async () => (await stock.pull(queue, queueOffset)).length === 3)
     await stock.commitOffset(queue, queueOffset + 3)
   }
-  // The first round also looks up routes and connects.
-  await sendAndPull('orders')()
   const functions = await measuring.functionsRunBy(sendAndPull('orders'))
   expect(functions).toEqual(
     expect.arrayContaining(['messaging/produce/write-path.ts write', 'messaging/consume/pull.ts pull']),

@@ -81,7 +81,9 @@ async function createParent(attributes = {}, topic = `parent-${++names}`) {
       body: Buffer.from(body),
       properties: `__LITE_TOPIC\u0001${body.split('.')[0]}\u0002`,
     }))
-    await call('send', { topic, queueId, body: encodeBatch(members), isBatch: true, bornMs: 0 })
+    const { queueOffset } = await call('send', { topic, queueId, body: encodeBatch(members), isBatch: true, bornMs: 0 })
+    // A send is acknowledged at its commit. A pop that does not wait sees it only once it is applied.
+    await poll(async () => (await call('getQueueBounds', { topic, queueId })).max).toBeGreaterThan(queueOffset)
   }
   return { topic, send }
 }
