@@ -26,6 +26,8 @@ const NEGLIGIBLE_MS = 0.01
 const BUSY_COST_MS = 0.2 * (COST_HALF_LIFE_MS / Math.LN2)
 /** A background queue ranks costs in steps of this size, which is more than an honest client needs to authenticate. */
 const HANDSHAKE_COST_MS = 10
+/** In a background queue, the reader that has waited longest goes first once it has waited this long. */
+const OVERDUE_MS = 1_000
 
 interface Cost {
   readonly ms: number
@@ -47,8 +49,8 @@ export class ReadScheduler {
   readonly #ownerCostsMs = new Map<string, number>()
   #decayedAtMs = 0
   #totalCost: Cost | undefined
-  /** The order of arrival in a background queue. */
-  readonly #arrivals = new WeakMap<Reader, number>()
+  /** The order and time of arrival in a background queue. */
+  readonly #arrivals = new WeakMap<Reader, { readonly order: number; readonly atMs: number }>()
   #lastArrival = 0
   /** The last reader, until the promise callbacks that it caused have run. */
   #lastReader: Reader | undefined
@@ -97,7 +99,7 @@ export class ReadScheduler {
   }
 
   enqueue(reader: Reader): void {
-    if (this.#isBackground) this.#arrivals.set(reader, ++this.#lastArrival)
+    if (this.#isBackground) this.#arrivals.set(reader, { order: ++this.#lastArrival, atMs: this.#clock.monotonicMs() })
     this.#queued.set(reader.owner, (this.#queued.get(reader.owner) ?? new Set<Reader>()).add(reader))
     this.#arm()
   }
@@ -168,16 +170,19 @@ export class ReadScheduler {
 
   /**
    * Cheapest first. Unauthenticated connections are evicted oldest first, so in a long queue all would be evicted before
-   * their turn. A background queue therefore serves the newest first, after those that only free memory.
+   * their turn. A background queue therefore serves the newest first, after those that only free memory. Connections that
+   * keep sending are always the newest, so each slice starts with one overdue reader, which would otherwise never be served.
    */
   #ranked(readers: ReadonlySet<Reader>, nowMs: number): Set<Reader> {
     const ranked = [...readers].map((reader) => {
       const ms = decayed(this.#costs.get(reader), nowMs)
-      if (!this.#isBackground) return { reader, cost: Math.floor(ms), arrival: 0 }
+      if (!this.#isBackground) return { reader, cost: Math.floor(ms), order: 0, atMs: nowMs }
       const cost = reader.isClosed === true ? -1 : Math.floor(ms / HANDSHAKE_COST_MS)
-      return { reader, cost, arrival: this.#arrivals.get(reader) ?? 0 }
+      return { reader, cost, order: 0, atMs: nowMs, ...this.#arrivals.get(reader) }
     })
-    return new Set(ranked.sort((a, b) => a.cost - b.cost || b.arrival - a.arrival).map(({ reader }) => reader))
+    const oldest = ranked.reduce((a, b) => (b.order < a.order ? b : a))
+    if (nowMs - oldest.atMs >= OVERDUE_MS) oldest.cost = -Infinity
+    return new Set(ranked.sort((a, b) => a.cost - b.cost || b.order - a.order).map(({ reader }) => reader))
   }
 
   /** Wakes readers until the slice is used up. The promise callbacks of each run before the next is chosen. */

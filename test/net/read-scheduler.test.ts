@@ -98,3 +98,26 @@ test('is busy while input takes a large share of the time', () => {
   }
   expect([isBusyAt(10), isBusyAt(30), isBusyAt(10)]).toEqual([false, true, false])
 })
+
+test.each([0.5, 2])('an unauthenticated reader is served while 100 newer ones keep using %d ms each', (costMs) => {
+  const clock = new ManualClock()
+  const scheduler = new ReadScheduler(clock, true)
+  let isServed = false
+  scheduler.enqueue({ owner: '10.0.0.7', stillQueued() {}, wake: () => void (isServed = true) })
+  for (let at = 0; at < 100; at++) {
+    const reader: Reader = {
+      owner: '10.0.0.7',
+      stillQueued() {},
+      wake() {
+        clock.stall(costMs)
+        scheduler.charge(reader, costMs, clock.monotonicMs())
+        scheduler.enqueue(reader)
+      },
+    }
+    scheduler.enqueue(reader)
+  }
+  clock.turn()
+  expect(isServed).toBe(false)
+  while (clock.monotonicMs() < 2_000) clock.advance(1)
+  expect(isServed).toBe(true)
+})
