@@ -21,6 +21,8 @@ export interface Series {
   /** Sent first, in order. Each must succeed. */
   readonly setup?: () => readonly Request[]
   readonly count: number
+  /** Each request is retried until it succeeds, because a busy node refuses sends. */
+  readonly mustSucceed?: true
   readonly request: (at: number) => Request
 }
 
@@ -187,6 +189,7 @@ export const expandingBodies: Series = {
   user: shop,
   setup: () => [createTopic(EXPANDING_TOPIC)],
   count: EXPANDING_MESSAGES,
+  mustSucceed: true,
   request: same(() => {
     const body = compressBody(Buffer.alloc(32 << 20, randomBytes(80_000)), 'zstd')
     return send(EXPANDING_TOPIC, body, { sysFlag: compressionSysFlag('zstd') })
@@ -275,26 +278,26 @@ export const series: readonly Series[] = [
 /** Sends the series, and calls `whileConnected` before it closes its connections, which releases registrations. */
 export async function sendSeries(
   target: ProcessCluster,
-  { user, setup, count, request }: Series,
+  { user, setup, count, mustSucceed, request }: Series,
   whileConnected: () => Promise<unknown>,
 ): Promise<string> {
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   const sign = requestSigner(user)
   let [sent, successes] = [0, 0]
   const addressOf = (slot: number): string => `${HOST}:${target.nodes[slot % target.nodes.length]?.plan.ports.client}`
+  const invoke = async (slot: number, next: Request): Promise<void> => {
+    const { code, remark } = await client.invoke(addressOf(slot), sign(next), TIMEOUT_MS)
+    if (code !== ResponseCode.SUCCESS) throw new Error(`request ${next.code} failed with code ${code}: ${remark}`)
+  }
   const sendAll = async (slot: number): Promise<void> => {
     while (sent < count) {
-      const response = await client.invoke(addressOf(slot), sign(request(sent++)), TIMEOUT_MS).catch(() => undefined)
-      if (response?.code === ResponseCode.SUCCESS) successes++
+      const next = request(sent++)
+      const attempt = (): Promise<unknown> => invoke(slot, next).then(() => successes++)
+      await (mustSucceed ? retrying(attempt) : attempt().catch(() => undefined))
     }
   }
   try {
-    for (const step of setup?.() ?? []) {
-      await retrying(async () => {
-        const { code, remark } = await client.invoke(addressOf(0), sign(step), TIMEOUT_MS)
-        if (code !== ResponseCode.SUCCESS) throw new Error(`the setup failed: ${remark}`)
-      })
-    }
+    for (const step of setup?.() ?? []) await retrying(() => invoke(0, step))
     await Promise.all(times(CONCURRENCY, sendAll))
     await whileConnected()
   } finally {
