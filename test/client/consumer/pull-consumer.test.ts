@@ -26,6 +26,18 @@ function pullConsumer(fake: FakeCluster, options: Partial<PullConsumerOptions> =
   return consumer
 }
 
+/** Starts the consumer, and resolves when it has the responses to at least `count` pulls from the first queue. */
+async function startAndPull(fake: FakeCluster, consumer: PullConsumer, count: number): Promise<void> {
+  let pulls = 0
+  fake.fault = ({ code, fields }) => {
+    if (code === RequestCode.PULL_MESSAGE && fields.get('topic') === 'T' && fields.get('queueId') === '0') pulls++
+    return undefined
+  }
+  await consumer.start()
+  await until(`${count} pulls from the first queue`, () => pulls >= count)
+  for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve))
+}
+
 const bodies = (messages: readonly ReceivedMessage[]): string[] => messages.map(({ body }) => body.toString())
 
 describe('poll', () => {
@@ -90,11 +102,7 @@ describe('poll', () => {
   test('buffers at most maxMessagesPerQueue', async () => {
     const fake = await clusterWith(100)
     const consumer = pullConsumer(fake, { maxMessagesPerQueue: 10, pullBatch: 5 }).subscribe('T')
-    await consumer.start()
-    const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
-    await until('two pulls from the first queue and one each from the second and the retry topic', () => pulls() === 4)
-    // Wait for the last response to arrive.
-    for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve))
+    await startAndPull(fake, consumer, 2)
     expect(await consumer.poll({ maxMessages: 100 })).toHaveLength(10)
     expect(bodies(await consumer.poll({ maxMessages: 1 }))).toEqual(['10'])
   })
@@ -104,11 +112,7 @@ test('stops buffering at maxBytesPerQueue, but always buffers one message', asyn
   const fake = await clusterWith(0)
   for (let n = 0; n < 6; n++) fake.put('T', 0, `${n}`.repeat(2_000))
   const consumer = pullConsumer(fake, { maxBytesPerQueue: 5_000, pullBatch: 1 }).subscribe('T')
-  await consumer.start()
-  const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
-  await until('three pulls from the first queue and one from the second', () => pulls() === 4)
-  // Wait for the last response to arrive.
-  for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve))
+  await startAndPull(fake, consumer, 3)
   expect(await consumer.poll({ maxMessages: 100 })).toHaveLength(3)
   const tight = pullConsumer(fake, { group: 'H', maxBytesPerQueue: 1, pullBatch: 1 }).subscribe('T')
   expect(await tight.poll({ maxMessages: 100 })).toHaveLength(1)
