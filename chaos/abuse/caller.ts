@@ -8,8 +8,9 @@ import { type OperationName, operations, type RequestOf, type ResultOf } from '.
 import { standaloneBudgets } from '../../src/broker/foundation/limits/registries.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { RemoteBroker } from '../../src/gateway/routing/remote-broker.ts'
-import { systemClock } from '../../src/lib/clock.ts'
+import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
+import { errorCode } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { type Credentials, SigningKey } from '../../src/net/signing-key.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
@@ -20,6 +21,8 @@ import { secretFileIn } from '../fuzz/target.ts'
 const CONTENT = Buffer.from('abuse')
 /** Long enough that only a hang exceeds it. */
 const TIMEOUT_MS = 60_000
+const ATTEMPTS_MAX = 5
+const RETRY_MS = 200
 
 function principalOf(user: Credentials | undefined): Principal {
   if (user === undefined) return { username: '' }
@@ -65,7 +68,23 @@ export class Caller {
     }
   }
 
-  call<Name extends OperationName>(
+  /** Repeats a request that a busy node has refused, as a client does. */
+  async call<Name extends OperationName>(
+    operation: Name,
+    request: RequestOf<Name>,
+    timeoutMs?: number,
+  ): Promise<ResultOf<Name>> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#callOnce(operation, request, timeoutMs)
+      } catch (error) {
+        if (errorCode(error) !== 'BROKER_BUSY' || attempt === ATTEMPTS_MAX) throw error
+      }
+      await sleep(systemClock, RETRY_MS)
+    }
+  }
+
+  #callOnce<Name extends OperationName>(
     operation: Name,
     request: RequestOf<Name>,
     timeoutMs = TIMEOUT_MS,
@@ -85,6 +104,6 @@ export class Caller {
   /** Sends a request that may not fit the operation, and resolves with its result or its error. */
   attempt(operation: OperationName, request: unknown, timeoutMs?: number): Promise<unknown> {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion
-    return this.call(operation, request as RequestOf<OperationName>, timeoutMs).catch((error: unknown) => error)
+    return this.#callOnce(operation, request as RequestOf<OperationName>, timeoutMs).catch((error: unknown) => error)
   }
 }
