@@ -236,7 +236,8 @@ export class Port {
     const { clock } = this.#shared
     const { scheduler } = this.#inboundDeps.pools.unauthenticated
     const reader: Reader = {
-      owner: plainHost(socket.remoteAddress),
+      // A new handshake has cost nothing yet. In the same queue, a flood of them would precede all input from that address.
+      owner: `handshakes of ${plainHost(socket.remoteAddress)}`,
       get isClosed() {
         return socket.destroyed
       },

@@ -28,6 +28,8 @@ const BUSY_COST_MS = 0.2 * (COST_HALF_LIFE_MS / Math.LN2)
 const HANDSHAKE_COST_MS = 10
 /** In a background queue, the reader that has waited longest goes first once it has waited this long. */
 const OVERDUE_MS = 1_000
+/** Only one slice in this many starts with it. A TLS handshake can take a whole slice, and would leave none for new connections. */
+const OVERDUE_SLICES = 5
 
 interface Cost {
   readonly ms: number
@@ -52,6 +54,7 @@ export class ReadScheduler {
   /** The order and time of arrival in a background queue. */
   readonly #arrivals = new WeakMap<Reader, { readonly order: number; readonly atMs: number }>()
   #lastArrival = 0
+  #slices = 0
   /** The last reader, until the promise callbacks that it caused have run. */
   #lastReader: Reader | undefined
   #lastReadAtMs = 0
@@ -157,6 +160,7 @@ export class ReadScheduler {
     const nowMs = this.#clock.monotonicMs()
     const decay = decayed({ ms: 1, atMs: this.#decayedAtMs }, nowMs)
     this.#decayedAtMs = nowMs
+    this.#slices++
     for (const [owner, ms] of this.#ownerCostsMs) {
       if (ms * decay < NEGLIGIBLE_MS) this.#ownerCostsMs.delete(owner)
       else this.#ownerCostsMs.set(owner, ms * decay)
@@ -171,7 +175,7 @@ export class ReadScheduler {
   /**
    * Cheapest first. Unauthenticated connections are evicted oldest first, so in a long queue all would be evicted before
    * their turn. A background queue therefore serves the newest first, after those that only free memory. Connections that
-   * keep sending are always the newest, so each slice starts with one overdue reader, which would otherwise never be served.
+   * keep sending are always the newest, so some slices start with an overdue reader, which would otherwise never be served.
    */
   #ranked(readers: ReadonlySet<Reader>, nowMs: number): Set<Reader> {
     const ranked = [...readers].map((reader) => {
@@ -181,7 +185,7 @@ export class ReadScheduler {
       return { reader, cost, order: 0, atMs: nowMs, ...this.#arrivals.get(reader) }
     })
     const oldest = ranked.reduce((a, b) => (b.order < a.order ? b : a))
-    if (nowMs - oldest.atMs >= OVERDUE_MS) oldest.cost = -Infinity
+    if (this.#slices % OVERDUE_SLICES === 0 && nowMs - oldest.atMs >= OVERDUE_MS) oldest.cost = -Infinity
     return new Set(ranked.sort((a, b) => a.cost - b.cost || b.order - a.order).map(({ reader }) => reader))
   }
 

@@ -121,3 +121,18 @@ test.each([0.5, 2])('an unauthenticated reader is served while 100 newer ones ke
   while (clock.monotonicMs() < 2_000) clock.advance(1)
   expect(isServed).toBe(true)
 })
+
+test('overdue readers that each take a whole slice leave time for a new one', () => {
+  const clock = new ManualClock()
+  const scheduler = new ReadScheduler(clock, true)
+  for (let at = 0; at < 1_000; at++) {
+    const wake = (): void => scheduler.charge(reader, 10, clock.monotonicMs())
+    const reader: Reader = { owner: '10.0.0.7', stillQueued() {}, wake }
+    scheduler.enqueue(reader)
+  }
+  clock.advance(2_000)
+  let isServed = false
+  scheduler.enqueue({ owner: '10.0.0.7', stillQueued() {}, wake: () => void (isServed = true) })
+  clock.advance(30)
+  expect(isServed).toBe(true)
+})
