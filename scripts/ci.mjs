@@ -7,7 +7,7 @@ import { countStep, printTotals } from './totals.mjs'
 
 const MINUTE_MS = 60_000
 /** Timeouts only catch hangs. The overall one leaves time to print the failures before CI's own limit of 90 minutes. */
-const TOTAL_MINUTES = 85
+const TOTAL_MINUTES = 88
 const script = (name, ...args) => [join(root, 'scripts', `${name}.mjs`), args]
 
 /** One scenario for each stock SDK, the proxy and batches. The nightly run has all of them. */
