@@ -127,20 +127,21 @@ export function toStored(sections: Sections, nowMs: number): Converted {
   // The producer's clock may be wrong, but not the difference between two of its times.
   if (ttlMs > 0) set(JmsProperty.timeToLiveMs, ttlMs)
   else if (expiryMs > 0 && createdMs > 0) set(JmsProperty.timeToLiveMs, Math.max(0, expiryMs - createdMs))
-  const deliverMs = deliveryTimeOf(sections.map('message-annotations'), nowMs)
-  if (deliverMs > nowMs) set(PropertyName.TIMER_DELIVER_MS, deliverMs)
+  const timer = timerOf(sections.map('message-annotations'))
+  if (timer !== undefined) set(...timer)
   const typed = Array.from(sections.map('application-properties'), ([name, value]) => typedOf(name, value, sections))
   addTypedProperties(properties, typed)
   return { body, properties, bornMs: createdMs > 0 ? createdMs : nowMs }
 }
 
-function deliveryTimeOf(annotations: ReadonlyMap<string, Value>, nowMs: number): number {
+/** The gateway's clock is not used: the group decides when a message is due, and a repeated message must have the same properties. */
+function timerOf(annotations: ReadonlyMap<string, Value>): [property: string, ms: number] | undefined {
   const [time, delay] = [annotations.get('x-opt-delivery-time'), annotations.get('x-opt-delivery-delay')]
-  if (time === undefined && delay === undefined) return 0
+  if (time === undefined && delay === undefined) return undefined
   const ms = integerOf(time ?? delay)
   if (ms === undefined)
     throw new AmqpError('invalid-field', 'the delivery time or delay must be a number of milliseconds')
-  return time === undefined ? nowMs + ms : ms
+  return ms > 0 ? [time === undefined ? PropertyName.TIMER_DELAY_MS : PropertyName.TIMER_DELIVER_MS, ms] : undefined
 }
 
 function bodyOf(sections: Sections): [kind: string, body: Buffer] {

@@ -59,6 +59,27 @@ test('redelivers in order, counts only failed deliveries, and dead-letters rejec
   expect(bodies(await (await other.receiver(`%DLQ%JMS_Q_${queue}`)).take(1))).toEqual(['rejected'])
 })
 
+test.each(['time', 'delay'])('a message with a delivery %s is deduplicated after it was due', async (kind) => {
+  const [queue, client] = [`repeated-${kind}`, new Client(cluster)]
+  await admin().createTopic({ topic: queue, broker: 'broker-a', queues: 1, deduplicationWindowMs: 3_600_000 })
+  await routed(queue)
+  const [sender, inbox] = [await client.sender(queue), await client.receiver(queue)]
+  const startMs = Date.now()
+  const send = (key: string, dueMs: number) =>
+    client.transfer(sender, {
+      body: key,
+      application_properties: { IDEMPOTENCY_KEY: key },
+      message_annotations: { [`x-opt-delivery-${kind}`]: kind === 'time' ? dueMs : 500 },
+    })
+  await send('job-1', startMs + 500)
+  const { message } = await inbox.one()
+  expect(Date.now() - startMs).toBeGreaterThan(400)
+  expect(message.application_properties).toEqual({ IDEMPOTENCY_KEY: 'job-1' })
+  await send('job-1', startMs + 500)
+  await send('job-2', Date.now() + 500)
+  expect(bodies(await inbox.take(1))).toEqual(['job-2'])
+})
+
 test('a dead letter that a client sends again is delivered despite a deduplication window, each time', async () => {
   const [queue, client] = ['replayed', new Client(cluster)]
   await admin().createTopic({ topic: queue, broker: 'broker-a', queues: 1, deduplicationWindowMs: 3_600_000 })
