@@ -28,7 +28,7 @@ const BUSY_COST_MS = 0.2 * (COST_HALF_LIFE_MS / Math.LN2)
 const HANDSHAKE_COST_MS = 10
 /** In a background queue, the reader that has waited longest goes first once it has waited this long. */
 const OVERDUE_MS = 1_000
-/** Only one slice in this many starts with it. A TLS handshake can take a whole slice, and would leave none for new connections. */
+/** Only one slice in this many starts with an overdue reader, because one TLS handshake can use up a slice. */
 const OVERDUE_SLICES = 5
 
 interface Cost {
