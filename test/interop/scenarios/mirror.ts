@@ -12,25 +12,15 @@ import { Application } from '../support/application.ts'
 import { runCommands } from '../support/guide.ts'
 import { leaderAddress, startRaftmq } from '../support/raftmq.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
+import { sendText } from '../support/send-text.ts'
 import { type StockOptions, type StockRelease, startStock } from '../support/stock.ts'
 
 /** Long enough to outlast the promotion. */
 const PENDING = { delayLevel: 3, timerMs: 10_000 }
 const INVISIBLE_MS = 20_000
+/** For up to 5 s after its election, a stock master discards the offsets that pops advance (`PopBufferMergeService.run`). */
+const NEW_MASTER_MS = 6_000
 const TAIL_MESSAGES = 300
-
-const send = (address: string, topic: string, body: string, more = '') => {
-  const message = {
-    topic,
-    queueId: 0,
-    sysFlag: 0,
-    flag: 0,
-    bornTimestamp: Date.now(),
-    properties: `UNIQ_KEY\u0001${body}\u0002${more}`,
-  }
-  const defaults = { producerGroup: 'raw', defaultTopic: 'TBW102', defaultTopicQueueNums: 4, reconsumeTimes: 0 }
-  return sendRaw(address, RequestCode.SEND_MESSAGE, { ...message, ...defaults }, Buffer.from(body))
-}
 
 const pop = (address: string, topic: string, maxMsgNums: number) => {
   const times = { invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: Date.now() }
@@ -100,32 +90,32 @@ async function moveApplication(context: Context, release: StockRelease, topology
       await stock.killLeader()
       await until(
         'a send to the next leader',
-        async () => (await send((await stock.leader()).address, busy, 'probe').catch(() => undefined))?.code === 0,
+        async () => (await sendText((await stock.leader()).address, busy, 'probe').catch(() => undefined))?.code === 0,
         () => 'none',
       )
     }
     const source = (await stock.leader()).address
-    await send(source, busy, 'first')
+    await sendText(source, busy, 'first')
     await until('the mirror', isCaughtUp, progress)
     if (release === '5.5') {
-      for (const body of ['acknowledged', 'unacknowledged']) await send(source, popped, body)
-      await pause(500)
+      for (const body of ['acknowledged', 'unacknowledged']) await sendText(source, popped, body)
+      await pause(topology === 'dledger-3' ? NEW_MASTER_MS : 500)
       const { extFields, body } = await pop(source, popped, 2)
       assert.equal(decodeRecords(body).length, 2)
       const extraInfo = `0 ${extFields?.['popTime']} ${INVISIBLE_MS} ${extFields?.['reviveQid']} 0 broker-a 0 0`
-      const { code, remark } = await sendRaw(source, RequestCode.ACK_MESSAGE, {
-        consumerGroup: 'poppers',
-        topic: popped,
-        queueId: 0,
-        offset: 0,
-        extraInfo,
-      })
+      const queue = { consumerGroup: 'poppers', topic: popped, queueId: 0 }
+      const { code, remark } = await sendRaw(source, RequestCode.ACK_MESSAGE, { ...queue, offset: 0, extraInfo })
       assert.equal(code, 0, remark ?? '')
+      await until(
+        'the source to commit the offset of the pop',
+        async () => (await sendRaw(source, RequestCode.QUERY_CONSUMER_OFFSET, queue)).extFields?.['offset'] === '2',
+        () => 'a lower one',
+      )
     }
     await application.sendRound(PENDING)
     await application.stop()
     // On a slow machine, the application's delayed messages are delivered before the promotion.
-    await send(source, busy, 'in two hours', 'DELAY\u000118\u0002')
+    await sendText(source, busy, 'in two hours', 'DELAY\u000118\u0002')
 
     await run(rehearse)
 
@@ -134,7 +124,7 @@ async function moveApplication(context: Context, release: StockRelease, topology
     let lastMs = 0
     const sending = (async () => {
       for (let at = 0; ; at++) {
-        if ((await send(source, busy, `tail${at}`)).code !== 0) return
+        if ((await sendText(source, busy, `tail${at}`)).code !== 0) return
         lastMs = Date.now()
         if (acknowledged.push(`tail${at}`) > TAIL_MESSAGES) await pause(5)
       }

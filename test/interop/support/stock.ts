@@ -9,6 +9,7 @@ import { runJava, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
+import { sendText } from './send-text.ts'
 import type { Target } from './target.ts'
 
 export type StockRelease = '4.9' | '5.5'
@@ -133,7 +134,7 @@ async function launch(main: string, directory: string, options: StockOptions): P
 /** Waits until the server is ready. The error includes its output. */
 async function started(server: Server, isReady: () => Promise<boolean>): Promise<void> {
   for (let i = 0; !(await isReady()); i++) {
-    if (i > 600 || server.child.exitCode !== null) throw new Error(`a stock server did not start:\n${server.output()}`)
+    if (i > 1_800 || server.child.exitCode !== null) throw new Error(`a stock server did not start:\n${server.output()}`)
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }
@@ -219,7 +220,11 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
   const allStarted = async (): Promise<void> => {
     for (const { server, address } of brokers)
       await started(server, async () => (await registered(namesrv, brokerName)).some((one) => one[1] === address))
-    await leader()
+    const { address } = await leader()
+    if (topology !== 'sync-master-slave') return
+    // A slave that registers before its master only finds it at its next registration. Until then, sends get SLAVE_NOT_AVAILABLE.
+    const isReplicating = async (): Promise<boolean> => (await sendText(address, brokerName, 'probe')).code === 0
+    await started(present(brokers[0], 'the master').server, isReplicating)
   }
   async function leader(): Promise<StockNode> {
     let found: StockNode | undefined
