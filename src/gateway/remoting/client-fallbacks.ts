@@ -19,7 +19,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { type Call, type Origin, type Reply, retainedBytes } from '../../remoting/route.ts'
-import { notifyUnsubscribed } from './bindings/lite.ts'
+import type { LiteNotifier } from './lite-notifier.ts'
 
 const transientCodes: ReadonlySet<number> = new Set([
   ResponseCode.SYSTEM_ERROR,
@@ -40,14 +40,14 @@ const KEY_PART_LENGTH_MAX = 300
 const failedQueries = new WeakMap<Origin, Map<string, number>>()
 
 /** Wraps a call so that error responses its client would misinterpret are replaced or delayed. */
-export function withClientFallbacks(call: Call, clock: Pick<Clock, 'after'>): Call {
-  const respond = responderOf(call, clock)
+export function withClientFallbacks(call: Call, clock: Pick<Clock, 'after'>, lite: LiteNotifier): Call {
+  const respond = responderOf(call, clock, lite)
   if (respond === undefined) return call
   const { code, version, language, fields, body, oneway, connection } = call
   return { code, version, language, fields, body, oneway, connection, hold: () => call.hold(), respond }
 }
 
-function responderOf(call: Call, clock: Pick<Clock, 'after'>): Call['respond'] | undefined {
+function responderOf(call: Call, clock: Pick<Clock, 'after'>, lite: LiteNotifier): Call['respond'] | undefined {
   switch (call.code) {
     case RequestCode.QUERY_CONSUMER_OFFSET:
       return call.version < Version.V5_0_0 ? (reply) => respondToOffsetQuery(call, reply) : undefined
@@ -69,9 +69,14 @@ function responderOf(call: Call, clock: Pick<Clock, 'after'>): Call['respond'] |
         if (isTransient(call, reply)) clock.after(GO_TIMEOUT_DELAY_MS, () => call.respond(reply))
         else call.respond(reply)
       }
+    case RequestCode.LITE_SUBSCRIPTION_CTL:
+      return (reply) => {
+        lite.subscribed(call, reply)
+        call.respond(reply)
+      }
     case RequestCode.POP_LITE_MESSAGE:
       return (reply) => {
-        notifyUnsubscribed(call, reply)
+        lite.popped(call, reply)
         call.respond(reply)
       }
     default:

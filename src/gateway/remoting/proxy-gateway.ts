@@ -31,6 +31,7 @@ import { popBindings } from './bindings/pop.ts'
 import { produceBindings } from './bindings/produce.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
+import { LiteNotifier } from './lite-notifier.ts'
 import { StaleRequestFilter } from './stale-request-filter.ts'
 import { DEFAULT_REGION } from '../../lib/rocketmq-constants.ts'
 
@@ -91,9 +92,10 @@ export class ProxyGateway {
     })
     const dispatch = (call: Call): void => routes.dispatch(call)
     this.#staleRequests = new StaleRequestFilter({ clock, dispatch, leadership: { isReady: false } })
+    const lite = new LiteNotifier()
     this.router = new Router({
       routes: [],
-      adapt: (call) => withClientFallbacks(call, clock),
+      adapt: (call) => withClientFallbacks(call, clock, lite),
       intercept: (call) => {
         if (!this.#staleRequests.intercept(call)) dispatch(call)
         return true

@@ -23,6 +23,7 @@ import { allowsStale, STALE } from '../../remoting/stale-reads.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
+import { LiteNotifier } from './lite-notifier.ts'
 import { AttemptedCall, CallForwarder, type CallForwarderDeps } from './forwarding.ts'
 import { policyOf } from './routes.ts'
 import { StaleRequestFilter, type StaleRequestFilterDeps } from './stale-request-filter.ts'
@@ -80,10 +81,11 @@ export class RequestDispatcher {
       dispatch: (call) => this.#dispatch(call),
       unknownOutcomes: () => this.unknownOutcomes,
     })
+    const lite = new LiteNotifier()
     this.router = new Router({
       routes: [],
       log: deps.log,
-      adapt: (call) => withClientFallbacks(call, deps.clock),
+      adapt: (call) => withClientFallbacks(call, deps.clock, lite),
       intercept: (call) => {
         if (!this.#staleRequests.intercept(call)) this.#dispatch(call)
         return true

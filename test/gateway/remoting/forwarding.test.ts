@@ -2,6 +2,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
 import { RequestDispatcher } from '../../../src/gateway/remoting/request-dispatcher.ts'
 import { withClientFallbacks } from '../../../src/gateway/remoting/client-fallbacks.ts'
+import { LiteNotifier } from '../../../src/gateway/remoting/lite-notifier.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts.ts'
@@ -110,7 +111,7 @@ test.each([
   const clock = new ManualClock()
   const replies: Reply[] = []
   const call = callOf({ code, language: LanguageCode.GO, respond: (reply) => replies.push(reply) })
-  withClientFallbacks(call, clock).respond({ code: 1, remark })
+  withClientFallbacks(call, clock, new LiteNotifier()).respond({ code: 1, remark })
   expect(replies).toHaveLength(immediateResponses)
   clock.advance(4_000)
   expect(replies).toEqual([{ code: 1, remark }])
@@ -119,7 +120,8 @@ test.each([
 /** What the client receives at once if the broker responds with `reply`. */
 function received(request: Parameters<typeof callOf>[0], reply: Reply): Reply | undefined {
   const replies: Reply[] = []
-  withClientFallbacks(callOf({ ...request, respond: (one) => replies.push(one) }), new ManualClock()).respond(reply)
+  const call = callOf({ ...request, respond: (one) => replies.push(one) })
+  withClientFallbacks(call, new ManualClock(), new LiteNotifier()).respond(reply)
   return replies[0]
 }
 
@@ -388,3 +390,56 @@ function partOf(bornMs: number): Buffer {
   }
   return encodeSendParts([part], sendPartLength(part))
 }
+
+describe('the notification of a lost lite subscription', () => {
+  function gateway() {
+    const lite = new LiteNotifier()
+    const exchange = (request: Parameters<typeof callOf>[0], reply: Reply): void =>
+      withClientFallbacks(callOf(request), new ManualClock(), lite).respond(reply)
+    return {
+      subscribe(change: object = {}, code = 0, connection = new FakeOrigin()): FakeOrigin {
+        const subscriptionSet = [{ action: 'PARTIAL_ADD', topic: 't', group: 'g', clientId: 'c', ...change }]
+        const body = Buffer.from(JSON.stringify({ subscriptionSet }))
+        exchange({ code: RequestCode.LITE_SUBSCRIPTION_CTL, connection, body }, { code })
+        return connection
+      },
+      pop(connection = new FakeOrigin()): FakeOrigin {
+        const request = { code: RequestCode.POP_LITE_MESSAGE, header: { consumerGroup: 'g', clientId: 'c' } }
+        exchange({ ...request, connection }, { code: 0, header: { raftmqUnsubscribed: 'x' } })
+        return connection
+      },
+    }
+  }
+  const header = { liteTopic: 'x', consumerGroup: 'g', clientId: 'c' }
+  const notified = [{ code: RequestCode.NOTIFY_UNSUBSCRIBE_LITE, header }]
+
+  test('reaches the connection that subscribed, and no bystander or refused request', () => {
+    const { subscribe, pop } = gateway()
+    const own = subscribe()
+    const others = [
+      subscribe({ group: 'g2' }),
+      subscribe({ clientId: 'c2' }),
+      subscribe({}, 16),
+      subscribe({ topic: [] }),
+    ]
+    expect(pop().received).toEqual(notified)
+    expect(own.received).toEqual(notified)
+    expect(others.flatMap(({ received: requests }) => requests)).toEqual([])
+  })
+
+  test('is sent once if one connection does both', () => {
+    const { subscribe, pop } = gateway()
+    expect(pop(subscribe()).received).toEqual(notified)
+  })
+
+  test('waits for the next subscription request of a client that others have displaced from memory', () => {
+    const { subscribe, pop } = gateway()
+    const own = subscribe()
+    for (let at = 0; at < 20_000; at++) subscribe({ clientId: `other-${at}` })
+    pop()
+    expect(own.received).toEqual([])
+    subscribe({ action: 'COMPLETE_ADD' }, 0, own)
+    pop()
+    expect(own.received).toEqual(notified)
+  })
+})

@@ -34,7 +34,7 @@ import {
   PopLiteMessageRequestHeader,
   TriggerLiteDispatchRequestHeader,
 } from '../../../remoting/headers/lite.ts'
-import type { Call, Reply } from '../../../remoting/route.ts'
+import type { Reply } from '../../../remoting/route.ts'
 import { type Binding, bind, type RequestFrame, withBody } from './binding.ts'
 import { ORDER_REVIVE_QID } from './pop.ts'
 
@@ -106,18 +106,6 @@ function encodePop(
   if (outcome === 'found') return { code: ResponseCode.SUCCESS, remark: 'FOUND', header, body: slices }
   const code = outcome === 'empty' ? ResponseCode.POLLING_TIMEOUT : ResponseCode.POLLING_FULL
   return { code, remark: 'NO_MESSAGE_IN_QUEUE', header }
-}
-
-/**
- * Sends NOTIFY_UNSUBSCRIBE_LITE for the subscriptions that the response to a pop lists as lost. It runs where the client is
- * connected, which need not be the node that executed the pop.
- */
-export function notifyUnsubscribed({ connection, fields }: Call, { header }: Reply): void {
-  const lost = header?.['raftmqUnsubscribed']
-  if (typeof lost !== 'string') return
-  const client = { consumerGroup: fields.get('consumerGroup'), clientId: fields.get('clientId') }
-  for (const liteTopic of lost.split(','))
-    connection.invokeOneway({ code: RequestCode.NOTIFY_UNSUBSCRIBE_LITE, header: { liteTopic, ...client } })
 }
 
 const encodeLag = ({ liteTopic, lag, earliestUnconsumedMs, inFlight, reconsumeTimes }: LiteLag) => ({

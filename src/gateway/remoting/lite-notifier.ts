@@ -1,0 +1,56 @@
+/**
+ * Sends NOTIFY_UNSUBSCRIBE_LITE for the subscriptions that the response to a pop lists as lost. It runs where the client is connected,
+ * which need not be the node that executed the pop.
+ *
+ * RocketMQ's proxy ignores requests on the connections on which it pops (ClusterServiceManager), so the connection that last changed the
+ * client's subscriptions is notified too.
+ */
+import { errorCode } from '../../lib/errors.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import { LiteSubscriptionCtlRequestBody } from '../../remoting/bodies/lite.ts'
+import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
+import type { Call, Origin, Reply } from '../../remoting/route.ts'
+
+/** Clients repeat their subscriptions every 30 s, so a forgotten one is notified later. */
+const CLIENTS_MAX = 20_000
+/** Bounds the work of decoding a body a second time. It has room for the default quota of 2,000 keys. */
+const BODY_BYTES_MAX = 256 * 1024
+
+/** The result is a copy, so it does not retain the request. */
+const keyOf = (group: string | undefined, clientId: string | undefined): string => JSON.stringify([group, clientId])
+
+export class LiteNotifier {
+  readonly #connections = new Map<string, WeakRef<Origin>>()
+
+  /** Call it with the response to a LITE_SUBSCRIPTION_CTL. Only a success shows that the request was authorized and valid. */
+  subscribed({ body, connection, oneway }: Call, { code }: Reply): void {
+    if (oneway || code !== ResponseCode.SUCCESS || body.length > BODY_BYTES_MAX) return
+    const change = changeIn(body)
+    if (change === undefined) return
+    const key = keyOf(change.group, change.clientId)
+    this.#connections.delete(key)
+    if (change.action !== 'COMPLETE_REMOVE') this.#connections.set(key, new WeakRef(connection))
+    evictOldest(this.#connections, CLIENTS_MAX)
+  }
+
+  /** Call it with the response to a POP_LITE_MESSAGE. */
+  popped({ connection, fields }: Call, { header }: Reply): void {
+    const lost = header?.['raftmqUnsubscribed']
+    if (typeof lost !== 'string') return
+    const client = { consumerGroup: fields.get('consumerGroup'), clientId: fields.get('clientId') }
+    const subscribing = this.#connections.get(keyOf(client.consumerGroup, client.clientId))?.deref()
+    for (const target of new Set([connection, subscribing ?? connection]))
+      for (const liteTopic of lost.split(','))
+        target.invokeOneway({ code: RequestCode.NOTIFY_UNSUBSCRIBE_LITE, header: { liteTopic, ...client } })
+  }
+}
+
+/** Undefined if the body is malformed, which the node that accepted it may have judged differently. */
+function changeIn(body: Buffer) {
+  try {
+    return LiteSubscriptionCtlRequestBody.decode(body).subscriptionSet[0]
+  } catch (error) {
+    if (errorCode(error) === undefined) throw error
+    return undefined
+  }
+}
