@@ -391,30 +391,31 @@ function partOf(bornMs: number): Buffer {
   return encodeSendParts([part], sendPartLength(part))
 }
 
-describe('the notification of a lost lite subscription', () => {
-  function gateway() {
-    const lite = new LiteNotifier()
-    const exchange = (request: Parameters<typeof callOf>[0], reply: Reply): void =>
-      withClientFallbacks(callOf(request), new ManualClock(), lite).respond(reply)
-    return {
-      subscribe(change: object = {}, code = 0, connection = new FakeOrigin()): FakeOrigin {
-        const subscriptionSet = [{ action: 'PARTIAL_ADD', topic: 't', group: 'g', clientId: 'c', ...change }]
-        const body = Buffer.from(JSON.stringify({ subscriptionSet }))
-        exchange({ code: RequestCode.LITE_SUBSCRIPTION_CTL, connection, body }, { code })
-        return connection
-      },
-      pop(connection = new FakeOrigin()): FakeOrigin {
-        const request = { code: RequestCode.POP_LITE_MESSAGE, header: { consumerGroup: 'g', clientId: 'c' } }
-        exchange({ ...request, connection }, { code: 0, header: { raftmqUnsubscribed: 'x' } })
-        return connection
-      },
-    }
+function liteGateway() {
+  const lite = new LiteNotifier()
+  const exchange = (request: Parameters<typeof callOf>[0], reply: Reply): void =>
+    withClientFallbacks(callOf(request), new ManualClock(), lite).respond(reply)
+  return {
+    subscribe: (change: object = {}, code = 0, connection = new FakeOrigin()): FakeOrigin => {
+      const subscriptionSet = [{ action: 'PARTIAL_ADD', topic: 't', group: 'g', clientId: 'c', ...change }]
+      const body = Buffer.from(JSON.stringify({ subscriptionSet }))
+      exchange({ code: RequestCode.LITE_SUBSCRIPTION_CTL, connection, body }, { code })
+      return connection
+    },
+    pop: (connection = new FakeOrigin()): FakeOrigin => {
+      const request = { code: RequestCode.POP_LITE_MESSAGE, header: { consumerGroup: 'g', clientId: 'c' } }
+      exchange({ ...request, connection }, { code: 0, header: { raftmqUnsubscribed: 'x' } })
+      return connection
+    },
   }
+}
+
+describe('the notification of a lost lite subscription', () => {
   const header = { liteTopic: 'x', consumerGroup: 'g', clientId: 'c' }
   const notified = [{ code: RequestCode.NOTIFY_UNSUBSCRIBE_LITE, header }]
 
   test('reaches the connection that subscribed, and no bystander or refused request', () => {
-    const { subscribe, pop } = gateway()
+    const { subscribe, pop } = liteGateway()
     const own = subscribe()
     const others = [
       subscribe({ group: 'g2' }),
@@ -428,12 +429,12 @@ describe('the notification of a lost lite subscription', () => {
   })
 
   test('is sent once if one connection does both', () => {
-    const { subscribe, pop } = gateway()
+    const { subscribe, pop } = liteGateway()
     expect(pop(subscribe()).received).toEqual(notified)
   })
 
   test('waits for the next subscription request of a client that others have displaced from memory', () => {
-    const { subscribe, pop } = gateway()
+    const { subscribe, pop } = liteGateway()
     const own = subscribe()
     for (let at = 0; at < 20_000; at++) subscribe({ clientId: `other-${at}` })
     pop()

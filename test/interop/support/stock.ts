@@ -134,7 +134,8 @@ async function launch(main: string, directory: string, options: StockOptions): P
 /** Waits until the server is ready. The error includes its output. */
 async function started(server: Server, isReady: () => Promise<boolean>): Promise<void> {
   for (let i = 0; !(await isReady()); i++) {
-    if (i > 1_800 || server.child.exitCode !== null) throw new Error(`a stock server did not start:\n${server.output()}`)
+    if (i > 1_800 || server.child.exitCode !== null)
+      throw new Error(`a stock server did not start:\n${server.output()}`)
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }
