@@ -11,7 +11,7 @@ import { LiteSubscriptionCtlRequestBody } from '../../remoting/bodies/lite.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Call, Origin, Reply } from '../../remoting/route.ts'
 
-/** Clients repeat their subscriptions every 30 s, so a forgotten one is notified later. */
+/** Clients repeat their subscriptions every 30 s, so an evicted client is notified after its next repetition. */
 const CLIENTS_MAX = 20_000
 /** Bounds the work of decoding a body a second time. It has room for the default quota of 2,000 keys. */
 const BODY_BYTES_MAX = 256 * 1024
