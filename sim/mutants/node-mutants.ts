@@ -312,8 +312,8 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'a JMS transaction commits its sends without its acknowledgements',
     file: 'broker/extensions/jms/destinations-table',
-    find: 'this.leases.touch(id)\n      this.#settle(settlements)',
-    replace: 'this.leases.touch(id)\n      void settlements',
+    find: 'lease.commits[slot] = sequence',
+    replace: 'lease.commits[slot] = sequence; settlements = []',
     scope: 'node',
     reference: 'JMS 2.0 §6.2.7',
   },
