@@ -10,7 +10,7 @@ import { replaceBetween } from './generated-section.ts'
 import { markdownTable } from '../src/tools/report/text.ts'
 import { runCampaign } from './campaign.ts'
 import type { Failure } from './chunk.ts'
-import { applyMutant } from './mutants/apply-mutant.ts'
+import { applyEdit, applyMutant, editsOf } from './mutants/apply-mutant.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
 
@@ -60,6 +60,7 @@ async function main(args: readonly string[]): Promise<number> {
   const { only = '', scope = '', survey } = flags
   const chosen = mutants.filter((mutant) => mutant.name.includes(only) && mutant.scope.startsWith(scope))
   if (chosen.length === 0) throw new TypeError('no mutant matches --only and --scope')
+  checkCompiledText()
   const recorded = survey === undefined ? recordedSeeds() : new Map<string, number>()
   const results = await inParallel(chosen, (mutant) => detect(mutant, { survey, recorded: recorded.get(mutant.name) }))
   if (flags.writePage === true) writePage(results)
@@ -72,6 +73,13 @@ async function main(args: readonly string[]): Promise<number> {
   }
   console.log(`mutants: ${results.length} run, ${results.length - caught.length} survived`)
   return caught.length === results.length ? 0 : 1
+}
+
+/** CI runs only the mutants of the core, so every run checks that all of them still match the compiled code. */
+function checkCompiledText(): void {
+  for (const mutant of mutants)
+    for (const edit of editsOf(mutant))
+      applyEdit(mutant.name, edit, readFileSync(join(tree, 'src', `${edit.file}.js`), 'utf8'))
 }
 
 /** The detecting seeds recorded in `docs/internals/testing.md`, by mutant name. */
