@@ -255,9 +255,10 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumers keep their offsets when a topic is recreated',
-    file: 'broker/messaging/consume/pull-resets',
-    find: 'this.#add({ topic, group, queueId, to: 0, from: undefined, isRestart: true }, owner)',
-    replace: 'void 0',
+    // Several guards redirect such a consumer, and each would hide the loss of another, so this edit is where they meet.
+    file: 'broker/messaging/consume/pull',
+    find: 'if (resetTo !== undefined) {',
+    replace: 'if (resetTo !== undefined && resetTo > 0) {',
     scope: 'node',
     reference: 'RocketMQ: the first messages of a recreated topic are skipped',
   },

@@ -118,14 +118,15 @@ export class TopicRecreationWorkload implements Feature {
   async #produce(): Promise<void> {
     const { host } = this.#deps
     while (!this.#isStopped) {
-      await this.#send(idFor('g', ++this.#count, BODY_BYTES))
+      await this.#send()
       await host.sleep(host.random.next() * 150)
     }
   }
 
   /** Some messages are delayed and may become due after their topic is deleted or recreated. */
-  async #send(id: string): Promise<void> {
+  async #send(): Promise<void> {
     const { random } = this.#deps.host
+    const id = idFor('g', ++this.#count, BODY_BYTES)
     const delay = random.next() < 0.2 ? { delayMs: random.integer(100, 1500) } : {}
     this.#generations.beginSend(id)
     const { isDurable } = await this.#sends.send(id, () =>
@@ -157,13 +158,14 @@ export class TopicRecreationWorkload implements Feature {
       if (isPaused) for (const consumer of this.#consumers) consumer.pause()
       await this.#recreate()
       if (!isPaused) continue
-      for (let sent = 0; sent < BURST_MESSAGES && !this.#isStopped; sent++)
-        await this.#send(idFor('g', ++this.#count, BODY_BYTES))
+      for (let sent = 0; sent < BURST_MESSAGES && !this.#isStopped; sent++) await this.#send()
     }
     await host.sleep(REQUEST_DRAIN_MS)
-    for (const consumer of this.#consumers) consumer.resume()
     // Restore the full queue count so that messages in removed queues are readable again.
     for (const topic of this.#names) await this.#create(topic, QUEUES)
+    // The last recreation often ends after the producers have stopped, which would leave no message to check.
+    for (let sent = 0; sent < BURST_MESSAGES; sent++) await this.#send()
+    for (const consumer of this.#consumers) consumer.resume()
     this.#isSettled = true
   }
 
