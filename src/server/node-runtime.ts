@@ -15,6 +15,7 @@ import type { BrokerStats } from '../broker/foundation/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
 import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
 import type { Tasks } from '../broker/foundation/tasks/tasks.ts'
+import type { RetentionService } from '../broker/foundation/maintenance/retention-service.ts'
 import type { GroupSettings } from '../broker/foundation/settings/group-settings.ts'
 
 export interface NodeRuntimeDeps {
@@ -35,6 +36,7 @@ export interface NodeRuntimeDeps {
   readonly declared: Pick<Declared, 'runtimeInfo'>
   readonly groupSettings: Pick<GroupSettings, 'overridden'>
   readonly tasks: Pick<Tasks, 'failing'>
+  readonly retention: Pick<RetentionService, 'rejectsSends'>
 }
 
 /** A budget is reported to `raftmq doctor` when it, or the share of one of its owners, is this full. */
@@ -128,7 +130,10 @@ function raftRows(
     peerRejections: JSON.stringify(deps.peerRejections),
     overriddenSettings: JSON.stringify(deps.groupSettings.overridden),
     failingTasks: JSON.stringify(deps.tasks.failing()),
-    diskFull: String(log.isDiskFull || state.reserve.isReleased),
+    // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.
+    diskFull: String(
+      log.isDiskFull || state.reserve.isReleased || (deps.leadership.isReady && deps.retention.rejectsSends),
+    ),
     followers: JSON.stringify(followers),
     // Possible data losses caused by elections (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),

@@ -59,6 +59,27 @@ test('by default, only consumed segments are deleted, and sends are rejected whe
   expect(await min()).toBeGreaterThan(10)
 })
 
+test.each([
+  ['consumed', 0.995],
+  ['true', 0.92],
+])(
+  'with cleanFileForciblyEnable=%s, the leader reports a full disk while it rejects sends',
+  async (value, fullRatio) => {
+    const { fill, remark, sendRequest } = await groupWith({ cleanFileForciblyEnable: value })
+    const states: unknown[] = []
+    for (const ratio of [0.5, fullRatio, 0.5]) {
+      await fill(ratio)
+      const { body } = await sendRequest(RequestCode.GET_BROKER_RUNTIME_INFO, {})
+      states.push([await remark(), /"raftmq\.diskFull":"(\w+)"/.exec(body.toString())?.[1]])
+    }
+    expect(states).toEqual([
+      ['', 'false'],
+      [expect.stringContaining('disk full'), 'true'],
+      ['', 'false'],
+    ])
+  },
+)
+
 test('a topic that no group has read yet is kept', async () => {
   const { send, commit, fill, sendRequest } = await groupWith()
   for (let sent = 0; sent < 10; sent++) await send('Unread', BODY)
