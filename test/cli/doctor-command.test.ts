@@ -123,6 +123,16 @@ describe('checks', () => {
     expect(failures(change)).toEqual(expected)
   })
 
+  test.each([
+    ['1.0.0', /^Run "raftmq config set/],
+    ['0.9.0', /^Finish the rolling upgrade/],
+  ])('the fix for a setting that differs on a node of version %s matches %s', (version, fix) => {
+    const nodes = [node(0, { rows: { version }, settings: { fileReservedTime: '1' } }), node(1), node(2)]
+    const results = diagnose({ nowMs: 0, problems: [], moves: [], namesrvs: [], nodes })
+    const findings = results.flatMap((result) => result.findings)
+    expect(findings.find(({ problem }) => problem.startsWith('fileReservedTime differs'))?.fix).toMatch(fix)
+  })
+
   test('an unreachable node is an error only while it is a member', () => {
     expect([statusWith('n1', 'n2'), statusWith('n1')]).toEqual(['error', 'warning'])
   })

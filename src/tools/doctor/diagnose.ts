@@ -441,13 +441,17 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
         'Set the same value in all files and restart the nodes one at a time.',
       )
     }
+    // Versions may have different defaults, and setting the only value that all of them accept would keep the old one.
+    const isUpgrading = new Set(members.map((node) => row(node, 'version'))).size > 1
     for (const [key, values] of inEffect) {
       const option = Object.hasOwn(table, key) ? table[key] : undefined
-      yield (option?.scope === 'group' ? error : warning)(
-        `${key} differs within ${group}, so behavior changes with the leader: ${values}`,
+      const fix =
         option?.isLive === true
           ? `Run "raftmq config set ${key}=VALUE --broker ${group}".`
-          : 'Set the same value on all nodes and restart them one at a time.',
+          : 'Set the same value on all nodes and restart them one at a time.'
+      yield (option?.scope === 'group' ? error : warning)(
+        `${key} differs within ${group}, so behavior changes with the leader: ${values}`,
+        isUpgrading ? 'Finish the rolling upgrade and check again, because the default may have changed.' : fix,
       )
     }
   }
