@@ -5,8 +5,9 @@ import { connectAsync } from 'mqtt'
 import { expect, test, vi } from 'vitest'
 import { Admin, type ClientOptions, Producer } from '../../src/client/index.ts'
 import { opened } from '../support/open.ts'
-import { eventually, FIRST, HOSTS, Operator, PASSWORD, TOLERATE_STALLS } from './operator.ts'
+import { eventually, FIRST, HOSTS, Operator, PASSWORD } from './operator.ts'
 import { blocksOf, root } from './pages.ts'
+import { TOLERATE_STALLS } from '../support/tolerate-stalls.ts'
 
 const timeout = 300_000
 const CA = 'raftmq-config/admin/ca.pem'

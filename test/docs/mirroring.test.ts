@@ -2,7 +2,8 @@
 import { copyFileSync, mkdirSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { expect, test } from 'vitest'
-import { eventually, Operator, TOLERATE_STALLS } from './operator.ts'
+import { eventually, Operator } from './operator.ts'
+import { TOLERATE_STALLS } from '../support/tolerate-stalls.ts'
 
 const timeout = 300_000
 const NETWORKS = { source: '10.1.0', standby: '10.2.0' }

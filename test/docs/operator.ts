@@ -55,6 +55,7 @@ import { raftmqProgram } from '../../testkit/raftmq-up.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { answering, type Outcome, runWith, terminal } from '../support/terminal.ts'
 import { blocksOf, commandsIn } from './pages.ts'
+import { TOLERATE_STALLS } from '../support/tolerate-stalls.ts'
 
 const HOST = /\b10\.\d\.0\.\d+\b/
 const PORTS = 96
@@ -98,15 +99,7 @@ export const FIRST = '10.0.0.1'
 export const HOSTS = [FIRST, '10.0.0.2', '10.0.0.3']
 /** What the operator types at a prompt. */
 export const PASSWORD = 'a-long-password'
-/** Keeps a stall of the machine from causing an election or a refusal, which would fail a command. */
-export const TOLERATE_STALLS = {
-  raftElectionTimeoutMinMs: '2000',
-  raftElectionTimeoutMaxMs: '3000',
-  slowDiskLimitMs: '60000',
-  brokerFastFailureEnable: 'false',
-  proposalTimeoutMs: '15000',
-}
-/** Likewise for clients. */
+/** The counterpart of `TOLERATE_STALLS` for clients. */
 const PATIENCE = { connectTimeoutMs: 20_000, requestTimeoutMs: 20_000 }
 
 export const eventually = <T>(check: () => Promise<T>): Promise<T> =>

@@ -9,9 +9,9 @@ import { programClassPath } from '../../../testkit/java/maven.ts'
 import { javaSources, temporaryDirectory } from '../../../testkit/paths.ts'
 import { raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
 import { runCommands } from '../support/guide.ts'
-import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import type { Scenario } from '../support/scenario.ts'
 import { certificatePath } from '../support/tls-servers.ts'
+import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 
 const CHECKS = 15
 const BODIES = [Buffer.from('héllo'), Buffer.of(0, 255)] as const
@@ -39,7 +39,7 @@ export const jms: readonly Scenario[] = [false, true].map((isSecured) => ({
   timeoutMs: 2 * TIMEOUT_MS,
   async run() {
     const dir = temporaryDirectory('jms')
-    const settings = [...TOLERATE_STALLS, 'amqpLeaseMs=20000', ...(isSecured ? SECURED : [])]
+    const settings = [...TOLERATE_STALLS_LINES, 'amqpLeaseMs=20000', ...(isSecured ? SECURED : [])]
     const cluster = await raftmqUp({ dir, settings, args: ['--amqp', '--no-console', '--no-grpc'] })
     try {
       const { namesrv } = cluster

@@ -10,9 +10,9 @@ import { sendRaw } from '../../../testkit/raw-request.ts'
 import { blocksOf } from '../../docs/pages.ts'
 import { Application } from '../support/application.ts'
 import { follow, runCommands } from '../support/guide.ts'
-import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
 import { type StockOptions, type StockTarget, startStock } from '../support/stock.ts'
+import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 
 const GET_MAX_OFFSET = 30
 const GET_ROUTEINFO_BY_TOPIC = 105
@@ -39,7 +39,10 @@ async function prepare(root: string, stock: StockTarget): Promise<string[]> {
       `dLegerSelfId=n${at}`,
       `storePathRootDir=${join(directory, 'data')}`,
     ]
-    writeFileSync(join(directory, 'broker-a.properties'), [...lines, ...CHECK_SOON, ...TOLERATE_STALLS].join('\n'))
+    writeFileSync(
+      join(directory, 'broker-a.properties'),
+      [...lines, ...CHECK_SOON, ...TOLERATE_STALLS_LINES].join('\n'),
+    )
     return directory
   })
 }

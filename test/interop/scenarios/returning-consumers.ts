@@ -3,9 +3,9 @@ import assert from 'node:assert/strict'
 import { Admin, AdminConnection, GroupOffsets } from '../../../src/client/index.ts'
 import { type Cluster, startCluster, type StartClusterOptions } from '../../../src/index.ts'
 import type { Received } from '../support/driver.ts'
-import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Context, PATIENCE_MS, pause, type Scenario, until } from '../support/scenario.ts'
 import { mqadmin } from '../support/stock.ts'
+import { TOLERATE_STALLS } from '../../support/tolerate-stalls.ts'
 
 const [topic, group] = ['orders', 'returning']
 /** Long enough for an offset query to fail, and for the client to act on the response. */
@@ -42,14 +42,12 @@ function untilQueues(connection: AdminConnection, count: number): Promise<void> 
   return until(`${count} queues`, async () => (await route())?.readQueues.length === count, String)
 }
 
-const stalls = Object.fromEntries(TOLERATE_STALLS.map((line) => [line.split('=')[0] ?? '', line.split('=')[1] ?? '']))
-
 export const returningConsumers: readonly Scenario[] = [
   ...(['client-4.9', 'client-5.5'] as const).map((release) => ({
     name: `a lite pull consumer that assigns queues without a quorum resumes at its offsets (${release})`,
     isLong: release === 'client-4.9',
     skip,
-    run: withCluster({ properties: { ...stalls, ...FAILS_FAST } }, async (context, cluster, connection) => {
+    run: withCluster({ properties: { ...TOLERATE_STALLS, ...FAILS_FAST } }, async (context, cluster, connection) => {
       const { namesrv } = cluster
       const driver = await context.driver({ release })
       await driver.call('producer', { id: 'p', group: 'producers', namesrv })
@@ -77,25 +75,28 @@ export const returningConsumers: readonly Scenario[] = [
   {
     name: 'a stopped group lags by the messages of added queues and broker groups, and receives them',
     skip,
-    run: withCluster({ brokers: 2, nodes: 1, properties: stalls }, async (context, { namesrv }, connection) => {
-      const admin = new Admin(connection)
-      const driver = await context.driver({ release: 'client-5.5' })
-      await driver.call('push', { id: 'first', topic, group, from: 'last', namesrv })
-      const committed = async () => (await new GroupOffsets(connection).table('broker-a')).get(`${topic}@${group}`)
-      await until('the first commit', async () => (await committed())?.size === 4, String)
-      await driver.call('close', { id: 'first' })
-      await admin.createTopic({ topic, queues: 8 })
-      await untilQueues(connection, 16)
-      await driver.call('producer', { id: 'p', group: 'producers', namesrv })
-      await driver.send('p', { topic, body: 'new', count: 16, shards: 16 })
-      let progress = ''
-      const showsLag = async (): Promise<boolean> =>
-        /Diff Total: 16\b/.test((progress = await mqadmin(namesrv, 'consumerProgress', '-g', group)))
-      await until('a lag of 16', showsLag, () => progress)
-      await driver.call('push', { id: 'second', topic, group, from: 'last', namesrv })
-      const received = (): string[] => bodiesOf(driver.received('second'))
-      await until('all messages', () => received().length >= 16, received)
-      assert.deepEqual(received(), numbered('new', 16))
-    }),
+    run: withCluster(
+      { brokers: 2, nodes: 1, properties: TOLERATE_STALLS },
+      async (context, { namesrv }, connection) => {
+        const admin = new Admin(connection)
+        const driver = await context.driver({ release: 'client-5.5' })
+        await driver.call('push', { id: 'first', topic, group, from: 'last', namesrv })
+        const committed = async () => (await new GroupOffsets(connection).table('broker-a')).get(`${topic}@${group}`)
+        await until('the first commit', async () => (await committed())?.size === 4, String)
+        await driver.call('close', { id: 'first' })
+        await admin.createTopic({ topic, queues: 8 })
+        await untilQueues(connection, 16)
+        await driver.call('producer', { id: 'p', group: 'producers', namesrv })
+        await driver.send('p', { topic, body: 'new', count: 16, shards: 16 })
+        let progress = ''
+        const showsLag = async (): Promise<boolean> =>
+          /Diff Total: 16\b/.test((progress = await mqadmin(namesrv, 'consumerProgress', '-g', group)))
+        await until('a lag of 16', showsLag, () => progress)
+        await driver.call('push', { id: 'second', topic, group, from: 'last', namesrv })
+        const received = (): string[] => bodiesOf(driver.received('second'))
+        await until('all messages', () => received().length >= 16, received)
+        assert.deepEqual(received(), numbered('new', 16))
+      },
+    ),
   },
 ]

@@ -9,9 +9,9 @@ import { freePorts } from '../../../testkit/ports.ts'
 import { type RaftmqProcess, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { blocksOf } from '../../docs/pages.ts'
 import { runCommands } from '../support/guide.ts'
-import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 import { startStock } from '../support/stock.ts'
+import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 
 const WAY_BACK = 'On a secured cluster'
 const admin = { accessKey: 'admin', secretKey: 'REPLACE-WITH-A-LONG-PASSWORD' }
@@ -91,7 +91,7 @@ async function thereAndBack(): Promise<void> {
       `haListenPort=${port + 2}`,
       `storePathRootDir=${join(directory, 'data')}`,
       ...security.filter((line) => !line.includes('MetadataProvider')),
-      ...TOLERATE_STALLS,
+      ...TOLERATE_STALLS_LINES,
     ])
     await untilListed(namesrv, 'broker-a')
     writeFileSync(join(directory, 'source.password'), admin.secretKey)

@@ -11,10 +11,11 @@ import { raftmqUp, spawnRaftmq } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { mqadminAll } from '../support/admin.ts'
 import { Driver } from '../support/driver.ts'
-import { leaderAddress, TOLERATE_STALLS } from '../support/raftmq.ts'
+import { leaderAddress } from '../support/raftmq.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 import { checkOldClient } from './old-clients.ts'
+import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 
 const HOSTS = ['127.0.0.2', '127.0.0.3', '127.0.0.4']
 const REMOTING_PORT = 10_911
@@ -67,7 +68,7 @@ async function behindHaproxy(use: (namesrv: string) => Promise<void>): Promise<v
     run('namesrv', ['bindAddress=127.0.0.1', `listenPort=${namesrvPort}`]),
     ...HOSTS.map((host, at) =>
       run('broker', [
-        ...TOLERATE_STALLS,
+        ...TOLERATE_STALLS_LINES,
         'brokerName=broker-a',
         `namesrvAddr=${namesrv}`,
         `bindAddress=${host}`,
@@ -115,7 +116,7 @@ export const stableAddress: readonly Scenario[] = [
     skip: ownTarget,
     async run(context) {
       const dir = temporaryDirectory('stable')
-      const cluster = await raftmqUp({ dir, stableAddress: true, settings: TOLERATE_STALLS })
+      const cluster = await raftmqUp({ dir, stableAddress: true, settings: TOLERATE_STALLS_LINES })
       try {
         await checkClients(context, cluster.namesrv)
       } finally {

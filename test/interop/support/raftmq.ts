@@ -8,6 +8,7 @@ import { raftmqUp, runRaftmq, type NodeStatus, type UpCluster, type UpNode } fro
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { until } from './scenario.ts'
 import type { Target } from './target.ts'
+import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 
 export { raftmqProgram } from '../../../testkit/raftmq-up.ts'
 
@@ -15,18 +16,6 @@ const GET_ROUTEINFO_BY_TOPIC = 105
 const RESTART_TIMEOUT_MS = 120_000
 /** Stock clients refresh routes every 30 s and send to the old leader until then. */
 const ROUTE_REFRESH_MS = 32_000
-
-/**
- * Keeps a stall of the machine from causing an election, a busy response or an unknown outcome, after which a stock
- * client fails or duplicates a message. A killed leader is still replaced at once, because its connections close.
- */
-export const TOLERATE_STALLS = [
-  'raftElectionTimeoutMinMs=2500',
-  'raftElectionTimeoutMaxMs=3500',
-  'slowDiskLimitMs=60000',
-  'brokerFastFailureEnable=false',
-  'proposalTimeoutMs=15000',
-]
 
 /** The leader as the name server knows it: broker ID 0 in the route. */
 export async function leaderAddress(namesrv: string): Promise<string> {
@@ -56,7 +45,7 @@ export async function startRaftmq({ fillBytes = 0, settings = [] }: RaftmqOption
     rmSync(dir, { recursive: true, force: true })
   }
   try {
-    cluster = await raftmqUp({ dir, settings: [...TOLERATE_STALLS, ...settings] })
+    cluster = await raftmqUp({ dir, settings: [...TOLERATE_STALLS_LINES, ...settings] })
     if (fillBytes > 0) await fill(cluster, fillBytes)
     return { ...targetOf(cluster), clusterSecretFile: join(dir, 'cluster.secret'), close }
   } catch (error) {

@@ -25,6 +25,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type Outcome, runWith, type Terminal, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
+import { TOLERATE_STALLS } from '../../support/tolerate-stalls.ts'
 
 export const HOUR_MS = 3_600_000
 
@@ -96,12 +97,7 @@ export class Node {
       messageDelayLevel: '1s 2s 1h 2h',
       recallMessageEnable: 'true',
       cleanFileForciblyEnable: 'false',
-      // A stall of the machine must not cause an election or a failed send.
-      raftElectionTimeoutMinMs: '2500',
-      raftElectionTimeoutMaxMs: '3500',
-      slowDiskLimitMs: '60000',
-      brokerFastFailureEnable: 'false',
-      proposalTimeoutMs: '15000',
+      ...TOLERATE_STALLS,
       ...settings,
     }
     writeFileSync(this.configFile, formatProperties(Object.entries(this.settings)))

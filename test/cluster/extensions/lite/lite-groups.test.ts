@@ -24,6 +24,7 @@ import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../../testkit/operations.ts'
 import { freePorts } from '../../../../testkit/ports.ts'
 import { until } from '../../../support/until.ts'
+import { TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
 
 const HOUR_MS = 3_600_000
 const IDS = [0, 1, 2]
@@ -50,9 +51,7 @@ function start(id: number): Promise<RunningBroker> {
     enableScriptFilter: true,
     scriptFilterTimeoutMs: 5_000,
     liteTtlCheckInterval: 1_000,
-    // A busy test machine must not cause elections.
-    raftElectionTimeoutMinMs: 2_000,
-    raftElectionTimeoutMaxMs: 4_000,
+    ...TOLERATE_STALLS,
   }
   return startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), {
     log: silentLog,

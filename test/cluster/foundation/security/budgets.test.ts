@@ -30,6 +30,7 @@ import { observe } from '../../../../src/tools/doctor/observe.ts'
 import { freePorts } from '../../../../testkit/ports.ts'
 import { runWith, terminal } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
 
 const eventually = { timeout: 60_000 }
 const root = { accessKey: 'root', secretKey: 'root-secret' }
@@ -62,9 +63,7 @@ async function startGroup(): Promise<void> {
       enableScriptFilter: true,
       maxStateBytes: 4 << 20,
       mqttMaxRetainedBytes: 4 << 20,
-      // A busy test machine must not cause elections.
-      raftElectionTimeoutMinMs: 2_000,
-      raftElectionTimeoutMaxMs: 4_000,
+      ...TOLERATE_STALLS,
       mqttNodeTimeoutMs: 600_000,
     }
     return startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), {

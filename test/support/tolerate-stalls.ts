@@ -1,0 +1,15 @@
+/**
+ * Broker settings for tests that are not about timing. They keep a stall of the machine from causing an election, a busy response or a
+ * timeout, after which a call fails or a stock client duplicates a message. Nodes that share a process also share its stalls. A killed
+ * leader is still replaced at once, because its connections close.
+ */
+export const TOLERATE_STALLS = {
+  raftElectionTimeoutMinMs: '2500',
+  raftElectionTimeoutMaxMs: '3500',
+  slowDiskLimitMs: '60000',
+  brokerFastFailureEnable: 'false',
+  proposalTimeoutMs: '15000',
+}
+
+/** The same settings as lines of a configuration file. */
+export const TOLERATE_STALLS_LINES = Object.entries(TOLERATE_STALLS).map((entry) => entry.join('='))
