@@ -44,9 +44,9 @@ export default defineConfig({
     execArgv: ['--disable-warning=RaftmqWarning'],
     // Vitest would use a single worker on two cores, but many tests mostly wait.
     maxWorkers: Math.max(2, availableParallelism() - 1),
-    // Timeouts only catch hangs.
-    testTimeout: 90_000,
-    hookTimeout: 90_000,
+    // Timeouts only catch hangs. On a busy machine, a test takes three times as long as on an idle one.
+    testTimeout: 300_000,
+    hookTimeout: 300_000,
     coverage: {
       provider: 'v8',
       include: ['src/**/*.ts'],

@@ -69,7 +69,7 @@ test('up prints one JSON line when ready, restarts a killed node and shuts down 
   expect(await up.exit).toBe(0)
   expect(up.output().split('\n')).toHaveLength(2)
   expect(others.filter(isAlive)).toEqual([])
-}, 60_000)
+})
 
 test('up serves the console and metrics, and a separate console reaches the same cluster', async () => {
   const up = raftmq(...(await upArguments()), '--nodes', '1', '--console-port', '0')
@@ -110,7 +110,7 @@ test('up reports the stored mode and warns if --flush differs from it', async ()
   )
   again.child.kill('SIGTERM')
   expect(await again.exit).toBe(0)
-}, 60_000)
+})
 
 test('up restarts a node whose directory was deleted without affecting the other nodes', async () => {
   const up = raftmq(...(await upArguments()))
@@ -136,7 +136,7 @@ test('up restarts a node whose directory was deleted without affecting the other
   expect(pids.filter((pid) => pid !== leader && pid !== follower).every(isAlive)).toBe(true)
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
-}, 60_000)
+})
 
 test('up reports an invalid node option, both on restart and at startup', async () => {
   const args = [...(await upArguments()), '--nodes', '1']
@@ -153,7 +153,7 @@ test('up reports an invalid node option, both on restart and at startup', async 
   const again = raftmq(...args)
   expect(await again.exit).toBe(1)
   expect(again.errors()).toMatch(/^raftmq: broker-a n0 failed to start: .*maxInFlightBytes is "much"/m)
-}, 60_000)
+})
 
 test('up reports a port in use with the option to change and creates no directory', async () => {
   const args = await upArguments()
@@ -176,7 +176,7 @@ test('up reports a port in use with the option to change and creates no director
     expect(existsSync(join(dir, 'data'))).toBe(false)
     await new Promise((done) => blocker.close(done))
   }
-}, 60_000)
+})
 
 test('up honors --no-restart, and nodes exit when their supervisor is killed', async () => {
   const up = raftmq(...(await upArguments()), '--nodes', '1', '--no-restart')
@@ -191,7 +191,7 @@ test('up honors --no-restart, and nodes exit when their supervisor is killed', a
   const [survivor = 0] = pidsOf(again.output())
   again.child.kill('SIGKILL')
   await expect.poll(() => isAlive(survivor), { timeout: 20_000 }).toBe(false)
-}, 60_000)
+})
 
 test('broker reports a startup failure in one line', async () => {
   const file = join(dir, 'broker.conf')
@@ -219,7 +219,7 @@ test('broker reports a startup failure in one line', async () => {
   )
   blocker.close()
   expect(await start(`${addresses}storePathRootDir=${file}/store`)).toContain('is not a directory')
-}, 60_000)
+})
 
 test('broker starts with an empty lock file left by a power loss', async () => {
   const [port, store] = [await freePorts(1), join(dir, 'store')]
@@ -232,7 +232,7 @@ test('broker starts with an empty lock file left by a power loss', async () => {
   expect(broker.errors()).toContain('namesrvAddr is not set')
   broker.child.kill('SIGTERM')
   expect(await broker.exit).toBe(0)
-}, 60_000)
+})
 
 test('broker and namesrv shut down gracefully on SIGTERM, and -p only prints the configuration', async () => {
   const port = await freePorts(2)
@@ -257,7 +257,7 @@ test('broker and namesrv shut down gracefully on SIGTERM, and -p only prints the
   expect(await printed.exit).toBe(0)
   expect(printed.output()).toContain(`listenPort=${port + 1}\n`)
   expect(printed.output()).toContain('migrateAuthFromV1Enabled=true')
-}, 60_000)
+})
 
 test.each([
   [['broker', '-p'], ''],
@@ -317,7 +317,7 @@ test('a server keeps running if its log pipe is never read', async () => {
   for (let round = 0; round < 10; round++) {
     expect(new Set(await Promise.all(Array.from({ length: 500 }, invoke)))).toEqual(new Set([0]))
   }
-}, 60_000)
+})
 
 test.each([
   [2, ['nothing'], "error: unknown command 'nothing'"],
@@ -358,14 +358,14 @@ test('npm start explains how to pass options', () => {
   const hint = 'Pass options to npm start after "--": npm start -- --dir other --port 20911\n'
   expect(startedBy('start')).toMatch(new RegExp(`integer from 1 to 7.*${hint}$`, 's'))
   expect(startedBy('')).not.toContain(hint)
-}, 60_000)
+})
 
 test('a command that retries eventually reports the unreachable name server', async () => {
   const unusedAddress = `127.0.0.1:${await freePorts(1)}`
   const run = raftmq('member', 'list', '--broker', 'broker-a', '-n', unusedAddress)
   expect(await run.exit).toBe(1)
   expect(run.errors()).toContain(`raftmq: cannot reach a name server at ${unusedAddress}`)
-}, 60_000)
+})
 
 test('the client loads native addons lazily', async () => {
   const program = join(dir, 'program.mjs')

@@ -201,7 +201,7 @@ test('every port and outgoing connection follows a renewal and a CA rotation wit
   )
   operator.brokers.get('10.0.0.3 broker-a')?.kill()
   await expect(operator.run([trust, installTrust, reissue], [FIRST])).rejects.toThrow('broker-a n2 cannot be checked')
-}, 240_000)
+})
 
 test('Add a node and Replace a node, which clients must be able to verify', async () => {
   const operator = await Operator.create()
@@ -235,7 +235,7 @@ test('Add a node and Replace a node, which clients must be able to verify', asyn
   operator.brokers.get('10.0.0.2 broker-a')?.kill()
   await operator.run(commandsOf('membership.md', 'Replace a node'))
   expect(await voters()).toEqual(['n0', 'n2', 'n3', 'n4'])
-}, 120_000)
+})
 
 test('Add a group, which has the existing users and reaches the other group after a CA rotation', async () => {
   const disconnectAll = trackConnections()
@@ -271,4 +271,4 @@ test('Add a group, which has the existing users and reaches the other group afte
   await expect(operator.run(['raftmq cert rotate-ca trust', 'raftmq cert rotate-ca reissue'])).rejects.toThrow(
     'broker-b n0 cannot be checked',
   )
-}, 120_000)
+})

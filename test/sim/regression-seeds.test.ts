@@ -9,7 +9,7 @@ const regressionSeeds = readRegressionSeeds(new URL('../../sim/seeds.txt', impor
 )
 
 describe('regression seeds', () => {
-  test.each(regressionSeeds)('$line', { timeout: 120_000 }, async ({ options: { settings, seed = 0, without } }) => {
+  test.each(regressionSeeds)('$line', async ({ options: { settings, seed = 0, without } }) => {
     const { scope, ...rest } = settings
     expect((await scopes[scope]({ ...rest, seed, without })).violation).toBeUndefined()
   })

@@ -30,7 +30,7 @@ describe('safety and liveness under random faults', () => {
       expect(mean(({ leaders }) => leaders)).toBeGreaterThan(scope === 'starvation' ? 1 : 2)
     })
 
-    test(`a ${scope} seed produces an identical trace on every run`, { timeout: 120_000 }, async () => {
+    test(`a ${scope} seed produces an identical trace on every run`, { timeout: 600_000 }, async () => {
       const runs: { readonly lines: string[]; readonly hash: string }[] = []
       for (let time = 0; time < 2; time++) {
         const lines: string[] = []

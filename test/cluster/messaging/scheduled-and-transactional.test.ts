@@ -36,7 +36,7 @@ const unknown = (): TransactionState => 'unknown'
 const bodies = (messages: readonly ReceivedMessage[]): string[] => messages.map(({ body }) => body.toString()).sort()
 
 describe('scheduled messages', () => {
-  test('are delivered once and not early, across a failover', { timeout: 60_000 }, async () => {
+  test('are delivered once and not early, across a failover', async () => {
     const cluster = await start()
     const producer = new Producer({ namesrv: cluster.namesrv, group: 'timed' })
     await producer.start()

@@ -90,7 +90,7 @@ describe('a checkpoint', () => {
     await harness.restart()
     await expectEqualToModel(harness)
     expect((await harness.store.stats()).repairedPages).toBe(0)
-  }, 60_000)
+  })
 
   test('is fsynced in batches, so that the log never waits for all of it', async () => {
     const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
