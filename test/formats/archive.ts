@@ -29,7 +29,7 @@ export interface Contents {
 /** The SHA-256 of the archive of each released level, starting with level 1. */
 export const RELEASED_ARCHIVES = [
   'fecca20b7973a8425adf1d49a3d6f4401ab5d04fd767c8471625ff3761bd8236',
-  '5b47fd9e70f50ed11f3a6d5bbedbde1edfc32f0eed7b12edc7051c1600dd1d86',
+  'f64f5383f9bf7dfd8092f6847d2fe75132c99dcf4dbffa1c1b847a1809b1f7af',
 ]
 
 const CONTENTS = 'contents.msgpack'

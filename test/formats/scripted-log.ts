@@ -28,6 +28,7 @@ import { lossCommands } from '../../src/broker/foundation/metadata/losses.ts'
 import { requestModeCommands } from '../../src/broker/foundation/metadata/request-modes.ts'
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
+import { copiedOffsetCommands } from '../../src/broker/extensions/mirror/copied-offsets.ts'
 import { mirroredQueueCommands } from '../../src/broker/extensions/mirror/queue-history.ts'
 import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
 import { type Change, mqttCommands, type SessionChange, shareKey } from '../../src/broker/extensions/mqtt/table.ts'
@@ -530,6 +531,15 @@ function mirrors(log: Log): void {
     mirroredQueueCommands.set('second', [
       { ...queue, last: { queueOffset: 0, fingerprint: '1 2 3' }, stop: { kind: 'recreated', message: 'it differs' } },
     ]),
+  )
+  const offsetsAt = (queueOffset: number, groups = ['g', 'ordered']) =>
+    groups.map((group) => ({ topic: 'M', group, offsets: new Map([[0, queueOffset]]) }))
+  log.add(
+    copiedOffsetCommands.copy('second', offsetsAt(4)),
+    offsetCommands.commit(offsetsAt(2, ['g'])),
+    ...[4, 1, 5].map((queueOffset) => copiedOffsetCommands.copy('second', offsetsAt(queueOffset))),
+    offsetCommands.remove('M', 'ordered'),
+    copiedOffsetCommands.prune(['M@g', 'M@ordered']),
   )
 }
 

@@ -17,6 +17,12 @@ import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { onlyWhile } from '../../foundation/api/operation.ts'
 import { whileEither } from '../../foundation/common/scopes.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
+import {
+  CopiedOffsets,
+  type CopiedOffsetsDeps,
+  CopiedOffsetsService,
+  type CopiedOffsetsServiceDeps,
+} from './copied-offsets.ts'
 import { FencedSource, type FencedSourceDeps } from './fenced-source.ts'
 import { type MirrorHandlerDeps, mirrorHandlers, mirrorInterceptors } from './handlers.ts'
 import { heldTimer } from './hold.ts'
@@ -30,6 +36,7 @@ import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
 export type MirrorDeps = Pick<BasicDeps, 'listen'> &
   Omit<RunningMirrorDeps, 'mirrorTask' | 'fencedSource'> &
+  CopiedOffsetsServiceDeps &
   FencedSourceDeps & {
     readonly random: Random
     readonly tasks: Pick<Tasks, 'define'>
@@ -126,10 +133,15 @@ export const mirrorFeature = defineFeature({
   requires: ['extensions/static-topics'],
   featureLevel: 1,
   operations: mirrorOperations,
-  tables(given: Omit<ClosedTopicsDeps, 'queueState'> & QueueStateDeps) {
+  tables(given: Omit<ClosedTopicsDeps, 'queueState'> & Pick<CopiedOffsetsDeps, 'offsets'> & QueueStateDeps) {
     const deps = { ...given, queueState: new QueueState(given) }
     const closedTopics = new ClosedTopics(deps)
-    return { closedTopics, mirrors: new Mirrors(deps, closedTopics), mirroredQueues: new MirroredQueues(closedTopics) }
+    return {
+      closedTopics,
+      mirrors: new Mirrors(deps, closedTopics),
+      mirroredQueues: new MirroredQueues(closedTopics),
+      copiedOffsets: new CopiedOffsets({ offsets: given.offsets, closedTopics }),
+    }
   },
   services(deps: MirrorDeps) {
     const { listen, closedTopics, mirrors, clock } = deps
@@ -145,6 +157,7 @@ export const mirrorFeature = defineFeature({
     deps.writeGuards.add({ scope: closedTopics.scope, refusalOfWrite: (send) => refusalOfWrite(closedTopics, send) })
     deps.topicDependents.add({ immovableState: (topic) => closedTopics.get(topic) && 'a mirror' })
     deps.logHolds.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
+    listen(new CopiedOffsetsService(deps))
     const fencedSource = new FencedSource(deps)
     return { mirrorRunner: listen(new MirrorRunner({ ...deps, fencedSource })), fencedSource: listen(fencedSource) }
   },

@@ -6,7 +6,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { isCount } from '../../../lib/guards.ts'
 import type { MirrorProblem } from '../../../lib/mirrors.ts'
-import { collectPaced, workMeter } from '../../../lib/pacing.ts'
+import { collectPaced, forEachPaced, workMeter } from '../../../lib/pacing.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -15,9 +15,18 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { subscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
+import {
+  copiedOffsetCommands,
+  type CopiedOffsets,
+  type CopyPlan,
+  markReaders,
+  planCopy,
+  type QueueOffsets,
+} from './copied-offsets.ts'
+import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import type { SourceOffsets } from './source.ts'
-import { chunksOf, type ClosedTopics, mirrorCommands } from './tables.ts'
+import { chunksOf, type ClosedTopics } from './tables.ts'
 import { includes, type TopicSync } from './topic-sync.ts'
 
 export interface OffsetSyncDeps extends LocalChangesDeps {
@@ -25,10 +34,23 @@ export interface OffsetSyncDeps extends LocalChangesDeps {
   readonly offsets: ConsumerOffsets
   readonly store: Pick<MessageStore, 'logical'>
   readonly closedTopics: ClosedTopics
+  readonly copiedOffsets: Pick<CopiedOffsets, 'get'>
   readonly clock: Clock
 }
 
+/** The offsets of one group in one topic of the source. */
+interface Row extends OffsetCommit {
+  readonly key: string
+}
+
+/** A row with only the offsets that must be set or recorded. */
+interface Change extends Row {
+  readonly plan: CopyPlan
+}
+
 const OFFSETS_PER_COMMAND = 5_000
+/** A row takes about as much work as this many offsets. */
+const ROW_WEIGHT = 4
 const GROUPS_AT_A_TIME = 64
 
 export class OffsetSync {
@@ -37,59 +59,79 @@ export class OffsetSync {
   readonly #session: MirrorSession
   readonly #topics: TopicSync
   readonly #local: ReturnType<typeof localChanges>
-  /**
-   * The offsets that the last pass copied, by `topic@group`. If a group has a different offset now, one of its consumers has committed
-   * here.
-   */
-  #wanted = new Map<string, ReadonlyMap<number, number>>()
+  readonly #history: Pick<QueueHistory, 'isReplicated'>
+  /** At feature level 1, which has no `CopiedOffsets`: the offsets that this leader has last copied, by `topic@group`. */
+  readonly #copied = new Map<string, QueueOffsets>()
 
-  constructor(deps: OffsetSyncDeps, session: MirrorSession, topics: TopicSync) {
+  constructor(deps: OffsetSyncDeps, session: MirrorSession, topics: TopicSync, history: QueueHistory) {
     this.#deps = deps
     this.#session = session
     this.#topics = topics
+    this.#history = history
     this.#local = localChanges(deps)
   }
 
   async apply(source: SourceOffsets): Promise<void> {
-    const { offsets, closedTopics, clock } = this.#deps
-    const rows = await collectPaced(clock, source, ([key, theirs]) => {
+    const { clock } = this.#deps
+    const rows = await collectPaced(clock, source, ([key, offsets]) => {
       const [topic, group] = keyParts(key)
-      const isCopied = this.#isCopied(topic) && !isSystemGroup(group)
-      return isCopied ? { key, topic, group, theirs } : undefined
+      return this.#isCopied(topic) && !isSystemGroup(group) ? { key, topic, group, offsets } : undefined
     })
     await this.#defineGroups(new Set(rows.map(({ group }) => group)))
-    const [previous, wanted] = [this.#wanted, new Map<string, ReadonlyMap<number, number>>()]
-    // If a command fails, its offsets must not be mistaken for those of a consumer.
-    this.#wanted = new Map()
-    let [commits, readers, count]: [OffsetCommit[], string[], number] = [[], [], 0]
-    const flush = async (): Promise<void> => {
-      const { id, name } = this.#session.mirror
-      if (readers.length > 0) await this.#session.propose(mirrorCommands.close({ kind: 'mirror', id, name }, readers))
-      if (commits.length > 0) await this.#session.propose(offsetCommands.commit(commits))
-      ;[commits, readers, count] = [[], [], 0]
+    await forEachPaced(clock, this.#copied.keys(), (key) => source.has(key) || this.#copied.delete(key))
+    const { isReplicated } = this.#history
+    // The first pass after an upgrade takes both steps, because the table does not have the previous pass.
+    if (!isReplicated || this.#copied.size > 0) await this.#copyAtLevel1(rows)
+    if (!isReplicated) return
+    this.#copied.clear()
+    const { id } = this.#session.mirror
+    for await (const changes of this.#changesOf(rows, (key) => this.#deps.copiedOffsets.get(id, key)))
+      await this.#session.propose(copiedOffsetCommands.copy(id, changes))
+  }
+
+  async #copyAtLevel1(rows: readonly Row[]): Promise<void> {
+    const session = this.#session
+    for await (const changes of this.#changesOf(rows, (key) => this.#copied.get(key))) {
+      const readers = changes.flatMap(({ key, plan }) => (plan.isNewReader ? key : []))
+      if (readers.length > 0) await session.propose(markReaders(session.mirror, readers))
+      // If the command fails but is applied, its offsets must not be mistaken for those of a consumer.
+      for (const { key, topic, group } of changes)
+        if (!this.#deps.closedTopics.isReadHere(topic, group)) this.#copied.delete(key)
+      const commits = changes.flatMap(({ topic, group, plan }) =>
+        plan.changed.size > 0 ? { topic, group, offsets: plan.changed } : [],
+      )
+      if (commits.length > 0) await session.propose(offsetCommands.commit(commits))
+      for (const { key, plan } of changes) this.#copied.set(key, plan.copied)
     }
-    const spend = workMeter(clock)
-    for (const { key, topic, group, theirs } of rows) {
-      const [own, before] = [offsets.ofTopic(topic, group), previous.get(key)]
-      let isReadHere = closedTopics.isReadHere(topic, group)
-      if (!isReadHere && [...(before ?? [])].some(([queueId, offset]) => (own.get(queueId) ?? offset) !== offset))
-        isReadHere = readers.push(key) > 0
-      const [now, changed] = [new Map<number, number>(), new Map<number, number>()]
+  }
+
+  /** Yields as many changes at a time as fit in a command. */
+  async *#changesOf(
+    rows: readonly Row[],
+    previousOf: (key: string) => QueueOffsets | undefined,
+  ): AsyncGenerator<Change[]> {
+    const spend = workMeter(this.#deps.clock)
+    let [changes, size]: [Change[], number] = [[], 0]
+    for (const { key, topic, group, offsets: theirs } of rows) {
+      const [offsets, previous] = [new Map<number, number>(), previousOf(key)]
       for (const [queueId, theirOffset] of theirs) {
         const end = this.#verifiedEnd(topic, queueId)
-        if (end === undefined || !isCount(theirOffset)) continue
-        const [offset, ownOffset] = [Math.min(theirOffset, end), own.get(queueId)]
-        now.set(queueId, offset)
-        const hasAdvanced = offset > (ownOffset ?? 0) && offset !== (before?.get(queueId) ?? offset)
-        if (ownOffset === undefined || (isReadHere ? hasAdvanced : offset !== ownOffset)) changed.set(queueId, offset)
+        if (end !== undefined && isCount(theirOffset)) offsets.set(queueId, Math.min(theirOffset, end))
       }
-      wanted.set(key, now)
-      if (changed.size > 0) commits.push({ topic, group, offsets: changed })
-      if ((count += changed.size) + readers.length >= OFFSETS_PER_COMMAND) await flush()
-      await spend(2 + theirs.size)
+      const plan = planCopy(this.#deps, { topic, group, offsets }, previous)
+      for (const [queueId, queueOffset] of offsets)
+        if (queueOffset === previous?.get(queueId) && !plan.changed.has(queueId)) offsets.delete(queueId)
+      if (offsets.size > 0 || plan.isNewReader) {
+        changes.push({ key, topic, group, offsets, plan })
+        size += ROW_WEIGHT + plan.copied.size
+      }
+      if (size >= OFFSETS_PER_COMMAND) {
+        yield changes
+        ;[changes, size] = [[], 0]
+      }
+      await spend(ROW_WEIGHT + Math.max(theirs.size, plan.copied.size))
     }
-    await flush()
-    this.#wanted = wanted
+    if (changes.length > 0) yield changes
   }
 
   #isCopied(topic: string): boolean {

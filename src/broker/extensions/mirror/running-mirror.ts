@@ -41,7 +41,7 @@ export class RunningMirror implements Copy {
     this.session = new MirrorSession(deps, mirror)
     this.history = new QueueHistory(deps, this.session, () => this.#save(this.progress()))
     this.topics = new TopicSync(deps, this.session, this.history)
-    this.offsets = new OffsetSync(deps, this.session, this.topics)
+    this.offsets = new OffsetSync(deps, this.session, this.topics, this.history)
     this.promoter = new Promoter(deps, this.session, this)
   }
 
