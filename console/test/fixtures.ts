@@ -26,9 +26,11 @@ export const test = base.extend<TestFixtures, { readonly shared: TestCluster }>(
     },
     { scope: 'worker', timeout: 240_000 },
   ],
-  own: async ({}, use) => {
+  own: async ({ page }, use) => {
     const cluster = new TestCluster()
     await use(cluster)
+    // An open page would log an error for each file that it is still loading, which fails the guard.
+    await page.close()
     await cluster.stop()
   },
   /** Fails any test whose page logs an error, violates the content security policy or contacts another host. */
