@@ -53,6 +53,11 @@ export class AssignedQueues {
     return this.#feeds.get(queueKey(queue))
   }
 
+  /** False if the last rebalance of its topic has not assigned the queue here. */
+  mayBeAssigned(queue: MessageQueue): boolean {
+    return !this.#assigned.has(queue.topic) || this.#isAssigned(queue)
+  }
+
   /** Revokes queues that are no longer assigned and starts new ones in the background. */
   async assign(topic: string, { queues, isShared }: Assignment): Promise<void> {
     const assigned = new Set(queues.map(queueKey))

@@ -6,6 +6,7 @@ import { isRetryTopic } from '../../message/topic-name.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkFilters } from '../core/filter-check.ts'
+import { Idle } from '../core/idle.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { subscriptionOf, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates } from '../core/topic-rates.ts'
@@ -40,6 +41,8 @@ export interface MembershipHooks {
   allocate(topic: string, memberLists: MemberLists): Promise<Assignment | undefined>
   /** Called when a feed may have messages available. */
   onMessages(feed: QueueFeed): void
+  /** Whether the application has assigned the queue. Undefined if the group assigns the queues. */
+  isAssigned?(queue: MessageQueue): boolean | undefined
   /** Whether the application has paused the queue. Default false. */
   isPaused?(queue: MessageQueue): boolean
   /** Called when another member has taken the queue's lock; its handlers should stop. */
@@ -69,6 +72,7 @@ export class Membership {
   #renewal: Timer | undefined
   /** Pending seeks by queue key. They override the committed offset when the feed starts. */
   readonly #seeks = new Map<string, QueueOffset>()
+  readonly #seeksApplied = new Idle(() => !this.#isOpen || this.pendingSeek === undefined)
   #isOpen = false
 
   constructor(deps: MembershipDeps) {
@@ -165,6 +169,7 @@ export class Membership {
     this.#rebalancer.close()
     this.#assigned.dropAll()
     this.#deps.popped?.dropAll()
+    this.#seeksApplied.check()
   }
 
   /** Commits offsets, releases locks and unregisters. Never rejects; a failed commit is logged. */
@@ -213,6 +218,21 @@ export class Membership {
     else feed.reset(queueOffset)
   }
 
+  /** A queue that this consumer is about to read, and whose seek cannot be committed until its feed has started. */
+  get pendingSeek(): MessageQueue | undefined {
+    for (const { queue } of this.#seeks.values()) {
+      if (!this.#subscriptions.has(queue.topic)) continue
+      if (this.#deps.hooks.isAssigned?.(queue) ?? this.#assigned.mayBeAssigned(queue)) return queue
+    }
+    return undefined
+  }
+
+  /** Resolves when there is no `pendingSeek`, when the consumer stops, or after the request timeout. */
+  waitForSeeks(): Promise<void> {
+    const { clock, requestTimeoutMs } = this.#deps.options
+    return settledWithin(clock, requestTimeoutMs, this.#seeksApplied.wait())
+  }
+
   /** Applies and commits the offsets of a RESET_CONSUMER_CLIENT_OFFSET request. */
   resetOffsets(topic: string, offsets: readonly QueueOffset[]): void {
     for (const { queue, queueOffset } of offsets) {
@@ -254,6 +274,7 @@ export class Membership {
     // POP starts at the committed offset, so pulled queues must be committed first.
     await this.#assigned.assign(topic, assignment)
     this.#discardStaleSeeks(topic, assignment)
+    this.#seeksApplied.check()
     const subscription = this.#subscriptions.get(topic)
     if (popped === undefined || subscription === undefined || isRetryTopic(topic) || !this.#isOpen) return
     popped.assign(subscription, assignment.popped ?? [])
@@ -341,6 +362,7 @@ export class Membership {
     const seek = this.#seeks.get(key)
     this.#seeks.delete(key)
     if (seek !== undefined) feed.reset(seek.queueOffset)
+    this.#seeksApplied.check()
   }
 
   /**

@@ -119,6 +119,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
       isLocking: false,
       hooks: {
         allocate: (topic, memberLists) => this.#allocate(topic, memberLists),
+        isAssigned: (queue) => this.#assigned?.some((one) => compareQueues(one, queue) === 0),
         onMessages: () => this.#polled.wake(),
         onLost: () => undefined,
         isPaused: (queue) =>
@@ -325,14 +326,24 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
   }
 
   /**
-   * Marks all polled messages as consumed and commits the offsets.
-   * @throws `CLIENT_CLOSED`, `CLIENT_OFFSET_FILE` or a request error.
+   * Marks all polled messages as consumed and commits the offsets, including those of seeks. After a seek in a queue that is not read
+   * yet, it starts the consumer and waits for that queue. A seek in a queue that this consumer is not assigned is not committed.
+   * @throws `CLIENT_CLOSED`, `CLIENT_OFFSET_FILE`, `CLIENT_TIMEOUT` or a request error.
    */
   async commit(): Promise<void> {
     this.#checkOpen()
     this.#polled.settle()
+    if (this.#membership.pendingSeek !== undefined) {
+      await this.start()
+      await this.#membership.waitForSeeks()
+      this.#checkOpen()
+    }
+    const { pendingSeek } = this.#membership
     const failure = await this.#membership.commit()
     if (failure !== undefined) throw failure
+    if (pendingSeek === undefined) return
+    const reason = `the seek in ${queueKey(pendingSeek)} was not committed, because the queue cannot be read yet`
+    throw clientErrors.create('CLIENT_TIMEOUT', `${reason}; commit again`)
   }
 
   /** Returns the committed queue offset, or undefined if the group has not committed one. */

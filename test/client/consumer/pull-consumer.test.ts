@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { AssignedQueues } from '../../../src/client/consumer/assigned-queues.ts'
 import { Membership } from '../../../src/client/consumer/membership.ts'
 import { OffsetCommits } from '../../../src/client/consumer/offset-commits.ts'
 import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
@@ -181,6 +182,36 @@ describe('seek and pause', () => {
     const consumer = pullConsumer(fake).assign([queue])
     await consumer.seek(queue, 4)
     expect(bodies(await consumer.poll())).toEqual(['4'])
+  })
+
+  test.each([
+    ['assigned', true],
+    ['assigned', false],
+    ['subscribed', true],
+    ['subscribed', false],
+  ])('commit stores a seek in a queue that is not read yet (%s, started: %s)', async (kind, isStarted) => {
+    const fake = await clusterWith(5)
+    const consumer = pullConsumer(fake, { from: 'last' })
+    if (kind === 'assigned') consumer.assign([queue])
+    else consumer.subscribe('T')
+    if (isStarted) await consumer.start()
+    await consumer.seek(queue, 2)
+    await consumer.commit()
+    expect(fake.offsets.get('G T 0')).toBe(2)
+  })
+
+  test('commit reports a seek that it cannot store, and ignores one in a queue that is not assigned', async () => {
+    const fake = await clusterWith(5)
+    const consumer = pullConsumer(fake, { requestTimeoutMs: 2_000 }).assign([queue])
+    await consumer.seek(second, 0)
+    await consumer.poll({ timeoutMs: 20_000 })
+    await consumer.commit()
+
+    const assign = vi.spyOn(AssignedQueues.prototype, 'assign').mockResolvedValue()
+    onTestFinished(() => assign.mockRestore())
+    await consumer.assign([queue, second]).seek(queue, 1)
+    await expect(consumer.commit()).rejects.toThrow('the seek in T@broker-a@1 was not committed')
+    expect(fake.offsets.get('G T 0')).toBe(1)
   })
 
   test('a seek between the creation and the start of a feed is applied', async () => {

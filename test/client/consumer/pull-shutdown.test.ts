@@ -64,6 +64,7 @@ test('discards a seek on a queue assigned to another member', async () => {
   await first.commit()
   for (const queue of await second.queues('T')) await second.seekToBegin(queue)
   await second.start()
+  await second.commit()
   await until('each member has a queue', () => first.assigned.length === 1 && second.assigned.length === 1)
   const own = second.assigned[0]?.queueId ?? -1
   while ((await second.poll({ timeoutMs: 100 })).length > 0);
