@@ -1,12 +1,19 @@
 /** A scenario in which a topic moves to a second cluster through a mirror. */
 import { join } from 'node:path'
 import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
-import { Admin, AdminConnection, Producer, PushConsumer } from '../../src/client/index.ts'
+import {
+  Admin,
+  AdminConnection,
+  type MessageQueue,
+  Producer,
+  PullConsumer,
+  PushConsumer,
+} from '../../src/client/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { ROUTE_REFRESH_MS } from '../consumers/clients.ts'
-import { until } from '../consumers/round.ts'
+import { repeat, until } from '../consumers/round.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
 
 const SENDERS = 4
@@ -16,6 +23,19 @@ const DELAY_MS = 3_000
 const STRIKE_WITHIN_MS = 200
 
 const accessTo = ({ namesrv }: ProcessCluster) => ({ namesrv, routeRefreshMs: ROUTE_REFRESH_MS, log: silentLog })
+
+/** Sets the offset of a group, as a consumer that seeks and commits. */
+const commit = (site: ProcessCluster, group: string, queue: MessageQueue, queueOffset: number): Promise<void> =>
+  repeat(`${group} commits the offset ${queueOffset}`, async () => {
+    const consumer = new PullConsumer({ ...accessTo(site), group }).assign([queue])
+    try {
+      await consumer.start()
+      await consumer.seek(queue, queueOffset)
+      await consumer.commit()
+    } finally {
+      await consumer.close()
+    }
+  })
 
 async function moveTopic(
   context: FaultContext,
@@ -41,6 +61,17 @@ async function moveTopic(
   await until(`${topic} exists`, () => admin.createTopic({ topic, queues: SENDERS }).then(() => true))
   const producer = own(new Producer(accessTo(cluster)))
   await producer.start()
+  const { queue } = await producer.send({ topic, body: 'early 0' })
+  for (const at of [1, 2]) await producer.send({ topic, body: `early ${at}`, queue })
+  // Both groups rewind on the copy. One of them then advances in the source, just before the promotion.
+  const [rewound, advanced] = [`${topic}-rewound`, `${topic}-advanced`]
+  for (const group of [rewound, advanced]) await commit(cluster, group, queue, 2)
+  const standbyAdmin = own(new Admin(accessTo(standby)))
+  const expectOffset = (group: string, queueOffset: number): Promise<void> =>
+    until(`${group} has the offset ${queueOffset} in the standby`, async () => {
+      const stats = await standbyAdmin.groupStats(group)
+      return stats.find((one) => one.queue.queueId === queue.queueId)?.consumerOffset === queueOffset
+    })
   const acknowledged = new Set<string>()
   const sending = new AbortController()
   own({ close: () => sending.abort() })
@@ -57,8 +88,13 @@ async function moveTopic(
   await until('the mirror exists', () =>
     mirrors.create({ name: topic, source: { namesrvs: [cluster.namesrv] }, topics: [topic] }).then(() => true),
   )
+  for (const group of [rewound, advanced]) {
+    await expectOffset(group, 2)
+    await commit(standby, group, queue, 1)
+  }
   await strike()
   await Promise.all([cluster.waitUntilServing(), standby.waitUntilServing()])
+  await commit(cluster, advanced, queue, 3)
   note('the mirror is promoted')
   const promoted = until('the mirror is promoted', async () => {
     if ((await phase()) === 'copying') await mirrors.promote(topic, false)
@@ -67,6 +103,8 @@ async function moveTopic(
   await Promise.all([promoted, strike()])
   sending.abort()
   await Promise.all(senders)
+  await expectOffset(rewound, 1)
+  await expectOffset(advanced, 3)
 
   /** By body, the queue offsets at which it was received. */
   const received = new Map<string, Set<number>>()
@@ -88,7 +126,7 @@ export const mirrorScenarios: readonly Scenario[] = [
     family: 'groups',
     number: '5',
     hypothesis:
-      'A topic is mirrored to a second cluster and promoted there while leaders of both are killed. Every message that the source acknowledged, scheduled ones included, is stored once in the standby.',
+      'A topic is mirrored to a second cluster and promoted there while leaders of both are killed. Every message that the source acknowledged, scheduled ones included, is stored once in the standby, and consumer groups keep the offset that they last committed on either side.',
     mode: { flush: 'sync', replication: 'sync' },
     skipsFeatures: true,
     async fault(context) {
