@@ -20,6 +20,7 @@ import {
 import type { Command, Proposals, ReplicatedTable } from '../../foundation/common/ports.ts'
 import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts, RowTable } from '../../foundation/metadata/table-rows.ts'
+import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Deliveries } from '../../messaging/consume/deliveries.ts'
 import { chunksOf, type ClosedTopics, isOpened, type Mirror, mirrorCommands } from './tables.ts'
@@ -30,6 +31,7 @@ export type QueueOffsets = ReadonlyMap<number, number>
 export interface CopiedOffsetsDeps {
   readonly offsets: ConsumerOffsets
   readonly closedTopics: ClosedTopics
+  readonly topics: Pick<Topics, 'get'>
 }
 
 /** What copying the offsets of one group in one topic changes. */
@@ -69,6 +71,19 @@ export function planCopy(
     copied.set(queueId, queueOffset)
   }
   return { isNewReader: isReader && !wasReader, changed, copied }
+}
+
+/** The commands that set the offsets. A lite group follows only a reset, because its scan has a position of its own. */
+export function offsetChanges({ topics }: CopiedOffsetsDeps, changes: readonly OffsetCommit[]): Command[] {
+  const [commits, resets]: [OffsetCommit[], OffsetCommit[]] = [[], []]
+  for (const change of changes) {
+    const config = topics.get(change.topic)
+    if (change.offsets.size > 0) (config !== undefined && isLiteTopic(config) ? resets : commits).push(change)
+  }
+  return [
+    ...(commits.length > 0 ? [offsetCommands.commit(commits)] : []),
+    ...(resets.length > 0 ? [offsetCommands.reset(resets)] : []),
+  ]
 }
 
 const TABLE = 'copiedOffsets'
@@ -150,7 +165,8 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
         if (mirror === undefined) continue
         const { isNewReader, changed, copied } = planCopy(this.#deps, source, this.get(id, key))
         if (isNewReader) applyTo(closedTopics, markReaders(mirror, [key]), at)
-        for (const [queueId, queueOffset] of changed) offsets.move({ topic, group, queueId }, queueOffset)
+        for (const change of offsetChanges(this.#deps, [{ topic, group, offsets: changed }]))
+          applyTo(offsets, change, at)
         // A group that does not exist here gets no offsets.
         if (offsets.ofTopic(topic, group).size === 0) continue
         const queueIds = [...copied.keys()].sort((a, b) => a - b)

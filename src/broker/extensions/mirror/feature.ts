@@ -140,7 +140,7 @@ export const mirrorFeature = defineFeature({
       closedTopics,
       mirrors: new Mirrors(deps, closedTopics),
       mirroredQueues: new MirroredQueues(closedTopics),
-      copiedOffsets: new CopiedOffsets({ offsets: given.offsets, closedTopics }),
+      copiedOffsets: new CopiedOffsets({ offsets: given.offsets, topics: given.topics, closedTopics }),
     }
   },
   services(deps: MirrorDeps) {

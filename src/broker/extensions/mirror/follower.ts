@@ -10,18 +10,18 @@ import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../lib/topi
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { isCompacted, isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue, QueueCopier, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { type MirroredQueue, type QueueHistory, type Stop, stopOf } from './queue-history.ts'
+import { replaceQueue, type ReplaceQueueDeps } from './replace-queue.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { type SourceBounds, type SourcePage, unreadable } from './source.ts'
 import { mirrorCommands } from './tables.ts'
 
-export interface FollowerDeps {
-  readonly topics: Pick<Topics, 'get'>
+export interface FollowerDeps extends ReplaceQueueDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'pull'>
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly queueCopier: Pick<QueueCopier, 'append' | 'appendMerged' | 'exclusively'>
@@ -331,9 +331,10 @@ export class QueueFollower {
     return { messages, from: end, next, min: page.min, max: page.max, isConfirmed, readAtMs }
   }
 
-  async #restart(queueOffset: number, forgetsConsumers: boolean): Promise<void> {
+  async #restart(queueOffset: number, isOtherQueue: boolean): Promise<void> {
     this.checkRunning()
-    await this.#session.propose(mirrorCommands.restart(this.queue, queueOffset, forgetsConsumers))
+    if (isOtherQueue) await replaceQueue(this.#deps, this.#session, this.queue, queueOffset)
+    else await this.#session.propose(mirrorCommands.restart(this.queue, queueOffset, false))
     this.#update({ last: undefined })
   }
 

@@ -333,7 +333,7 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
       const source = mirror && mirrorRunner.running.get(mirror.id)?.topics.source
       if (mirror !== undefined && source?.configs.has(topic) !== false)
         throw refused(
-          `topic ${topic} belongs to mirror ${mirror.name}; delete it in the source first, or leave it out of the mirror`,
+          `topic ${topic} belongs to mirror ${mirror.name}, whose source still has it; leave it out of the mirror, or run raftmq mirror resync ${mirror.name} if it has stopped`,
         )
       return next(request, context, done)
     }),

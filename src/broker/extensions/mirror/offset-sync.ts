@@ -11,8 +11,10 @@ import { isLmq } from '../../../message/logical-queues.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { isTransientFailure, localChanges, type LocalChangesDeps } from '../../management/definitions/local-changes.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { PullResets } from '../../messaging/consume/pull-resets.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
+import { type ConsumerOffsets, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { subscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import {
@@ -20,6 +22,7 @@ import {
   type CopiedOffsets,
   type CopyPlan,
   markReaders,
+  offsetChanges,
   planCopy,
   type QueueOffsets,
 } from './copied-offsets.ts'
@@ -29,7 +32,8 @@ import type { SourceOffsets } from './source.ts'
 import { chunksOf, type ClosedTopics } from './tables.ts'
 import { includes, type TopicSync } from './topic-sync.ts'
 
-export interface OffsetSyncDeps extends LocalChangesDeps {
+export type OffsetSyncDeps = LocalChangesDeps & {
+  readonly resets: Pick<PullResets, 'forget'>
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly store: Pick<MessageStore, 'logical'>
@@ -86,7 +90,7 @@ export class OffsetSync {
     this.#copied.clear()
     const { id } = this.#session.mirror
     for await (const changes of this.#changesOf(rows, (key) => this.#deps.copiedOffsets.get(id, key)))
-      await this.#session.propose(copiedOffsetCommands.copy(id, changes))
+      await this.#propose(changes, [copiedOffsetCommands.copy(id, changes)])
   }
 
   async #copyAtLevel1(rows: readonly Row[]): Promise<void> {
@@ -97,12 +101,18 @@ export class OffsetSync {
       // If the command fails but is applied, its offsets must not be mistaken for those of a consumer.
       for (const { key, topic, group } of changes)
         if (!this.#deps.closedTopics.isReadHere(topic, group)) this.#copied.delete(key)
-      const commits = changes.flatMap(({ topic, group, plan }) =>
-        plan.changed.size > 0 ? { topic, group, offsets: plan.changed } : [],
-      )
-      if (commits.length > 0) await session.propose(offsetCommands.commit(commits))
+      const commits = changes.map(({ topic, group, plan }) => ({ topic, group, offsets: plan.changed }))
+      await this.#propose(changes, offsetChanges(this.#deps, commits))
       for (const { key, plan } of changes) this.#copied.set(key, plan.copied)
     }
+  }
+
+  async #propose(changes: readonly Change[], commands: readonly Command[]): Promise<void> {
+    this.#session.checkOpen()
+    // A reset that no consumer has seen yet would send the next one away from the new offset.
+    for (const { topic, group, plan } of changes)
+      this.#deps.resets.forget({ topic, group }, ({ queueId }) => plan.changed.has(queueId))
+    await Promise.all(commands.map((command) => this.#session.propose(command)))
   }
 
   /** Yields as many changes at a time as fit in a command. */

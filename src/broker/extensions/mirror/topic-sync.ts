@@ -24,14 +24,15 @@ import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, type SourceTopics } from './source.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.ts'
 
-export interface TopicSyncDeps extends FollowerDeps, LocalChangesDeps {
-  readonly topics: Topics
-  readonly store: FollowerDeps['store'] & Pick<MessageStore, 'queueIds'>
-  readonly closedTopics: ClosedTopics
-  readonly staticTopics: Pick<StaticTopics, 'live'>
-  readonly fencedSource: Pick<FencedSource, 'retire'>
-  readonly fatal: (error: Error) => void
-}
+export type TopicSyncDeps = FollowerDeps &
+  LocalChangesDeps & {
+    readonly topics: Topics
+    readonly store: FollowerDeps['store'] & Pick<MessageStore, 'queueIds'>
+    readonly closedTopics: ClosedTopics
+    readonly staticTopics: Pick<StaticTopics, 'live'>
+    readonly fencedSource: Pick<FencedSource, 'retire'>
+    readonly fatal: (error: Error) => void
+  }
 
 const TOPICS_AT_A_TIME = 64
 /** The search for the removed queues of a topic ends after this many that have never had a message. */

@@ -2,6 +2,7 @@
 import { expect } from 'vitest'
 import { register as doctorCommand } from '../../../../src/cli/commands/cluster/doctor.ts'
 import { register as mirrorCommands } from '../../../../src/cli/commands/recovery/mirror.ts'
+import { register as groupCommands } from '../../../../src/cli/commands/messages/group.ts'
 import { register as topicCommands } from '../../../../src/cli/commands/messages/topic.ts'
 import { MirrorAdmin } from '../../../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, Producer } from '../../../../src/client/index.ts'
@@ -15,7 +16,7 @@ import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 
 export const [A, B] = ['broker-a', 'broker-b'] as const
-const commands = runWith([mirrorCommands, topicCommands, doctorCommand])
+const commands = runWith([mirrorCommands, topicCommands, groupCommands, doctorCommand])
 
 const ofGroup = (topic: string, group: string) => ({ consumerGroup: group, topic, queueId: 0 })
 
