@@ -496,6 +496,9 @@ function moves(log: Log): void {
   log.add(outboxCommands.shipped(B, 3), outboxCommands.received(B, [1, 2]))
 }
 
+const offsetsAt = (queueOffset: number, groups = ['g', 'ordered']) =>
+  groups.map((group) => ({ topic: 'M', group, offsets: new Map([[0, queueOffset]]) }))
+
 function mirrors(log: Log): void {
   const source = { namesrvs: ['127.0.0.1:9876'], credentials: { accessKey: 'app', secretKey: 'secret' } }
   const queue = { topic: 'M', queueId: 0 }
@@ -532,8 +535,6 @@ function mirrors(log: Log): void {
       { ...queue, last: { queueOffset: 0, fingerprint: '1 2 3' }, stop: { kind: 'recreated', message: 'it differs' } },
     ]),
   )
-  const offsetsAt = (queueOffset: number, groups = ['g', 'ordered']) =>
-    groups.map((group) => ({ topic: 'M', group, offsets: new Map([[0, queueOffset]]) }))
   log.add(
     copiedOffsetCommands.copy('second', offsetsAt(4)),
     offsetCommands.commit(offsetsAt(2, ['g'])),
