@@ -328,6 +328,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
   /**
    * Marks all polled messages as consumed and commits the offsets, including those of seeks. After a seek in a queue that is not read
    * yet, it starts the consumer and waits for that queue. A seek in a queue that this consumer is not assigned is not committed.
+   * An administrator's reset that no consumer of the group has followed yet overrides the seek.
    * @throws `CLIENT_CLOSED`, `CLIENT_OFFSET_FILE`, `CLIENT_TIMEOUT` or a request error.
    */
   async commit(): Promise<void> {
