@@ -27,8 +27,8 @@ if [ -n "$RAFTMQ_LOG_DIR" ]; then
 fi
 
 # Only a clone has this script.
-if [ -f "$home/scripts/build-clone.mjs" ]; then
-  node "$home/scripts/build-clone.mjs" >&2
+if [ -f "$home/scripts/build.mjs" ]; then
+  node "$home/scripts/build.mjs" server
 fi
 
 # mqshutdown recognizes a server by this option, which has no effect and survives a broker's restart of Node.js.

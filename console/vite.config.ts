@@ -6,6 +6,7 @@ const target = process.env['RAFTMQ_CONSOLE_URL'] ?? 'http://127.0.0.1:8090'
 export default defineConfig({
   logLevel: process.argv.includes('build') ? 'warn' : 'info',
   build: {
+    outDir: '../dist/console',
     emptyOutDir: true,
     // The content security policy allows no data: fonts.
     assetsInlineLimit: 0,

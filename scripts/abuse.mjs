@@ -1,10 +1,9 @@
 // npm run abuse -- [--brief] …: hostile users against a secured group of real processes (docs/internals/testing.md).
 import { join } from 'node:path'
-import { build, buildDev, install, main, root, runNode } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, root, runNode } from './steps.mjs'
 
 await main(async (args) => {
-  await install()
-  await build()
-  await buildDev()
+  await setUp('tools', 'server', 'console', 'harnesses')
   return runNode(join(root, 'dist-dev/chaos/abuse/main.js'), args)
 })

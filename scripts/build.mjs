@@ -1,8 +1,6 @@
-import { build, install, main } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main } from './steps.mjs'
 
-const USAGE = 'npm run build: builds dist/ from src/ and console/ if the sources changed'
+const USAGE = 'npm run build [-- PART...]: builds dist/, or only these parts: server, console, release, harnesses'
 
-await main(async () => {
-  await install()
-  await build()
-}, USAGE)
+await main((args) => (args.includes('--help') ? console.log(USAGE) : setUp(...(args.length > 0 ? args : ['release']))))

@@ -1,12 +1,11 @@
 // npm run chaos -- [--scenario NAME] …: injects faults into real processes of the built package (chaos/README.md).
 import { join } from 'node:path'
 import { installToxiproxy } from './external-tools.mjs'
-import { build, buildDev, install, main, root, runNode, tool } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, root, runNode, tool } from './steps.mjs'
 
 await main(async (args) => {
-  await install()
-  await build()
-  await buildDev()
+  await setUp('tools', 'server', 'harnesses')
   // Report an invalid option before downloading anything.
   const { readOptions } = await import('../dist-dev/chaos/options.js')
   const options = readOptions(args)

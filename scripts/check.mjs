@@ -1,5 +1,6 @@
 import { join } from 'node:path'
-import { build, install, main, pack, root, runNode, summary, tool } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, pack, root, runNode, summary, tool } from './steps.mjs'
 
 const checks = [
   { name: 'format (biome)', command: () => [tool('@biomejs/biome', 'biome'), ['format', '.']] },
@@ -27,8 +28,7 @@ const USAGE =
   'npm run check: checks formatting, lint rules, types, unused code, licenses, the version and the packed packages'
 
 await main(async () => {
-  await install()
-  await build()
+  await setUp('tools', 'release')
   const tarballs = await pack(join(root, 'node_modules/.cache/raftmq/release'))
   const counts = { passed: 0, failed: 0, skipped: 0 }
   for (const { name, command } of [...checks, ...Object.entries(tarballs).flatMap(packageChecks)]) {

@@ -21,7 +21,7 @@ const install = {
 }
 
 /** Steps that run concurrently must find their dependencies and builds complete, or one would replace the files that another uses. */
-const build = { name: 'build', minutes: 10, command: () => script('build-dev') }
+const build = { name: 'build', minutes: 10, command: () => script('build', 'tools', 'release', 'harnesses') }
 
 /** Each is installed first if a selected step needs it. */
 const tools = [

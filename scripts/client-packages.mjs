@@ -1,8 +1,8 @@
 // Writes @raftmq/client and @raftmq/nestjs: code in both module formats, declarations and generated manifests
 // (docs/internals/decisions/0031-client-packages.md).
-import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
-import { dirname, join, posix, sep } from 'node:path'
+import { dirname, join, posix } from 'node:path'
 
 /** Each is built from `src/<name>/index.ts` and named `@raftmq/<name>`. */
 export const PACKAGES = ['client', 'nestjs']
@@ -37,49 +37,46 @@ export * from './index.js'
 
 const INTERNAL_TYPES = '// For @raftmq/nestjs only. These exports may change in any release.\nexport {}\n'
 
-/** Writes the packages to `directory/packages`, from a Rollup build of their entries and the declarations in `directory`. */
-export async function writePackages(bundle, directory) {
-  const write = (path, text) => {
-    mkdirSync(dirname(join(directory, 'packages', path)), { recursive: true })
-    writeFileSync(join(directory, 'packages', path), text)
-  }
-  const chunks = [...(await chunksOf(bundle, 'es', directory)), ...(await chunksOf(bundle, 'cjs', directory))]
-  for (const { fileName, code } of chunks) {
-    write(fileName, code.replace(/'\.\.\/client\/internal\.c?js'/, "'@raftmq/client/internal'"))
-  }
-  for (const name of PACKAGES) {
-    const own = chunks.filter(({ fileName }) => fileName.startsWith(`${name}/`))
-    const manifest = manifestOf(name, own)
-    write(`${name}/package.json`, `${JSON.stringify(manifest, undefined, 2)}\n`)
-    for (const [path, text] of declarationsOf(name, directory)) write(`${name}/types/${path}`, text)
-    write(`${name}/index.d.ts`, `export * from './types/${name}/index.js'\n`)
-    write(`${name}/index.d.cts`, COMMONJS_TYPES)
-    copyFileSync(inRepository(`src/${name}/README.md`), join(directory, 'packages', name, 'README.md'))
-    copyFileSync(inRepository('LICENSE'), join(directory, 'packages', name, 'LICENSE'))
-  }
-  for (const extension of ['ts', 'cts']) write(`client/internal.d.${extension}`, INTERNAL_TYPES)
-}
-
-/** Everything outside `src/nestjs` goes into the chunk `client/internal`, which both entries import. */
-async function chunksOf(bundle, format, directory) {
-  const fileNames = format === 'es' ? '[name].js' : '[name].cjs'
-  const isInternal = (id) =>
-    !id.startsWith(join(directory, 'nestjs') + sep) && id !== join(directory, 'client/index.js')
+/** A Rolldown plugin that turns the bundles into packages. Both entries import the chunk `client/internal`. */
+export const clientPackages = {
+  name: 'client-packages',
   // The client only passes its location to `createRequire`, which also accepts a path. esbuild leaves `import.meta`
   // empty when it converts an application to CommonJS.
-  const location = format === 'es' ? '(import.meta.url ?? __filename)' : '__filename'
-  const { output } = await bundle.generate({
-    format,
-    entryFileNames: fileNames,
-    chunkFileNames: fileNames,
-    manualChunks: (id) => (isInternal(id) ? 'client/internal' : undefined),
-    hoistTransitiveImports: false,
-    minifyInternalExports: false,
-    // Jest does not support `import()` by default.
-    dynamicImportInCjs: false,
-    plugins: [{ name: 'location', resolveImportMeta: (property) => (property === 'url' ? location : undefined) }],
-  })
-  return output
+  renderChunk: (code) =>
+    code
+      .replace(/"\.\.\/client\/internal\.c?js"/, '"@raftmq/client/internal"')
+      .replaceAll('import.meta.url', '(import.meta.url ?? __filename)'),
+  generateBundle({ format }, bundle) {
+    if (format !== 'es') return
+    const emit = (fileName, source) => this.emitFile({ type: 'asset', fileName, source })
+    for (const name of PACKAGES) {
+      const chunks = Object.values(bundle).filter(({ fileName }) => fileName.startsWith(`${name}/`))
+      emit(`${name}/package.json`, `${JSON.stringify(manifestOf(name, chunks), undefined, 2)}\n`)
+      emit(`${name}/README.md`, readFileSync(inRepository(`src/${name}/README.md`)))
+      emit(`${name}/LICENSE`, readFileSync(inRepository('LICENSE')))
+    }
+    emit('client/zod.LICENSE', readFileSync(inRepository('node_modules/zod/LICENSE')))
+  },
+}
+
+/** Gives each package in `dist/packages` its declarations, from those that the compiler wrote to `dist/types`. */
+export function writeDeclarations(dist) {
+  const types = join(dist, 'types')
+  const write = (path, text) => {
+    mkdirSync(dirname(join(dist, 'packages', path)), { recursive: true })
+    writeFileSync(join(dist, 'packages', path), text)
+  }
+  // The compiler writes inferred types as `Buffer<ArrayBufferLike>`, but `Buffer` is not generic before TypeScript 5.7.
+  for (const file of readdirSync(types, { recursive: true }).filter((name) => name.endsWith('.d.ts'))) {
+    const text = readFileSync(join(types, file), 'utf8')
+    writeFileSync(join(types, file), text.replaceAll(/\bBuffer<ArrayBuffer(Like)?>/g, 'Buffer'))
+  }
+  for (const name of PACKAGES) {
+    for (const [path, text] of declarationsOf(name, types)) write(`${name}/types/${path}`, text)
+    write(`${name}/index.d.ts`, `export * from './types/${name}/index.js'\n`)
+    write(`${name}/index.d.cts`, COMMONJS_TYPES)
+  }
+  for (const extension of ['ts', 'cts']) write(`client/internal.d.${extension}`, INTERNAL_TYPES)
 }
 
 function manifestOf(name, chunks) {

@@ -1,7 +1,16 @@
 // Fills the cache of npm run test:deploy from the packages of Debian, conda-forge and Go. Nothing is installed on the host.
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { npm, root } from './steps.mjs'
@@ -145,7 +154,8 @@ function kubeRouter() {
 /** A directory with `npm-cache`, with which the image builds offline, and with the `node_modules` of an image. */
 function npmPackages() {
   return cached(`npm-${digest(readFileSync(join(root, 'package-lock.json')))}`, (directory) => {
-    for (const name of ['.npmrc', 'package.json', 'package-lock.json']) cpSync(join(root, name), join(directory, name))
+    for (const name of ['.npmrc', 'package.json', 'package-lock.json'])
+      copyFileSync(join(root, name), join(directory, name))
     const flags = ['--ignore-scripts', `--cache=${directory}/npm-cache`]
     run([process.execPath, npm(), 'ci', ...flags], { cwd: directory })
     run([process.execPath, npm(), 'prune', '--omit=dev', ...flags], { cwd: directory })

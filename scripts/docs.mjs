@@ -1,12 +1,13 @@
 import { join } from 'node:path'
-import { install, main, npm, root, runNode, summary } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, npm, root, runNode, summary } from './steps.mjs'
 
 const USAGE = 'npm run docs: builds the documentation site in docs/.vitepress/dist; fails on dead links'
 
 const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
 
 await main(async () => {
-  await install()
+  await setUp('tools')
   const code =
     (await npmInDocs('ci', '--ignore-scripts', '--no-audit', '--no-fund')) || (await npmInDocs('run', 'build'))
   if (code === 0) console.log('View the site with: npm --prefix docs run preview')

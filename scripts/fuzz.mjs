@@ -1,10 +1,9 @@
 // npm run fuzz -- [--seconds N] [--seed N] …: hostile input against the ports of real processes (docs/internals/testing.md).
 import { join } from 'node:path'
-import { build, buildDev, install, main, root, runNode } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, root, runNode } from './steps.mjs'
 
 await main(async (args) => {
-  await install()
-  await build()
-  await buildDev()
+  await setUp('tools', 'server', 'console', 'harnesses')
   return runNode(join(root, 'dist-dev/chaos/fuzz/main.js'), args)
 })

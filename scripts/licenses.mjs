@@ -28,7 +28,7 @@ const IN_WORKERS = { protobufjs: '*' }
 
 const read = (path) => readFileSync(new URL(`../${path}`, import.meta.url), 'utf8')
 const lockedPackages = () => JSON.parse(read('package-lock.json')).packages
-const CONSOLE_NOTICES = 'http-api/public/licenses.txt'
+const CONSOLE_NOTICES = 'console/licenses.txt'
 const consoleNotices = (dist) => readFileSync(join(dist, CONSOLE_NOTICES), 'utf8')
 
 /** Whether an SPDX expression can be satisfied with allowed licenses. */
@@ -98,7 +98,8 @@ export function writeNotices(dist) {
   }
   const inWorkers = installedPackages(IN_WORKERS).filter(({ name }) => !/^@types\/|-types$/.test(name))
   for (const { name } of inWorkers)
-    appendFileSync(join(dist, CONSOLE_NOTICES), `\n${sectionOf([name, 'Used to decode Protobuf.'])}`)
+    if (!consoleNotices(dist).includes(`## ${name} - `))
+      appendFileSync(join(dist, CONSOLE_NOTICES), `\n${sectionOf([name, 'Used to decode Protobuf.'])}`)
   const sections = Object.entries(COPIED).map(sectionOf)
   const title =
     '# Third-party notices\n\nThis package contains the following software. Packages that npm installs have their own notices.\n'

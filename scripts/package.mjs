@@ -4,7 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { checkLicenses, sbomOf } from './licenses.mjs'
-import { build, install, main, pack, readJson, root, runNode } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, pack, readJson, root, runNode } from './steps.mjs'
 
 const USAGE =
   'npm run package [-- --out DIRECTORY]: writes the package tarballs, the Helm chart, SBOMs and checksums to release/'
@@ -14,8 +15,7 @@ await main(async (args) => {
   const { values } = parseArgs({ args, options: { out: { type: 'string' }, help: { type: 'boolean' } } })
   if (values.help) return console.log(USAGE)
   if ((await runNode(join(root, 'scripts/version.mjs'), ['--check'])) !== 0) return 1
-  await install()
-  await build()
+  await setUp('tools', 'release')
   checkLicenses(dist)
   const out = resolve(root, values.out ?? 'release')
   const tarballs = await pack(out)

@@ -6,7 +6,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { build, install, main, root } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, root } from './steps.mjs'
 
 const USAGE = 'node scripts/record-leader-kill.mjs [OPTIONS OF raftmq up]: records docs/images/leader-kill.svg'
 const CLI = join(root, 'dist/cli/main.js')
@@ -64,8 +65,7 @@ function render(lines) {
 
 await main(async (args) => {
   if (args.includes('--help')) return console.log(USAGE)
-  await install()
-  await build()
+  await setUp('tools', 'server', 'console')
   const cwd = mkdtempSync(join(tmpdir(), 'raftmq-recording-'))
   const cluster = spawn(process.execPath, [CLI, 'up', '--json', '--no-console', '--no-grpc', ...args], {
     cwd,

@@ -1,9 +1,9 @@
 // npm run sim -- [options]: builds and runs the simulator (docs/internals/testing.md).
 import { join } from 'node:path'
-import { buildDev, install, main, root, runNode } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, root, runNode } from './steps.mjs'
 
 await main(async (args) => {
-  await install()
-  await buildDev()
+  await setUp('tools', 'harnesses')
   return runNode(join(root, 'dist-dev/sim/main.js'), args)
 })

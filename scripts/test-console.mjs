@@ -4,7 +4,8 @@ import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { findChromium } from './external-tools.mjs'
-import { build, install, main, readJson, root, runNode, summary, tool } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, readJson, root, runNode, summary, tool } from './steps.mjs'
 
 const INSTALL = '--install-chromium'
 const results = join(root, 'node_modules/.cache/raftmq/playwright.json')
@@ -18,8 +19,7 @@ await main(async (args) => {
     console.log(summary({ passed: 0, failed: 0, skipped: 1 }))
     return 0
   }
-  await install()
-  await build()
+  await setUp('tools', 'server', 'console')
   rmSync(results, { force: true })
   const project = args.some((arg) => arg.startsWith('--project')) ? [] : ['--project=tests']
   const options = ['--config=console', '--reporter=list,json', ...args.filter((arg) => arg !== INSTALL), ...project]

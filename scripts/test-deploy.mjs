@@ -5,7 +5,8 @@ import { pathToFileURL } from 'node:url'
 import { checkers, downloadEngines } from './deploy-downloads.mjs'
 import { CANNOT_START, describeHost, inSandbox, whyNoSandbox } from './deploy-sandbox.mjs'
 import { buildPreviousRelease, buildRevision } from './previous-release.mjs'
-import { build, buildDev, install, main, root, runNode, summary } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, root, runNode, summary } from './steps.mjs'
 import { countStep } from './totals.mjs'
 
 /** The engine of each file in test/deploy. Each file gets a new sandbox, so that no engine idles beside another. */
@@ -20,7 +21,7 @@ const SUITES = {
 const ENGINES = ['docker', 'kubernetes', 'systemd']
 
 await main(async (args) => {
-  await install()
+  await setUp('tools')
   // Imported lazily because the scripts load before dependencies are installed.
   const { Command, Option } = await import('commander')
   const commandLine = new Command('npm run test:deploy --')
@@ -46,7 +47,7 @@ await main(async (args) => {
   if (shell === undefined) return runSuites(commandLine.args, previous)
   const reason = whyNoSandbox()
   if (reason !== undefined) throw new Error(reason)
-  if (!dist) await build()
+  if (!dist) await setUp('release')
   const command = commandLine.args.length > 0 ? commandLine.args : ['bash']
   return inSandbox(shell, downloadEngines(shell), command)
 })
@@ -54,7 +55,7 @@ await main(async (args) => {
 async function runSuites(names, previous) {
   const unknown = names.find((name) => !(name in SUITES))
   if (unknown !== undefined) throw new Error(`unknown suite ${unknown}; choose from ${Object.keys(SUITES).join(', ')}`)
-  await build()
+  await setUp('release')
   const total = { passed: 0, failed: 0, skipped: 0 }
   for (const name of names.length > 0 ? names : Object.keys(SUITES)) {
     console.log(`\n== ${name}`)
@@ -101,7 +102,7 @@ async function runSuite(name, previous) {
 
 /** Maven needs the network, which a sandbox does not have. Resolves with the reason if there is no JDK or Maven. */
 async function resolveJavaClients() {
-  await buildDev()
+  await setUp('harnesses')
   const { classPath, missingTool } = await import(pathToFileURL(join(root, 'dist-dev/testkit/java/maven.js')).href)
   const missing = await missingTool()
   if (missing !== undefined) return `the stock clients need a JDK and Maven (${missing})`

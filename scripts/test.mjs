@@ -3,7 +3,8 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
-import { build, install, main, readJson, root, runNode, summary, tool } from './steps.mjs'
+import { setUp } from './setup.mjs'
+import { main, readJson, root, runNode, summary, tool } from './steps.mjs'
 import { expandSubjects } from './test-subjects.mjs'
 
 const hasFailed = ({ status }) => status === 'failed'
@@ -15,8 +16,7 @@ let hasUsageError = false
 
 await main(async (given) => {
   const args = expandSubjects(given)
-  await install()
-  await build()
+  await setUp('tools', 'server', 'console')
   const directory = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
   try {
     const results = join(directory, 'results.json')

@@ -1,5 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
+import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
@@ -13,7 +12,7 @@ function run(name: string, arg: string): { readonly code: number | null; readonl
   return { code: status, out: stdout, err: stderr }
 }
 
-test.each(['build', 'check', 'build-dev', 'check-workflows', 'docs', 'nightly', 'seaweedfs', 'toxiproxy'])(
+test.each(['check', 'check-workflows', 'docs', 'nightly', 'seaweedfs', 'toxiproxy'])(
   '%s prints its usage for --help and rejects other options',
   (name) => {
     expect(run(name, '--help')).toMatchObject({ code: 0, out: expect.stringMatching(/^.+: .+\n$/), err: '' })
@@ -75,20 +74,6 @@ test('the prepare script builds the package, so installing from Git works', () =
   const { scripts: named } = JSON.parse(readFileSync(`${scripts}../package.json`, 'utf8'))
   expect(named.prepare).toBe('node scripts/prepare.mjs')
   expect(run('prepare', '--help')).toMatchObject({ code: 0, out: expect.stringContaining('dist/ from src/') })
-})
-
-test.skipIf(process.platform === 'win32')('npm start exits when the shell that npm started exits', async () => {
-  const program = `import { exitWithParent } from '${scripts}steps.mjs'
-    exitWithParent()
-    setInterval(() => undefined, 1_000)
-    console.log('up')`
-  // The second command prevents the shell from exec-ing the program.
-  const script = '"$0" --input-type=module -e "$1"; true'
-  const shell = spawn('sh', ['-c', script, process.execPath, program], { stdio: ['ignore', 'pipe', 'inherit'] })
-  await once(shell.stdout, 'data')
-  shell.kill('SIGTERM')
-  // The pipe closes only when the program exits.
-  await once(shell.stdout, 'close')
 })
 
 test.skipIf(process.platform === 'win32')('a step timeout also kills the processes that the step started', () => {

@@ -82,7 +82,7 @@ export async function startConsole(options: ConsoleOptions): Promise<RunningCons
       traffic,
       chaos: options.chaos,
       allowedHosts: [host, ...allowedHosts],
-      assetsDirectory: options.assetsDirectory ?? fileURLToPath(new URL('public', import.meta.url)),
+      assetsDirectory: options.assetsDirectory ?? fileURLToPath(new URL('../console', import.meta.url)),
       version: options.version,
       clock,
       log,

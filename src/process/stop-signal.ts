@@ -44,30 +44,36 @@ export function stopSignal({
   process.on('SIGINT', ignoreInterrupt ? () => {} : onSignal)
   // Node.js resets the SIGHUP disposition set by nohup, so without a listener SIGHUP would kill the process.
   process.on('SIGHUP', isOnTerminal && !ignoreInterrupt ? onSignal : () => {})
-  onNpxExit({ environment: process.env, parent: () => process.ppid, clock }, () => requested.resolve('npx exited'))
+  onNpmExit({ environment: process.env, parent: () => process.ppid, clock }, () => requested.resolve('npm exited'))
   return { requested: requested.promise, request: (reason) => requested.resolve(reason) }
 }
 
 /**
- * How often to check whether npx has exited. npx runs the program in a shell and forwards SIGTERM only to that shell.
+ * How often to check whether npm has exited. npm runs the program in a shell and forwards SIGTERM only to that shell.
  * Some shells (dash on Debian) exit without forwarding it, which would leave the server running.
  */
-const NPX_POLL_INTERVAL_MS = 500
+const NPM_POLL_INTERVAL_MS = 500
 
-export interface NpxExitDeps {
+export interface NpmExitDeps {
   readonly environment: Readonly<Record<string, string | undefined>>
   /** The parent process ID. It changes when the parent exits, except on Windows. */
   readonly parent: () => number
   readonly clock: Pick<Clock, 'every'>
 }
 
-/** Calls `onEnd` when the shell that npx started this program in exits. Does nothing if npx did not start it. */
-export function onNpxExit({ environment, parent, clock }: NpxExitDeps, onEnd: () => void): void {
-  // If npx started another program that spawned this one, that program controls the lifetime.
-  const isStartedByNpx = environment['npm_lifecycle_event'] === 'npx'
-  if (!isStartedByNpx || !/^['"]?raftmq\b/.test(environment['npm_lifecycle_script'] ?? '')) return
+/** Whether `npx raftmq` or a clone's `npm start` runs this program. If npm runs another one, that one is its owner. */
+export function isStartedByNpm(environment: NpmExitDeps['environment']): boolean {
+  const script = environment['npm_lifecycle_script'] ?? ''
+  return environment['npm_lifecycle_event'] === 'npx'
+    ? /^['"]?raftmq\b/.test(script)
+    : script.startsWith('node bin/raftmq.js ')
+}
+
+/** Calls `onEnd` when the shell that npm started this program in exits. Does nothing if npm did not start it. */
+export function onNpmExit({ environment, parent, clock }: NpmExitDeps, onEnd: () => void): void {
+  if (!isStartedByNpm(environment)) return
   const originalParent = parent()
-  const timer = clock.every(NPX_POLL_INTERVAL_MS, () => {
+  const timer = clock.every(NPM_POLL_INTERVAL_MS, () => {
     if (parent() === originalParent) return
     timer.cancel()
     onEnd()

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { stopSignal, onNpxExit } from '../../src/process/stop-signal.ts'
+import { stopSignal, onNpmExit } from '../../src/process/stop-signal.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 const names = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const
@@ -45,7 +45,7 @@ function stopsAfterParentExit(script: string | undefined, event = 'npx') {
   const clock = new ManualClock()
   const child = { parent: 7, stops: 0 }
   const environment = { npm_lifecycle_event: event, npm_lifecycle_script: script }
-  onNpxExit({ environment, parent: () => child.parent, clock }, () => child.stops++)
+  onNpmExit({ environment, parent: () => child.parent, clock }, () => child.stops++)
   clock.advance(5_000)
   expect(child.stops).toBe(0)
   child.parent = 1

@@ -2,6 +2,7 @@
  * Hints name commands as `raftmq status`, whether they come from this process or from a broker. A clone or a project's own dependency has no
  * `raftmq` on its path, so the hints that this process prints are rewritten to the way in which it was started.
  */
+import { isStartedByNpm } from '../../process/stop-signal.ts'
 
 const COMMANDS =
   'acl audit backup bench broker call cert clean cluster compare completion config console consume dlq doctor group init lost member message ' +
@@ -16,7 +17,7 @@ export interface Launch {
 /** Never pass it the data of a user, such as a message. */
 export function runnableHints(text: string, { argv, env }: Launch = process): string {
   const isByNpm =
-    env['npm_lifecycle_event'] === 'start' ||
+    isStartedByNpm(env) ||
     /[\\/](?:_npx|node_modules[\\/]\.bin)[\\/](?:.*[\\/])?(?:raftmq|main\.js)$/.test(argv[1] ?? '')
   return isByNpm ? text.replace(HINT, 'npx raftmq') : text
 }

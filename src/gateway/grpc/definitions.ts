@@ -135,7 +135,8 @@ export function methodDefinitions(): readonly MethodDefinition[] {
 }
 
 function load(): MethodDefinition[] {
-  const copied = join(dirname(fileURLToPath(import.meta.url)), 'proto')
+  // The build puts this module in dist/chunks, and the definitions in dist/proto.
+  const copied = join(dirname(fileURLToPath(import.meta.url)), '../proto')
   const directory = existsSync(copied)
     ? copied
     : join(dirname(createRequire(import.meta.url).resolve('rocketmq-client-nodejs/package.json')), 'proto')
