@@ -1,4 +1,5 @@
 import { availableParallelism } from 'node:os'
+import { fileURLToPath } from 'node:url'
 import { defineConfig } from 'vitest/config'
 
 /** Tests that start clusters or child processes, or run simulations and crash campaigns: `npm run test:integration`. */
@@ -27,8 +28,8 @@ export default defineConfig({
   // The examples import the packages by name; resolve them to the sources.
   resolve: {
     alias: {
-      '@raftmq/client': new URL('src/client/index.ts', import.meta.url).pathname,
-      '@raftmq/nestjs': new URL('src/nestjs/index.ts', import.meta.url).pathname,
+      '@raftmq/client': fileURLToPath(new URL('src/client/index.ts', import.meta.url)),
+      '@raftmq/nestjs': fileURLToPath(new URL('src/nestjs/index.ts', import.meta.url)),
     },
   },
   test: {

@@ -62,6 +62,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/http-api/http/',
       'src/gateway/grpc/definitions.ts',
       'src/lib/directories.ts',
+      'src/lib/platform.ts',
       'src/lib/private-files.ts',
       'src/message/zstd.ts',
       'src/namesrv/text-files.ts',
@@ -87,7 +88,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
   ],
   [/^@aws-sdk\//, ['src/object-store/s3-store.ts']],
   [/^level$/, ['src/store/']],
-  [/^node:(child_process|cluster|worker_threads)/, ['src/filter/script/thread-sandbox.ts']],
+  [/^node:(child_process|cluster|worker_threads)/, ['src/filter/script/thread-sandbox.ts', 'src/lib/platform.ts']],
 ]
 
 /** A call of `listen` or gRPC's `bindAsync` on a server of Node.js, or of `Sockets.listen`. */

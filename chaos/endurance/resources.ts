@@ -1,5 +1,5 @@
 /** Makes the bounded tables of an endurance run fill early, and measures what its processes hold. */
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { POOL_CAPACITY } from '../../src/broker/foundation/audit/table.ts'
 import { Usage as Budgets } from '../../src/client/admin/access/usage.ts'
@@ -12,6 +12,7 @@ import { openLevelDatabase } from '../../src/store/metadata/level-database.ts'
 import { repeat, until } from '../consumers/round.ts'
 import type { Site, Sites } from './sites.ts'
 import type { Usage } from './usage.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
 
 export const SMALL_LIMITS = Object.entries({
   maxStateBytes: String(8 * 2 ** 20),
@@ -93,7 +94,7 @@ async function rowsByTable(node: NodeProcess): Promise<Map<string, number> | und
   const [source, copy] = [join(storeOf(node), 'tables'), join(node.plan.dir, 'tables-copy')]
   const rows = new Map<string, number>()
   try {
-    for (const name of readdirSync(source)) cpSync(join(source, name), join(copy, name))
+    for (const name of readdirSync(source)) copyTree(join(source, name), join(copy, name))
     const database = await openLevelDatabase(copy)
     try {
       for await (const [key] of database.rows('A', '~')) {

@@ -1,4 +1,5 @@
-import { cpSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
+import { cp } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { defineConfig } from 'vitepress'
@@ -170,8 +171,8 @@ export default defineConfig({
     ],
     build: { chunkSizeWarningLimit: 2_000 },
   },
-  buildEnd({ outDir }) {
+  async buildEnd({ outDir }) {
     // Throws if a linked file does not exist.
-    for (const path of linkedFiles) cpSync(join(root, path), join(outDir, path))
+    for (const path of linkedFiles) await cp(join(root, path), join(outDir, path))
   },
 })

@@ -1,7 +1,8 @@
 /** Applies a mutant to a copy of the source tree or the compiled tree. */
-import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Edit, Mutant } from './mutant.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
 
 export interface MutantTarget {
   /** The directory that contains `src`. */
@@ -17,7 +18,7 @@ const shouldCopy = (path: string): boolean => !path.endsWith('.map')
 
 export function applyMutant(mutant: Mutant, { tree, parts, directory, extension }: MutantTarget): void {
   rmSync(directory, { recursive: true, force: true })
-  for (const part of parts) cpSync(join(tree, part), join(directory, part), { recursive: true, filter: shouldCopy })
+  for (const part of parts) copyTree(join(tree, part), join(directory, part), shouldCopy)
   for (const edit of editsOf(mutant)) {
     const file = join(directory, 'src', `${edit.file}${extension}`)
     writeFileSync(file, applyEdit(mutant.name, edit, readFileSync(file, 'utf8')))

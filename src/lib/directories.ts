@@ -3,6 +3,7 @@ import { closeSync, fsyncSync, mkdirSync, openSync, rmSync, statSync, writeFileS
 import { dirname, resolve } from 'node:path'
 import { errorCode } from './errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from './private-files.ts'
+import { fsyncDirectorySync } from './platform.ts'
 
 /**
  * Durably creates a directory and its parents if they do not exist. Creates one level at a time, because Node's
@@ -39,18 +40,14 @@ export function createPrivateFile(path: string, text: string): void {
   syncDirectory(dirname(path))
 }
 
-/** The directory is unreadable, or its file system does not sync directories, as on Windows. */
-export const CANNOT_SYNC_DIRECTORY: ReadonlySet<unknown> = new Set(['EACCES', 'EPERM', 'EISDIR', 'EINVAL', 'EROFS'])
+/** The directory is unreadable, or its file system does not sync directories. */
+export const CANNOT_SYNC_DIRECTORY: ReadonlySet<unknown> = new Set(['EACCES', 'EPERM', 'EINVAL', 'EROFS'])
 
 /** Makes the creations, renames and removals in a directory durable. */
 export function syncDirectory(path: string): void {
-  let directory: number | undefined
   try {
-    directory = openSync(path, 'r')
-    fsyncSync(directory)
+    fsyncDirectorySync(path)
   } catch (error) {
     if (!CANNOT_SYNC_DIRECTORY.has(errorCode(error))) throw error
-  } finally {
-    if (directory !== undefined) closeSync(directory)
   }
 }

@@ -1,9 +1,9 @@
 /** Data is readable by its owner only: it contains messages and passwords. */
 import { chmod, readdir, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { platform } from 'node:process'
 import { errorMessage } from './errors.ts'
 import type { Log } from './log.ts'
+import { platformHas } from './platform.ts'
 
 export const PRIVATE_DIRECTORY = 0o700
 export const PRIVATE_FILE = 0o600
@@ -12,7 +12,7 @@ const STICKY = 0o1000
 
 /** Restricts an existing data directory to its owner. Logs a warning on failure; never rejects. */
 export async function restrictDirectory(path: string, log: Log): Promise<void> {
-  if (platform === 'win32') return
+  if (!platformHas.fileModes) return
   try {
     const { mode } = await stat(path)
     if ((mode & GROUP_AND_OTHERS) === 0) return

@@ -113,7 +113,7 @@ export function portsFrom(
 
 /**
  * The stable gRPC port, relative to the first gRPC port. It collides with no node's port even when the first gRPC port is the
- * first client port + 2 (`defaultGrpcPort`).
+ * first client port + 2 (`grpcPorts`).
  */
 export const STABLE_GRPC_PORT_OFFSET = 3
 

@@ -1,7 +1,6 @@
 /** Checks and allocates ports for local clusters. */
 import { createServer } from 'node:net'
 import { assert } from '../lib/assert.ts'
-import { errorCode } from '../lib/errors.ts'
 import type { Random } from '../lib/prng.ts'
 import {
   HOST,
@@ -19,9 +18,17 @@ import {
   protocolPortsOf,
 } from './optional-protocols.ts'
 import { claimPartition, PORTS_PER_PARTITION } from './port-partition.ts'
+import { isPortTaken } from '../lib/platform.ts'
 
-/** @throws `CLUSTER_INVALID` naming the first port in use, its purpose and the option to change. */
-export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort: number): Promise<void> {
+/** Larger than the range of ports that the groups of a cluster can take. */
+const SUGGESTION_STEP = 5_000
+
+/** @throws `CLUSTER_INVALID` naming the first port in use, its purpose, and `command` with the option that avoids it. */
+export async function checkPortsAreFree(
+  plans: readonly NodePlan[],
+  namesrvPort: number,
+  command: string,
+): Promise<void> {
   const required = [
     { port: namesrvPort, purpose: 'name server', option: '--namesrv-port' },
     ...plans.flatMap(({ broker, id, ports, stablePort, stableGrpcPort }) => [
@@ -45,14 +52,39 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
   ]
   for (const { port, purpose, option } of required) {
     if (await isFree(port)) continue
-    const message = `port ${port} (${purpose}) is already in use; stop the other process or choose another ${option}`
+    const moved = required.filter((other) => other.option === option).map((other) => other.port)
+    let shift = SUGGESTION_STEP
+    while (!(await areFree(moved.map((other) => other + shift)))) shift += SUGGESTION_STEP
+    const remedy =
+      Math.max(...moved) + shift > 65_535
+        ? `choose another ${option}`
+        : `run: ${command} ${option} ${Math.min(...moved) + shift}`
+    const message = `port ${port} (${purpose}) is already in use; stop the other process, or ${remedy}`
     throw planErrors.create('CLUSTER_INVALID', message)
   }
 }
 
-/** RocketMQ's default gRPC port (8081) if `port` is its default client port and the gRPC ports are free, otherwise `port + 2`. */
-export async function defaultGrpcPort(port: number): Promise<number> {
-  return port === 10_911 && (await isFree(8_081)) && (await isFree(8_081 + STABLE_GRPC_PORT_OFFSET)) ? 8_081 : port + 2
+const portOfEachNode = (first: number, { nodes, brokers }: ClusterTopology): number[] =>
+  Array.from({ length: nodes * brokers }, (_, at) => portsFrom(first)(Math.floor(at / nodes), at % nodes).client)
+
+const STANDARD_GRPC_PORT = 8_081
+
+/**
+ * The gRPC ports of the first node and of the stable address. With RocketMQ's default client port, they default to 8081
+ * and 8084. Otherwise, or if a node's port is taken, each node uses its client port + 2.
+ */
+export async function grpcPorts(
+  request: number | true,
+  port: number,
+  topology: ClusterTopology,
+): Promise<{ readonly first: number; readonly stable: number }> {
+  if (request !== true) return { first: request, stable: request + STABLE_GRPC_PORT_OFFSET }
+  const choose = async (standardPorts: readonly number[]): Promise<number> =>
+    port === 10_911 && (await areFree(standardPorts)) ? STANDARD_GRPC_PORT : port + 2
+  return {
+    first: await choose(portOfEachNode(STANDARD_GRPC_PORT, topology)),
+    stable: (await choose([STANDARD_GRPC_PORT + STABLE_GRPC_PORT_OFFSET])) + STABLE_GRPC_PORT_OFFSET,
+  }
 }
 
 /** By protocol: its first port, or true to choose one. */
@@ -68,13 +100,11 @@ const SPARE_PORT_OFFSET = 9
 export async function firstProtocolPorts(
   requests: ProtocolRequests,
   port: number,
-  { nodes, brokers }: ClusterTopology,
+  topology: ClusterTopology,
 ): Promise<ProtocolPorts> {
-  const portsOf = (first: number): number[] =>
-    Array.from({ length: nodes * brokers }, (_, at) => portsFrom(first)(Math.floor(at / nodes), at % nodes).client)
+  const portsOf = (first: number): number[] => portOfEachNode(first, topology)
   const taken = new Set(Object.values(requests).flatMap((first) => (typeof first === 'number' ? portsOf(first) : [])))
-  const isUsable = async (candidate: number): Promise<boolean> =>
-    !taken.has(candidate) && (candidate > 65_535 || (await isFree(candidate)))
+  const isUsable = async (candidate: number): Promise<boolean> => !taken.has(candidate) && (await isFree(candidate))
   const chosen: { [Name in ProtocolName]?: number } = {}
   for (const name of protocolNames) {
     const request = requests[name]
@@ -113,17 +143,21 @@ export async function unusedPorts(count: number, random: Random): Promise<readon
   return ports
 }
 
-/** Whether the error or its cause is EADDRINUSE. */
+/** Whether the error or its cause says that a port is taken. */
 export function isAddressInUse(error: unknown): boolean {
   const cause = error instanceof Error ? error.cause : undefined
-  return [error, cause].some((candidate) => errorCode(candidate) === 'EADDRINUSE')
+  return [error, cause].some((candidate) => isPortTaken(candidate))
 }
 
-/** Errors other than EADDRINUSE are left for the real listener to report. */
-function isFree(port: number): Promise<boolean> {
+const areFree = async (ports: readonly number[]): Promise<boolean> =>
+  !(await Promise.all(ports.map(isFree))).includes(false)
+
+/** A port that is out of range, and other errors, are left for the plan or the real listener to report. */
+async function isFree(port: number): Promise<boolean> {
+  if (port > 65_535) return true
   return new Promise((resolve) => {
     const server = createServer()
-    server.once('error', (error) => resolve(errorCode(error) !== 'EADDRINUSE'))
+    server.once('error', (error) => resolve(!isPortTaken(error)))
     server.listen(port, HOST, () => server.close(() => resolve(true)))
   })
 }

@@ -29,12 +29,11 @@ import {
   nodeKey,
   planCluster,
   portsFrom,
-  STABLE_GRPC_PORT_OFFSET,
   stablePortFrom,
   type ClusterTopology,
   type NodePlan,
 } from './cluster-plan.ts'
-import { checkPortsAreFree, firstProtocolPorts, type ProtocolRequests } from './free-ports.ts'
+import { checkPortsAreFree, firstProtocolPorts, type ProtocolRequests, grpcPorts } from './free-ports.ts'
 import { localClusterTls, nodeCredentials } from './admin-access.ts'
 import { supervise, type SupervisedNode, type Supervisor, type SupervisorFaults } from './supervisor.ts'
 import { DEFAULT_CLUSTER_NAME } from '../lib/rocketmq-constants.ts'
@@ -46,8 +45,8 @@ export interface LocalClusterRequest {
   readonly dir: string
   readonly namesrvPort: number
   readonly port: number
-  /** The first gRPC port. Undefined disables gRPC. */
-  readonly grpcPort?: number | undefined
+  /** The first gRPC port, or true to choose one. Undefined disables gRPC. */
+  readonly grpcPort?: number | true | undefined
   readonly protocols?: ProtocolRequests
   /** Applies only to new groups. Default `sync`. */
   readonly flush: 'sync' | 'async' | undefined
@@ -60,6 +59,8 @@ export interface LocalClusterRequest {
   /** Sets `tierUrl`. Otherwise each node keeps the value in its file. */
   readonly tierDir?: string | undefined
   readonly verbose: boolean
+  /** The user's command line, to which an error adds the option that avoids it. */
+  readonly command: string
 }
 
 export interface LocalCluster {
@@ -88,6 +89,7 @@ export async function startLocalCluster(
   const dir = resolve(request.dir)
   await rejectRocketMqStore(nodeFileSystem, dir)
   const topology = chooseTopology(request, readTopology(dir), request.dir)
+  const grpc = request.grpcPort === undefined ? undefined : await grpcPorts(request.grpcPort, request.port, topology)
   const plans = planCluster({
     ...topology,
     dir,
@@ -97,17 +99,17 @@ export async function startLocalCluster(
     clusterSecretFile: localSecretFile(dir),
     ports: portsFrom(
       request.port,
-      request.grpcPort,
+      grpc?.first,
       await firstProtocolPorts(request.protocols ?? {}, request.port, topology),
     ),
     stablePort: request.stableAddress ? stablePortFrom(request.port) : undefined,
-    stableGrpcPort: request.grpcPort === undefined ? undefined : request.grpcPort + STABLE_GRPC_PORT_OFFSET,
+    stableGrpcPort: grpc?.stable,
   })
   checkNamesrvPort(plans, request.namesrvPort)
   // For a new directory, check ports first so that a failed start creates nothing. For an existing one, take the lock
   // first, because its error is more helpful.
   const isNew = !existsSync(dir)
-  if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
+  if (isNew) await checkPortsAreFree(plans, request.namesrvPort, request.command)
   makeClusterDirectory(dir)
   const namesrvOptions = localNamesrvOptions(
     dir,
@@ -123,7 +125,7 @@ export async function startLocalCluster(
   let credentials: EnvironmentCredentials
   const address = `${HOST}:${request.namesrvPort}`
   try {
-    if (!isNew) await checkPortsAreFree(plans, request.namesrvPort)
+    if (!isNew) await checkPortsAreFree(plans, request.namesrvPort, request.command)
     const nodeProperties = plans.map((plan) => withUserSettings(plan).properties)
     // Read the certificates before starting anything, so that a failure leaves no processes running.
     tls = localClusterTls([new Map(formatNamesrvOptions(namesrvOptions)), ...nodeProperties])

@@ -12,6 +12,7 @@ import type { NodeFaults } from './faults/node-faults.ts'
 import { Partitions } from './faults/partitions.ts'
 import { NodeProcess, type NodeProcessOptions } from './node-process.ts'
 import { isServing, describeUnreadyNodes } from './readiness.ts'
+import { platformHas } from '../lib/platform.ts'
 
 export const supervisorErrors = defineErrors({
   CLUSTER_NODE_FAILED: {
@@ -182,8 +183,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   const faults: SupervisorFaults = {
     check(node, fault) {
       const child = childOf(node)
-      if (fault === 'pause' && process.platform === 'win32')
-        refuse('Windows cannot pause a process; isolate the node instead')
+      if (fault === 'pause' && !platformHas.signals) refuse('Windows cannot pause a process; isolate the node instead')
       if (child.fault !== undefined) refuse(`${nodeName(node)} already has a fault; heal it first`)
       if (child.node.pid === undefined || isStopping) refuse(`${nodeName(node)} is not running`)
     },

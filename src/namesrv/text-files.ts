@@ -14,7 +14,6 @@ import {
   openSync,
   readFileSync,
   realpathSync,
-  renameSync,
   type Stats,
   statSync,
   writeFileSync,
@@ -23,6 +22,7 @@ import { dirname } from 'node:path'
 import { makeDirectory, syncDirectory } from '../lib/directories.ts'
 import { errorCode } from '../lib/errors.ts'
 import { PRIVATE_FILE } from '../lib/private-files.ts'
+import { renameSync } from '../lib/platform.ts'
 
 export interface TextFiles {
   /** Returns undefined if the file does not exist. */

@@ -1,6 +1,6 @@
 /** An object store in a directory, which several hosts may share. Each object is a file that is renamed into place. */
 import { randomUUID } from 'node:crypto'
-import { constants, type FileHandle, mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
+import { constants, type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { CANNOT_SYNC_DIRECTORY } from '../lib/directories.ts'
 import { errorCode } from '../lib/errors.ts'
@@ -20,6 +20,7 @@ import {
   type ObjectStore,
   type ObjectStoreDeps,
 } from './object-store.ts'
+import { fsyncDirectory, rename } from '../lib/platform.ts'
 
 /** Holds the files that are being written. No key starts with a dot. */
 const PARTIAL = '.partial'
@@ -176,7 +177,7 @@ async function makeDirectories(path: string, root?: string): Promise<void> {
 }
 
 function syncDirectory(path: string): Promise<void> {
-  return withFile(path, 'r', (directory) => directory.sync()).catch((error: unknown) => {
+  return fsyncDirectory(path).catch((error: unknown) => {
     if (!CANNOT_SYNC_DIRECTORY.has(errorCode(error))) throw error
   })
 }

@@ -1,6 +1,7 @@
 /** The log files in which RocketMQ's tutorials look for a server's output. The scripts in `bin` enable them. */
-import { appendFileSync, mkdirSync, renameSync, statSync } from 'node:fs'
+import { appendFileSync, mkdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { renameSync } from '../lib/platform.ts'
 
 export type LogName = 'namesrv' | 'broker' | 'proxy'
 

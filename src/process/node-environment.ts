@@ -50,7 +50,7 @@ export function nodeProcessOptions({ env, execArgv }: ProcessOptions): ProcessOp
 }
 
 /** The parts of `process` that `applyMemorySettings` uses. `execve` exists from Node.js 22.15, except on Windows. */
-export interface ReplaceableProcess extends ProcessOptions, Pick<NodeJS.Process, 'argv' | 'execPath' | 'platform'> {
+export interface ReplaceableProcess extends ProcessOptions, Pick<NodeJS.Process, 'argv' | 'execPath'> {
   readonly execve?: (file: string, args: readonly string[], env: NodeJS.ProcessEnv) => void
   readonly send?: unknown
 }
@@ -60,7 +60,7 @@ export interface ReplaceableProcess extends ProcessOptions, Pick<NodeJS.Process,
  * pid. Returns if they are already applied, or if the process cannot be replaced.
  */
 export function applyMemorySettings(self: ReplaceableProcess = process): void {
-  if (self.platform !== 'linux' || self.execArgv.includes(NO_MEMORY_REDUCER)) return
+  if (self.execArgv.includes(NO_MEMORY_REDUCER)) return
   // Inherited descriptors do not survive: an IPC channel, or a file passed as `-c <(…)`.
   if (self.send !== undefined || self.argv.some((argument) => /\/(?:dev|proc\/self)\/fd\//.test(argument))) return
   const { env, execArgv } = nodeProcessOptions(self)

@@ -1,13 +1,7 @@
-import { readFileSync } from 'node:fs'
+import { readProcFile } from '../lib/platform.ts'
 
 /** The soft limit on open file descriptors; undefined if it is unlimited or /proc is unavailable. */
-export function openFilesMax(read: () => string = () => readFileSync('/proc/self/limits', 'utf8')): number | undefined {
-  let limits: string
-  try {
-    limits = read()
-  } catch {
-    return undefined
-  }
-  const soft = /^Max open files +(\d+)/m.exec(limits)?.[1]
+export function openFilesMax(read = readProcFile): number | undefined {
+  const soft = /^Max open files +(\d+)/m.exec(read('self/limits') ?? '')?.[1]
   return soft === undefined ? undefined : Number(soft)
 }

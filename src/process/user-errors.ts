@@ -5,13 +5,18 @@ import { escapeLines } from '../lib/printable.ts'
 interface SystemErrorDetails {
   readonly path: string
   readonly address: string
+  readonly message: string
 }
+
+/** An operation on a descriptor, such as fsync, has neither a path nor an address. The system's message names it. */
+const permissionDenied = ({ path, address, message }: SystemErrorDetails): string =>
+  `permission denied: ${path || address || message}`
 
 const systemErrors: Readonly<Record<string, (details: SystemErrorDetails) => string>> = {
   EADDRINUSE: ({ address }) => `address already in use: ${address}`,
   EADDRNOTAVAIL: ({ address }) => `cannot listen on ${address}: the address is not assigned to this machine`,
-  EACCES: ({ path, address }) => `permission denied: ${path === '' ? address : path}`,
-  EPERM: ({ path, address }) => `permission denied: ${path === '' ? address : path}`,
+  EACCES: permissionDenied,
+  EPERM: permissionDenied,
   EROFS: ({ path }) => `${path} is on a read-only file system`,
   ENOENT: ({ path }) => `${path} does not exist`,
   ENOTDIR: ({ path }) => `a component of the path ${path} is not a directory`,
@@ -52,7 +57,7 @@ function describeBriefly(thrown: unknown): string {
 
 function describeSystem(thrown: unknown): string | undefined {
   const describe = systemErrors[errorCode(thrown) ?? '']
-  return describe?.({ path: stringProperty(thrown, 'path'), address: addressOf(thrown) })
+  return describe?.({ path: stringProperty(thrown, 'path'), address: addressOf(thrown), message: errorMessage(thrown) })
 }
 
 function addressOf(thrown: unknown): string {

@@ -6,7 +6,7 @@ import type { Log } from '../lib/log.ts'
 import type { HardStateFile, LastStop, TailCorruption, TrustFile } from '../store/index.ts'
 
 export interface LogTrustDeps {
-  readonly trust: Pick<TrustFile, 'isLogUntrusted' | 'isSameBoot' | 'endUnsynced'>
+  readonly trust: Pick<TrustFile, 'isLogUntrusted' | 'isSameBoot' | 'isBootKnown' | 'endUnsynced'>
   readonly hardState: Pick<HardStateFile, 'value' | 'save'>
   readonly log: Log
 }
@@ -31,8 +31,10 @@ export class LogTrust {
   /** Called once the log is open and durable. The trust file is cleared only after the hard state is saved. */
   async opened(lastStop: LastStop): Promise<void> {
     const { trust } = this.#deps
-    if (trust.isLogUntrusted(lastStop))
-      await this.#markUntrusted('the machine crashed while this node was in async flush mode')
+    if (trust.isLogUntrusted(lastStop)) {
+      const boot = trust.isBootKnown ? 'the machine has restarted' : 'it is unknown whether the machine has restarted'
+      await this.#markUntrusted(`this node did not stop cleanly in async flush mode, and ${boot}`)
+    }
     await trust.endUnsynced()
   }
 

@@ -20,7 +20,6 @@ import {
   type LogSource,
   LostMessages,
   MessageStore,
-  nodeBootId,
   nodeFileSystem,
   corruptTimerIndex,
   type OpenDatabase,
@@ -46,6 +45,7 @@ import { SLOW_WINDOW_MS, SlowDisk } from '../broker/foundation/group/slow-disk.t
 import { FlushSwitch } from '../broker/foundation/replication/flush-switch.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { type BrokerParts, featuresOf } from './running-broker.ts'
+import { readBootId } from '../lib/platform.ts'
 
 export interface NodeStateDeps {
   readonly options: BrokerOptions
@@ -370,7 +370,7 @@ async function openFiles(
     lost: new LostMessages(fileSystem, `${path}/lost`),
     unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/unrecoverable`),
     hardState: opened(await HardStateFile.open(directory, { ...emptyHardState }, retry)),
-    trust: opened(await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)(), retry)),
+    trust: opened(await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? readBootId)(), retry)),
   }
 }
 

@@ -37,7 +37,7 @@ export {
   readFile,
   usedRatio,
 } from './fs/file-system.ts'
-export { nodeBootId, nodeFileSystem } from './fs/node-file-system.ts'
+export { nodeFileSystem } from './fs/node-file-system.ts'
 export { rejectRocketMqStore } from './fs/rocketmq-store.ts'
 export { EXHAUSTION_CODES, RESOURCE_RETRY_MS, ResourceRetry, type WriteRetry } from './fs/resource-retry.ts'
 export { discardCorruptSlots } from './fs/slot-file.ts'

@@ -10,6 +10,7 @@ import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import { buildPackage, main, PackageProcesses, type Run } from '../support/package-processes.ts'
+import { commandText } from '../../src/lib/platform.ts'
 
 const processes = new PackageProcesses()
 let dir = ''
@@ -161,18 +162,18 @@ test('up reports a port in use with the option to change and creates no director
   for (const [port, message] of [
     [
       base - 1,
-      `port ${base - 1} (name server) is already in use; stop the other process or choose another --namesrv-port`,
+      `port ${base - 1} (name server) is already in use; stop the other process, or run: raftmq ${commandText(args)} --namesrv-port `,
     ],
     [
       base + 11,
-      `port ${base + 11} (broker-a n1 peer port) is already in use; stop the other process or choose another --port`,
+      `port ${base + 11} (broker-a n1 peer port) is already in use; stop the other process, or run: raftmq ${commandText(args)} --port `,
     ],
   ] as const) {
     const blocker = createServer()
     await new Promise<void>((done) => blocker.listen(port, '127.0.0.1', done))
     const up = raftmq(...args)
     expect(await up.exit).toBe(1)
-    expect(up.errors()).toBe(`raftmq: ${message}\n`)
+    expect(up.errors().replace(/\d+\n$/, '')).toBe(`raftmq: ${message}`)
     expect(existsSync(join(dir, 'data'))).toBe(false)
     await new Promise((done) => blocker.close(done))
   }

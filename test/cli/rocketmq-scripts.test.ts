@@ -1,6 +1,6 @@
 /** The scripts in `bin`, used as RocketMQ's quick start uses them. */
 import { execFile, spawn } from 'node:child_process'
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
@@ -13,6 +13,7 @@ import { opened } from '../support/open.ts'
 import { buildPackage } from '../support/package-processes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
 
 const [START = '', STOP = ''] = codeBlocks('docs/operations/rocketmq-scripts.md', 'sh')
 
@@ -22,7 +23,7 @@ async function install() {
   const root = join(home, 'raft mq')
   const { files }: { files: string[] } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'))
   for (const name of ['package.json', ...files.filter((file) => !/^(docs|!)/.test(file))])
-    cpSync(join(checkout, name), join(root, name), { recursive: true })
+    copyTree(join(checkout, name), join(root, name))
   symlinkSync(join(checkout, 'node_modules'), join(root, 'node_modules'))
   const first = await freePorts(9)
   const ports = { namesrv: first, broker: first + 3, grpc: first + 5, remoting: first + 6, other: first + 7 }

@@ -1,5 +1,5 @@
 /** Follows the guides to users, topics, limits, diagnostics, the console and the proxy on a secured cluster. */
-import { copyFileSync, cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { copyFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { connectAsync } from 'mqtt'
 import { expect, test, vi } from 'vitest'
@@ -8,6 +8,7 @@ import { opened } from '../support/open.ts'
 import { eventually, FIRST, HOSTS, Operator, PASSWORD } from './operator.ts'
 import { blocksOf, root } from './pages.ts'
 import { TOLERATE_STALLS } from '../support/tolerate-stalls.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
 
 const timeout = 300_000
 const CA = 'raftmq-config/admin/ca.pem'
@@ -122,7 +123,7 @@ test('a cluster that is secured by hand', { timeout }, async () => {
     ...HOSTS.map((host) => `raftmq cert issue --host ${host} --names 127.0.0.1`),
   ])
   for (const [id, host] of HOSTS.entries()) {
-    cpSync(`raftmq-config/hosts/${host}`, at('', host), { recursive: true })
+    copyTree(`raftmq-config/hosts/${host}`, at('', host))
     writeFileSync(at('broker.properties', host), `${minimal}${access}${tls}dLegerSelfId=n${id}\n`)
     writeFileSync(at('namesrv.properties', host), `${namesrv}${tls}kvConfigPath=/var/lib/raftmq-namesrv/kv.json\n`)
   }

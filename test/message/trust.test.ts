@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { SendRequest } from '../../src/broker/foundation/api/shapes.ts'
 import { JmsProperty } from '../../src/message/jms-properties.ts'
@@ -7,7 +8,7 @@ import { PropertyName } from '../../src/message/properties.ts'
 import { FIELD_SOURCES, propertiesFrom } from '../../src/message/trust.ts'
 
 const classified = propertiesFrom('client', 'request', 'returned', 'mqtt', 'broker')
-const SRC = new URL('../../src', import.meta.url).pathname
+const SRC = fileURLToPath(new URL('../../src', import.meta.url))
 const sources = ['broker', 'store', 'message', 'filter', 'gateway', 'server', 'http-api'].flatMap((directory) =>
   readdirSync(join(SRC, directory), { recursive: true, encoding: 'utf8' })
     .filter((path) => path.endsWith('.ts'))

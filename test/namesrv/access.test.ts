@@ -1,5 +1,6 @@
 /** Access control of a secured name server, over real sockets. */
 import { readFileSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { brokerOptionTable } from '../../src/broker/foundation/config/options-table.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -33,7 +34,7 @@ const ADMIN = 'initAuthenticationUser={"username":"admin","password":"secret"}'
 const asAdmin = requestSigner({ accessKey: 'admin', secretKey: 'secret' })
 const identity = { clusterName: 'c', brokerName: 'b', brokerAddr: '10.0.0.1:10911', brokerId: 0 }
 const wipe: Request = { code: RequestCode.WIPE_WRITE_PERM_OF_BROKER, header: { brokerName: 'b' } }
-const path = (name: string) => new URL(`../support/certificates/${name}`, import.meta.url).pathname
+const path = (name: string) => fileURLToPath(new URL(`../support/certificates/${name}`, import.meta.url))
 const optionsOf = (config: string) =>
   readNamesrvOptions(parseProperties(`listenPort=0\nbindAddress=127.0.0.1\n${config}`, 'test'), { homeDirectory: '/' })
     .options

@@ -10,7 +10,10 @@ function limitsOf(cgroup: string, mounts: readonly string[], files: Readonly<Rec
     '/proc/self/mountinfo': mounts.map((mount) => `37 36 0:33 ${mount}\n`).join(''),
     ...files,
   }
-  return cpuLimits((path) => all[path])
+  return cpuLimits(
+    (path) => all[path],
+    (name) => all[`/proc/${name}`],
+  )
 }
 
 const STAT = 'nr_periods 50\nnr_throttled 20\n'

@@ -44,7 +44,6 @@ describe('node environment', () => {
 const replacements = (overrides: Partial<ReplaceableProcess>) => {
   const calls: { args: readonly string[]; env: NodeJS.ProcessEnv }[] = []
   applyMemorySettings({
-    platform: 'linux',
     execPath: '/bin/node',
     execArgv: [],
     argv: ['/bin/node', 'main.js', 'broker'],

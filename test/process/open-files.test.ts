@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { openFilesMax } from '../../src/process/open-files.ts'
 
@@ -10,5 +9,5 @@ Max open files            ${open.padEnd(20)} 524288               files
 test('reads the open file limit from /proc if it is available', () => {
   expect(openFilesMax(() => limits('4096'))).toBe(4_096)
   expect(openFilesMax(() => limits('unlimited'))).toBeUndefined()
-  expect(openFilesMax(() => readFileSync('/nowhere/limits', 'utf8'))).toBeUndefined()
+  expect(openFilesMax(() => undefined)).toBeUndefined()
 })

@@ -4,6 +4,7 @@ import { withUserSettings } from '../../local-cluster/cluster-directory.ts'
 import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import { optionalProtocols, protocolNames, type ProtocolName } from '../../local-cluster/optional-protocols.ts'
 import type { Mode } from '../../broker/foundation/config/mode.ts'
+import { killCommand } from '../../lib/platform.ts'
 
 type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology' | 'namesrvMetricsPort'>
 
@@ -107,7 +108,6 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
   const [minSize, maxSize] = [Math.min(...sizes), Math.max(...sizes)]
   const groupSize =
     maxSize === 1 ? '1 node' : minSize === maxSize ? `${maxSize} nodes` : `${minSize} to ${maxSize} nodes`
-  const kill = `  kill -9 ${leader?.pid ?? ''}   # kill the leader to watch a failover and restart`
   const modes = modesOf(nodes)
   const texts = new Set(modes.map(({ mode }) => modeText(mode)))
   const groupModes = modes.map(({ broker, mode }) => `${broker} ${modeText(mode)}`)
@@ -131,7 +131,9 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
     `  ${raftmq} produce -n ${namesrv} -t demo hello`,
     `  ${raftmq} consume -n ${namesrv} -t demo`,
     `  ${raftmq} status -n ${namesrv}`,
-    ...(minSize > 1 ? [kill] : []),
+    ...(minSize > 1 && leader?.pid !== undefined
+      ? ['', 'Kill the leader to watch a failover and a restart:', `  ${killCommand(leader.pid)}`]
+      : []),
     '',
     'Press Ctrl-C to stop. Data is kept across restarts.',
     '',

@@ -1,11 +1,12 @@
 /** The output directory of `raftmq compare`: the results in `compare.json` and the reports generated from them. */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { page } from '../../tools/compare/page.ts'
 import { parametersText, sameParameters, type Parameters } from '../../tools/compare/plan.ts'
 import { type Comparison, FORMAT } from '../../tools/compare/results.ts'
 import { markdown } from '../../tools/compare/tables.ts'
 import { defineErrors, errorCode } from '../../lib/errors.ts'
+import { renameSync } from '../../lib/platform.ts'
 
 export const compareErrors = defineErrors({
   COMPARE_DIRECTORY: {

@@ -5,9 +5,10 @@ import { HOST } from '../../local-cluster/cluster-plan.ts'
 import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import type { ConsoleOptions, RunningConsole } from '../../http-api/index.ts'
 import { systemClock } from '../../lib/clock.ts'
-import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { escapeControls } from '../../lib/printable.ts'
+import { isPortTaken } from '../../lib/platform.ts'
 
 export const CONSOLE_PORT = 8090
 
@@ -24,7 +25,7 @@ export async function startLocalConsole(
   const start = (at: number): Promise<RunningConsole> =>
     startConsole({ ...options, chaos, client: { namesrv, tls }, host: HOST, port: at, clock: systemClock, log })
   const running = await start(port ?? CONSOLE_PORT).catch((error: unknown) =>
-    port === undefined && errorCode(error) === 'EADDRINUSE' ? start(0) : Promise.reject(error),
+    port === undefined && isPortTaken(error) ? start(0) : Promise.reject(error),
   )
   return {
     url: running.url,

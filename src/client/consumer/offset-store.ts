@@ -1,6 +1,6 @@
 /** Offset storage: on the broker in cluster mode, in a local file in broadcast mode. */
 import { existsSync } from 'node:fs'
-import { open, readFile, rename, rm } from 'node:fs/promises'
+import { open, readFile, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
@@ -10,6 +10,7 @@ import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
+import { rename } from '../../lib/platform.ts'
 
 export interface OffsetStore {
   /** Returns the committed queue offset, or undefined if the group has not committed one. */

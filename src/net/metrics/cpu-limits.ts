@@ -1,6 +1,7 @@
 /** Reads the CPU limits of this process from cgroup v1 or v2. See sched-bwc.rst and cgroup-v2.rst in Linux's documentation. */
 import { readFileSync } from 'node:fs'
 import { posix } from 'node:path'
+import { readProcFile } from '../../lib/platform.ts'
 
 /** The text of a file, or undefined if it cannot be read. */
 export type ReadText = (path: string) => string | undefined
@@ -23,14 +24,14 @@ function readText(path: string): string | undefined {
 }
 
 /** The directories of the process's CPU cgroup and of its ancestors, up to the mount point. Empty without cgroups. */
-export function cpuCgroups(read: ReadText = readText): string[] {
-  const memberships = read('/proc/self/cgroup') ?? ''
+export function cpuCgroups(read: ReadText = readProcFile): string[] {
+  const memberships = read('self/cgroup') ?? ''
   // A controller belongs to one hierarchy, so on a host with both versions, v2 has it only if v1 does not.
   const v1 = /^\d+:(?:[^:\n]*,)?cpu(?:,[^:\n]*)?:(.*)$/m.exec(memberships)?.[1]
   const path = v1 ?? /^0::(.*)$/m.exec(memberships)?.[1]
   // A path that starts with `/..` is outside of the cgroup namespace.
   if (path === undefined || path.startsWith('/..')) return []
-  const mounts = (read('/proc/self/mountinfo') ?? '').matchAll(/^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S+ (\S+)$/gm)
+  const mounts = (read('self/mountinfo') ?? '').matchAll(/^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S+ (\S+)$/gm)
   for (const [, root = '', mountPoint = '', type, options = ''] of mounts) {
     if (v1 === undefined ? type !== 'cgroup2' : !options.split(',').includes('cpu')) continue
     // In a container, only the subtree below `root` is mounted.
@@ -48,8 +49,8 @@ const unescaped = (field: string): string =>
   field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) => String.fromCodePoint(Number.parseInt(octal, 8)))
 
 /** Throttling is counted in the cgroup that has the limit, so every visible ancestor is read. Empty without a limit. */
-export function cpuLimits(read: ReadText = readText): CpuLimit[] {
-  return cpuCgroups(read).flatMap((directory, level) => {
+export function cpuLimits(read: ReadText = readText, readProc: ReadText = readProcFile): CpuLimit[] {
+  return cpuCgroups(readProc).flatMap((directory, level) => {
     const file = (name: string): string | undefined => read(posix.join(directory, name))
     const [quota, period] = file('cpu.max')?.split(' ') ?? [file('cpu.cfs_quota_us'), file('cpu.cfs_period_us')]
     const cores = Number(quota) / Number(period)

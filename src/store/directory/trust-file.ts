@@ -59,6 +59,11 @@ export class TrustFile {
     return this.#bootId !== null && this.#initial.bootId === this.#bootId
   }
 
+  /** Whether both the previous process and this one could identify their boot. */
+  get isBootKnown(): boolean {
+    return this.#bootId !== null && this.#initial.bootId !== null
+  }
+
   /** Resolves when unsynced bytes may be acknowledged. A rejection stops the node. */
   beginUnsynced(): Promise<void> {
     return this.#set(true)

@@ -1,7 +1,6 @@
 /** The `FileSystem` implementation on `node:fs`. */
 import fs from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { platform } from 'node:process'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../../lib/private-files.ts'
@@ -9,6 +8,7 @@ import { inBackground } from './background-io.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
 import { lockDirectory } from './directory-lock.ts'
 import { SmallWrites } from './small-writes.ts'
+import { fsyncDirectory, platformHas, rename } from '../../lib/platform.ts'
 
 const FLAGS: Readonly<Record<OpenMode, number>> = {
   read: fs.constants.O_RDONLY,
@@ -21,8 +21,7 @@ const FLAGS: Readonly<Record<OpenMode, number>> = {
 /** POSIX guarantees at least 16 buffers per call; Linux and macOS accept 1,024. */
 const BUFFERS_PER_CALL = 1024
 
-/** Linux only. On macOS, durability needs fcntl(F_FULLFSYNC), which Node's fdatasync calls. Windows has no O_DSYNC. */
-const DURABLE_FLAGS = platform === 'linux' ? fs.constants.O_WRONLY | fs.constants.O_DSYNC : undefined
+const DURABLE_FLAGS = platformHas.durableWrites ? fs.constants.O_WRONLY | fs.constants.O_DSYNC : undefined
 
 class NodeFile implements OpenFile {
   readonly #fd: number
@@ -288,7 +287,7 @@ export const nodeFileSystem: FileSystem = {
   async isLink(path) {
     return (await unlessMissing(fs.promises.lstat(path)))?.isSymbolicLink() === true
   },
-  rename: (from, to) => fs.promises.rename(from, to),
+  rename,
   async unlink(path, mayShrink) {
     // The descriptor keeps the file's blocks allocated. Without one, they are freed all at once.
     const file = mayShrink?.() === true ? await fs.promises.open(path, 'r+').catch(() => undefined) : undefined
@@ -301,34 +300,10 @@ export const nodeFileSystem: FileSystem = {
     }
   },
   removeDirectory: (path) => fs.promises.rm(path, { recursive: true, force: true }),
-  async fsyncDirectory(path) {
-    // Windows cannot open directories; its file systems journal directory changes.
-    const fd = await unlessMissing(fs.promises.open(path, 'r')).catch((error: unknown) => {
-      if (['EISDIR', 'EPERM'].includes(errorCode(error) ?? '')) return undefined
-      throw error
-    })
-    if (fd === undefined) return
-    try {
-      await fd.sync()
-    } finally {
-      await fd.close()
-    }
-  },
+  fsyncDirectory: (path) => unlessMissing(fsyncDirectory(path)),
   async space(path) {
     const { blocks, bfree, bavail, bsize } = await fs.promises.statfs(path)
     // Reserved blocks count as neither used nor available, as in df and RocketMQ.
     return { totalBytes: (blocks - bfree + bavail) * bsize, freeBytes: bavail * bsize }
   },
-}
-
-const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id'
-
-/** An id that changes on every boot; null if the operating system provides none. */
-export function nodeBootId(): string | null {
-  try {
-    const text = fs.readFileSync(BOOT_ID_PATH, 'utf8').trim()
-    return text === '' ? null : text
-  } catch {
-    return null
-  }
 }

@@ -1,6 +1,6 @@
 /** Downloads a backup from the leader of a running broker group. */
 import { existsSync } from 'node:fs'
-import { open, rename, rm, writeFile } from 'node:fs/promises'
+import { open, rm, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import type { BackupRequest, ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
 import { type AdminConnection, leaderAddress } from '../../client/admin/base/connection.ts'
@@ -22,6 +22,7 @@ import {
 } from './backup-file.ts'
 import { encrypted, type Passphrase, passphraseFrom } from './encryption.ts'
 import { backupErrors } from './errors.ts'
+import { rename } from '../../lib/platform.ts'
 
 export interface DownloadDeps {
   readonly connection: AdminConnection

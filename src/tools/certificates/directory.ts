@@ -3,7 +3,7 @@
  * `ca.key` and `node.pem`. A certificate is replaced atomically and keeps its key, so only one file changes.
  */
 import { createPrivateKey, createPublicKey, type KeyObject, type X509Certificate } from 'node:crypto'
-import { existsSync, readdirSync, readFileSync, renameSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { createPrivateFile, makeDirectory, syncDirectory } from '../../lib/directories.ts'
 import { canonicalIp } from '../../lib/hosts.ts'
@@ -20,6 +20,7 @@ import {
   type Validity,
 } from './authority.ts'
 import { certificateErrors } from './errors.ts'
+import { renameSync } from '../../lib/platform.ts'
 
 /** A host or a client, with the paths of its files. */
 export interface Holder {

@@ -1,5 +1,5 @@
 /** The broker groups that `raftmq compare` measures, as real processes with one directory per group. */
-import { readFileSync, rmSync } from 'node:fs'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../client/index.ts'
 import type { Group, Groups } from './group.ts'
@@ -10,6 +10,7 @@ import { type Fault, LAG_MS, type Setup } from './setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { ProcessCluster, type ProcessClusterOptions } from '../../local-cluster/process-cluster.ts'
 import { pollNodes, reportedLosses, type Runtime } from './runtime.ts'
+import { readProcFile } from '../../lib/platform.ts'
 
 export interface ComparedGroupsDeps {
   /** A directory that this class owns and removes. */
@@ -160,12 +161,8 @@ class ComparedGroup implements Group {
 
 /** Bytes that the process has written to storage. Linux only. */
 function writtenBy(pid: number): number | undefined {
-  try {
-    const line = /^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))
-    return line === null ? undefined : Number(line[1])
-  } catch {
-    return undefined
-  }
+  const line = /^write_bytes: (\d+)$/m.exec(readProcFile(`${pid}/io`) ?? '')
+  return line === null ? undefined : Number(line[1])
 }
 
 function removeDirectory(directory: string): void {

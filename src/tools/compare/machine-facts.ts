@@ -1,6 +1,6 @@
 /** Collects the hardware details and fsync latency that benchmark reports include. */
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs'
-import { arch, cpus, loadavg, platform, release, totalmem } from 'node:os'
+import { arch, cpus, loadavg, release, totalmem, type } from 'node:os'
 import { join } from 'node:path'
 import type { MachineFacts } from '../report/machine.ts'
 import { median } from '../report/statistics.ts'
@@ -16,7 +16,7 @@ export function machineFacts(dir: string): MachineFacts {
       cpu: cpu?.model.trim() ?? 'unknown',
       cores: cpus().length,
       memoryGiB: Math.round(totalmem() / 2 ** 30),
-      system: `${platform()} ${release()} ${arch()}`,
+      system: `${type()} ${release()} ${arch()}`,
     },
     node: process.version,
     fsyncMs: measureFsyncMs(dir),

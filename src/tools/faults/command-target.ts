@@ -2,8 +2,9 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { runOnExit } from '../../process/run-on-exit.ts'
-import { type Argv, commandText, runProgram } from './programs.ts'
+import { type Argv, runProgram } from './programs.ts'
 import { type FaultAction, type FaultTarget, nodeName, type TargetNode } from './target.ts'
+import { commandText } from '../../lib/platform.ts'
 
 export interface FaultCommands {
   /** What the commands touch, such as a container. It must be the same after a restart. */

@@ -3,6 +3,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Guard } from '../../lib/guards.ts'
+import { commandText } from '../../lib/platform.ts'
 
 /** A program and its arguments. */
 export type Argv = readonly [program: string, ...args: string[]]
@@ -18,10 +19,6 @@ const TIMEOUT_MS = 180_000
 const OUTPUT_WAIT_MS = 1_000
 const MAX_OUTPUT_CHARS = 64 * 2 ** 20
 const MAX_ERROR_CHARS = 1_000
-
-/** For display. It can be pasted into a POSIX shell. */
-export const commandText = (argv: Argv): string =>
-  argv.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ')
 
 /** In a process group of its own, so that Ctrl-C cannot interrupt it halfway through a fault or its healing. */
 export function startProgram([program, ...args]: Argv): ChildProcessWithoutNullStreams {

@@ -20,6 +20,7 @@ import { badSource } from './errors.ts'
 import type { Findings } from '../../lib/findings.ts'
 import { type Damage, type MappedFile, mappedFiles, namesIn, StockLog } from './stock-log.ts'
 import { type QueueEnd, queueIdsIn, readQueueEnds } from './stock-queues.ts'
+import { readProcFile } from '../../lib/platform.ts'
 
 /** How far RocketMQ has processed its timers (TimerCheckpoint). */
 export interface TimerProgress {
@@ -136,10 +137,10 @@ export class StockStore {
   /** Only Linux lists locks, and only those of visible processes. Elsewhere, a running broker looks like one that has crashed. */
   #checkStopped(): void {
     const lock = statSync(join(this.root, 'lock'), { bigint: true, throwIfNoEntry: false })
-    if (lock?.isFile() !== true || !existsSync('/proc/locks')) return
+    if (lock?.isFile() !== true) return
     const [major, minor] = [(lock.dev >> 8n) & 0xfffn, (lock.dev & 0xffn) | ((lock.dev >> 12n) & 0xfff00n)]
     const device = [major, minor].map((number) => number.toString(16).padStart(2, '0')).join(':')
-    const holder = new RegExp(` (-?\\d+) ${device}:${lock.ino} `).exec(readFileSync('/proc/locks', 'utf8'))
+    const holder = new RegExp(` (-?\\d+) ${device}:${lock.ino} `).exec(readProcFile('locks') ?? '')
     if (holder !== null) throw badSource(`${this.root} is in use by process ${holder[1]}: stop that broker first`)
   }
 

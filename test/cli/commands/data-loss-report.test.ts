@@ -30,11 +30,11 @@ test('shows the upper bound of an unconfirmed loss and hides an election that lo
 test('shows the upper bound of unrecoverable data', () => {
   const unrecoverable = lossCommands.seen(8, { node: 'n0', messages: 0, bytes: 0, corruptBytes: 4096 })
   expect(textOf(opened, unrecoverable)).toBe(
-    '  the election in term 9 lost up to 4.1 kB to corruption or a power loss\n',
+    '  the election in term 9 may have lost up to 4.1 kB (the actual loss is unknown: the former leader could not verify its log)\n',
   )
   expect(textOf(opened, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7, corruptBytes: 4096 }))).toBe(
     '  the election in term 9 lost 1 message (7 B): saved on n0 (see raftmq lost)\n' +
-      '  the election in term 9 lost up to 4.1 kB to corruption or a power loss\n',
+      '  the election in term 9 may have lost up to 4.1 kB (the actual loss is unknown: the former leader could not verify its log)\n',
   )
 })
 

@@ -311,7 +311,7 @@ describe('local cluster', () => {
     })
     const text = describeCluster(cluster)
     expect(text).toContain('1 broker group with 3 nodes (sync flush, sync replication)')
-    expect(text).toContain('kill -9 101 ')
+    expect(text).toContain('kill -9 101\n')
     expect(text).toContain('npx raftmq produce -n 127.0.0.1:9876 -t demo')
     // One node has been removed.
     expect(describeCluster({ ...cluster, nodes: nodes.slice(1) })).toContain('1 broker group with 2 nodes (')

@@ -1,5 +1,5 @@
 /** MQTT and AMQP clients of a proxy, in front of brokers that serve neither protocol themselves. */
-import { cpSync, rmSync } from 'node:fs'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { register as clusterCommand } from '../../../src/cli/commands/cluster/cluster.ts'
@@ -15,6 +15,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith, terminal } from '../../support/terminal.ts'
 import { clusterSecret, securedCluster, startProxy } from '../support/proxy-fixture.ts'
+import { copyTree } from '../../../testkit/copy-tree.ts'
 
 async function proxyOf(namesrv: string, settings = {}, clock = systemClock) {
   const [mqttPort = 0, amqpPort = 0] = await unusedPorts(2, systemRandom)
@@ -137,7 +138,7 @@ test('follows brokers that were restored to the time before a shard and a move',
     await Promise.all(cluster.nodes.map((node) => cluster.restart(node)))
     await cluster.ready()
   }
-  await whileStopped((dir, copy) => cpSync(dir, copy, { recursive: true }))
+  await whileStopped((dir, copy) => copyTree(dir, copy))
   await spread(old.mqtt)
   // The move ends the shard.
   const args = ['cluster', 'place', 'mqtt', '--to-broker', 'broker-b', '-n', cluster.namesrv]
@@ -145,7 +146,7 @@ test('follows brokers that were restored to the time before a shard and a move',
   const before = await old.mqtt.connect()
   await whileStopped((dir, copy) => {
     rmSync(dir, { recursive: true })
-    cpSync(copy, dir, { recursive: true })
+    copyTree(copy, dir)
   })
   await before.closed
 

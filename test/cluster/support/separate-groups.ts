@@ -1,5 +1,5 @@
 /** Secured single-node broker groups that are started, stopped, wiped and restored one by one. */
-import { cpSync, renameSync, rmSync } from 'node:fs'
+import { renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished } from 'vitest'
 import { callAsync } from '../../../src/broker/foundation/api/broker-api.ts'
@@ -43,6 +43,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type Outcome, runWith, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
+import { copyTree } from '../../../testkit/copy-tree.ts'
 
 export const root = { accessKey: 'root', secretKey: 'secret' }
 const commands = runWith([
@@ -139,7 +140,7 @@ export class SeparateGroups {
   async copyData(name: string): Promise<() => Promise<void>> {
     const [path, kept] = [join(this.#dir, name), join(this.#dir, `kept-${name}`)]
     await this.stop(name)
-    cpSync(path, kept, { recursive: true })
+    copyTree(path, kept)
     return async () => {
       await this.wipe(name)
       renameSync(kept, path)

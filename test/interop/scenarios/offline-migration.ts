@@ -1,6 +1,6 @@
 /** A stock application moves from RocketMQ to a Raft group with `raftmq migrate`, and back. The commands are those of the guide. */
 import assert from 'node:assert/strict'
-import { cpSync, existsSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
@@ -13,6 +13,7 @@ import { follow, runCommands } from '../support/guide.ts'
 import { type Context, type Scenario, until } from '../support/scenario.ts'
 import { type StockOptions, type StockTarget, startStock } from '../support/stock.ts'
 import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
+import { copyTree } from '../../../testkit/copy-tree.ts'
 
 const GET_MAX_OFFSET = 30
 const GET_ROUTEINFO_BY_TOPIC = 105
@@ -25,7 +26,7 @@ async function prepare(root: string, stock: StockTarget): Promise<string[]> {
   const port = await freePorts(6)
   return NODES.map((at) => {
     const directory = join(root, `n${at}`)
-    cpSync(configFile, join(directory, 'rocketmq-broker.conf'))
+    copyTree(configFile, join(directory, 'rocketmq-broker.conf'))
     symlinkSync(store, join(directory, 'rocketmq-store'))
     const lines = [
       'brokerName=broker-a',
@@ -112,7 +113,7 @@ async function move(context: Context, { rocksDb, returns = false, ...options }: 
     const back = await startStock({ release: options.release, brokerName: 'broker-b', namesrv, properties: CHECK_SOON })
     stocks.unshift(back)
     await back.stop()
-    cpSync(join(first, 'rocketmq-new-store'), back.members[0]?.store ?? '', { recursive: true })
+    copyTree(join(first, 'rocketmq-new-store'), back.members[0]?.store ?? '')
     await back.start()
     await stopNodes()
     await until('the route without RaftMQ', async () => !(await route()).includes('broker-a'), route)

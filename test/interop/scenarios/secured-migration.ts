@@ -1,6 +1,6 @@
 /** A user of a secured RocketMQ moves to a secured RaftMQ through a mirror, and back. The commands are those of the guide. */
 import assert from 'node:assert/strict'
-import { cpSync, rmSync, writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { AdminConnection, Producer } from '../../../src/client/index.ts'
 import { stop } from '../../../testkit/java/jvm.ts'
@@ -12,6 +12,7 @@ import { runCommands } from '../support/guide.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 import { startStock } from '../support/stock.ts'
 import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
+import { copyTree } from '../../../testkit/copy-tree.ts'
 
 const WAY_BACK = 'On a secured cluster'
 const admin = { accessKey: 'admin', secretKey: 'REPLACE-WITH-A-LONG-PASSWORD' }
@@ -124,7 +125,7 @@ async function thereAndBack(): Promise<void> {
     await untilListed(namesrv, 'broker-a')
     const back = own(await startStock({ brokerName: 'broker-b', namesrv, properties: [closed, ...security] }))
     await back.stop()
-    cpSync(join(directory, 'rocketmq-new-store'), back.members[0]?.store ?? '', { recursive: true })
+    copyTree(join(directory, 'rocketmq-new-store'), back.members[0]?.store ?? '')
     await back.start()
     await untilListed(namesrv, 'broker-a', true)
     await run(namesrv, importingUsers + draining)

@@ -1,4 +1,4 @@
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -22,6 +22,7 @@ import {
 } from '../../../src/store/metadata/timer-rows.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { copyTree } from '../../../testkit/copy-tree.ts'
 
 const put = (key: string, value: string): DatabaseChange => ({ type: 'put', key, value: Buffer.from(value) })
 
@@ -129,7 +130,7 @@ test('a flipped bit anywhere in a table file is detected', { timeout: 120_000 },
   const outcomes = new Set<string>()
   for (let position = 0; position < readFileSync(fileIn(original, '.ldb')).length; position++) {
     rmSync(copy, { recursive: true })
-    cpSync(original, copy, { recursive: true })
+    copyTree(original, copy)
     flip(fileIn(copy, '.ldb'), position)
     outcomes.add(await read(copy))
   }
@@ -269,14 +270,14 @@ describe('lazy verification of a large timer index', () => {
     // Reopening turns LevelDB's log into a table file.
     await (await open()).close()
     const original = temporaryDirectory()
-    cpSync(directory, original, { recursive: true })
+    copyTree(directory, original)
     const tables = readdirSync(original).filter((name) => name.endsWith('.ldb'))
     const newest = present(tables.sort().at(-1), 'a table file')
     const outcomes = new Set<string>()
     // The rows in due order are at the end of the file.
     for (const percent of [75, 80, 85, 90]) {
       rmSync(directory, { recursive: true })
-      cpSync(original, directory, { recursive: true })
+      copyTree(original, directory)
       const bytes = readFileSync(join(directory, newest))
       const position = Math.floor((bytes.length * percent) / 100)
       writeFileSync(join(directory, newest), bytes.fill(0xff, position, position + 64))

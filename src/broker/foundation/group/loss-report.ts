@@ -138,7 +138,7 @@ export class LossReport {
     if (corruptBytes > 0) {
       log.warn(
         { term, corruptBytes },
-        `up to ${corruptBytes} bytes that this node may have acknowledged in term ${term} are unrecoverable because of corruption or power loss`,
+        `it is unknown whether messages that this node acknowledged in term ${term} were lost: up to ${corruptBytes} bytes of its log could not be verified`,
       )
     }
     const report = lossCommands.seen(term, { node: ownId, messages, bytes, corruptBytes })

@@ -59,7 +59,7 @@ function boundText(maxBytes: number, isUnclean: boolean): string {
 
 function confirmedLossText(term: number, found: NonNullable<LossStatus['found']>): string {
   const { reports, unrecoverableBytes } = found
-  const unrecoverableLine = `  the election in term ${term} lost up to ${formatBytes(unrecoverableBytes)} to corruption or a power loss\n`
+  const unrecoverableLine = `  the election in term ${term} may have lost up to ${formatBytes(unrecoverableBytes)} (the actual loss is unknown: the former leader could not verify its log)\n`
   const unrecoverable = unrecoverableBytes === 0 ? '' : unrecoverableLine
   if (found.messages === 0) return unrecoverable
   const locations =

@@ -7,6 +7,7 @@ import { javaTlsArguments } from '../../../process/java-properties.ts'
 import { applyMemorySettings } from '../../../process/node-environment.ts'
 import { reviewArguments } from '../../../lib/file-policy.ts'
 import { describeOptions } from '../../support/option-report.ts'
+import { platformHas } from '../../../lib/platform.ts'
 
 export interface BrokerRun extends Pick<BrokerProcessOptions, 'verbose' | 'version'> {
   /** Trailing arguments, which RocketMQ ignores. */
@@ -63,7 +64,7 @@ export async function runBroker(
   sources: BrokerSources & { readonly warnings?: readonly string[] },
   { args, printConfig, ...processOptions }: BrokerRun,
 ): Promise<void> {
-  if (!printConfig) applyMemorySettings()
+  if (!printConfig && platformHas.mallocSettings) applyMemorySettings()
   const { properties, ...configuration } = await loadBrokerConfiguration(sources)
   const { effective } = configuration
   const warnings = [

@@ -9,6 +9,7 @@ import { argument, directoryArgument, integerArgument, usageError } from '../../
 import { type ClientIo, jsonOption, print, printJson, printStatus, processIo } from '../../support/client-io.ts'
 import { certificateNamesArgument } from '../../support/host-arguments.ts'
 import { runnableHints } from '../../support/hints.ts'
+import { availableShells, userShell } from '../../../lib/platform.ts'
 
 interface InitFlags extends Omit<ClusterPlan, 'hosts'> {
   readonly hosts?: readonly string[]
@@ -96,8 +97,6 @@ function absolutePath(text: string): string {
   return text.replace(/[\\/]+$/, '')
 }
 
-const shellWord = (text: string): string => (/^[\w./:@=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`)
-
 function init(directory: ConfigDirectory, flags: InitFlags, command: Command, io: ClientIo): Promise<Outcome> {
   const { hosts } = flags
   if (flags.addNode !== undefined) {
@@ -116,7 +115,7 @@ function warnOfSize({ length }: readonly string[], io: ClientIo): void {
   printStatus(io, `warning: this group tolerates ${Math.floor((length - 1) / 2)} failed hosts; use 3, 5 or 7 hosts`)
 }
 
-const loadEnvironment = (out: string): string => `. ${shellWord(resolve(out, 'admin/env.sh'))}`
+const loadEnvironment = (out: string): string => userShell().source(resolve(out, `admin/env.${userShell().extension}`))
 
 async function createCluster(
   directory: ConfigDirectory,
@@ -131,8 +130,12 @@ async function createCluster(
     RAFTMQ_SECRET_KEY_FILE: resolve(out, 'admin/password'),
     ...(tls && { RAFTMQ_TLS_CA: resolve(out, 'admin/ca.pem') }),
   }
-  const exports = Object.entries(environment).map(([name, value]) => `export ${name}=${shellWord(value)}\n`)
-  directory.write('admin/env.sh', exports.join(''))
+  for (const shell of availableShells()) {
+    directory.write(
+      `admin/env.${shell.extension}`,
+      shell.environmentScript(Object.entries(environment), resolve(out, 'admin')),
+    )
+  }
   warnOfSize(hosts, io)
   const lines = [
     `Wrote the configuration of ${hosts.join(', ')} to ${out}`,
@@ -144,7 +147,8 @@ async function createCluster(
     `     raftmq namesrv -c ${configDir}/namesrv.properties`,
     ...groups.map((group) => `     raftmq broker -c ${configDir}/${group}.properties`),
     '3. Check the cluster from here:',
-    `     ${loadEnvironment(out)} && raftmq doctor`,
+    `     ${loadEnvironment(out)}`,
+    '     raftmq doctor',
     '',
     `Keep ${join(out, 'admin')} private: it has the password of the user "${ADMIN_USER}"${tls ? ' and the key of the CA' : ''}.`,
     ...(tls
@@ -177,7 +181,8 @@ async function addGroup(directory: ConfigDirectory, group: string, flags: InitFl
     `2. Open ports ${clientPort} and ${clientPort - 2} to clients and other groups, and ${peerPort} to the members. Start the node on each host:`,
     ...startCommands(group, cluster.configDir),
     '3. Check the cluster from here:',
-    `     ${loadEnvironment(flags.out)} && raftmq doctor`,
+    `     ${loadEnvironment(flags.out)}`,
+    '     raftmq doctor',
     '',
     'The group uses the existing name servers. To move load to it, see docs/operations/scaling.md.',
   ]
@@ -206,7 +211,8 @@ async function addNode(
     '',
     ...copyStep(directory, out, cluster.configDir),
     '2. Add the node as a learner, from here:',
-    `     ${loadEnvironment(out)} && raftmq member add --broker ${group} --id ${id} --address ${shellWord(peerAddress)}`,
+    `     ${loadEnvironment(out)}`,
+    `     raftmq member add --broker ${group} --id ${id} --address ${userShell().quote(peerAddress)}`,
     `3. Start it on ${host}:`,
     ...startCommands(group, cluster.configDir),
     '4. Make it a voter, from here. The command waits until the node has caught up:',

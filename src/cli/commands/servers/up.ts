@@ -6,11 +6,11 @@ import { directoryArgument, integerArgument } from '../../support/arguments.ts'
 import { MAX_BROKERS, MAX_NODES } from '../../../local-cluster/cluster-plan.ts'
 import type { RunningConsole } from '../../../http-api/index.ts'
 import { CONSOLE_PORT, startLocalConsole } from '../../support/local-console.ts'
-import { defaultGrpcPort } from '../../../local-cluster/free-ports.ts'
 import { stopSignal } from '../../../process/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../../process/safe-output.ts'
 import { DEFAULT_NAMESRV_PORT } from '../../../lib/rocketmq-constants.ts'
 import { serveLocalTarget } from '../../../tools/faults/local.ts'
+import { commandText } from '../../../lib/platform.ts'
 
 interface UpFlags {
   readonly nodes?: number
@@ -111,13 +111,14 @@ async function run(flags: UpFlags, verbose: boolean, version: string): Promise<v
   cluster = await startLocalCluster(
     {
       ...flags,
-      grpcPort: flags.grpc ? (flags.grpcPort ?? (await defaultGrpcPort(flags.port))) : undefined,
+      grpcPort: flags.grpc ? (flags.grpcPort ?? true) : undefined,
       protocols: { mqtt: flags.mqttPort ?? flags.mqtt, amqp: flags.amqpPort ?? flags.amqp },
       nodes: flags.nodes,
       brokers: flags.brokers,
       flush: flags.flush,
       replication: flags.replication,
       verbose,
+      command: commandText(['raftmq', ...process.argv.slice(2)]),
     },
     { clock: systemClock, print: printLine },
   )

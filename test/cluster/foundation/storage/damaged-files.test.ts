@@ -5,7 +5,7 @@
  * By default a fixed sample runs. DAMAGE_ROUNDS=n runs every single case, and every pair of kinds with n of its 16
  * combinations of damage.
  */
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
@@ -24,6 +24,7 @@ import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
 import { runtime, tablesState, withRemoting } from '../../support/admin-calls.ts'
 import { converged, deleteOldSegments, leaderOf } from '../../support/cluster-state.ts'
+import { copyTree } from '../../../../testkit/copy-tree.ts'
 
 const levelDbKinds = (name: string): [string, RegExp][] => [
   [`${name}/CURRENT`, new RegExp(`^${name}/CURRENT$`)],
@@ -179,7 +180,7 @@ async function checkServing(
 async function addRareFiles(store: string): Promise<void> {
   const lost = join(store, 'lost', `${'0'.repeat(20)}-1-all`)
   mkdirSync(join(store, 'lost'))
-  cpSync(join(store, present(filesOf('active segment', filesIn(store))[0], 'a segment')), `${lost}.frames`)
+  copyTree(join(store, present(filesOf('active segment', filesIn(store))[0], 'a segment')), `${lost}.frames`)
   writeFileSync(`${lost}.resent`, `${'0'.repeat(20)}\n`)
   for (const [name, value] of Object.entries({ unrecoverable: '[]', early: '{"term":0,"all":false}' })) {
     const slots = await SlotFile.open(nodeFileSystem, join(store, name))
@@ -229,7 +230,7 @@ test.each([
     await until('the reserve exists', () => filesOf('reserve', filesIn(store)).length > 0)
     await cluster.stop(victim)
     await addRareFiles(store)
-    cpSync(store, intact, { recursive: true })
+    copyTree(store, intact)
     const before = await storedIn(store)
     const files = filesIn(intact)
     const kinds = [...KINDS.keys()].filter((kind) => filesOf(kind, files).length > 0)
@@ -271,7 +272,7 @@ test.each([
     const failures: string[] = []
     for (const faults of casesOf(kinds, random)) {
       rmSync(store, { recursive: true })
-      cpSync(intact, store, { recursive: true })
+      copyTree(intact, store)
       reasons.length = 0
       const damaged = faults.map(([kind, damage]) => {
         const candidates = filesOf(kind, files)
