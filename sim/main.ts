@@ -59,7 +59,13 @@ async function main(args: readonly string[]): Promise<number> {
     return 0
   }
   if (options.seed !== undefined) return (await runOne(options, options.seed)) ? 0 : 1
-  const report = await runMany(options)
+  const endMs = performance.now() + (options.minutes ?? Infinity) * 60_000
+  let report = emptyReport
+  for (const [at, scope] of options.scopes.entries()) {
+    // A scope finishes the seeds that it has started, so the later scopes share the time that is left.
+    const budgetMs = (endMs - performance.now()) / (options.scopes.length - at)
+    report = addReports(report, await runMany({ ...options, settings: { ...options.settings, scope } }, budgetMs))
+  }
   console.log(`simulator seeds: ${report.seeds} run, ${report.failures.length} failed`)
   return report.failures.length === 0 ? 0 : 1
 }
@@ -89,12 +95,13 @@ async function runOne({ settings, without, showsTrace }: Options, seed: number):
   return false
 }
 
-async function runMany(options: Options): Promise<ChunkReport> {
+async function runMany(options: Options, budgetMs: number): Promise<ChunkReport> {
+  const endMs = performance.now() + budgetMs
   const { settings, seeds, jobs, isCampaign } = options
   const { scope } = settings
   let tally = readTally(files.tally)
   const from = isCampaign ? tally[scope].nextSeed : options.from
-  const progress = new Progress({ what: `${scope} seeds`, count: seeds })
+  const progress = new Progress({ what: `${scope} seeds`, count: seeds, budgetMs })
   const chunks = new ChunksInOrder(from)
   let sum = emptyReport
   await runCampaign({
@@ -111,20 +118,24 @@ async function runMany(options: Options): Promise<ChunkReport> {
         writeTally(files.tally, tally)
       }
       for (const { seed, rule, message } of report.failures) {
-        console.log(`${seedOptions(settings, seed)} violates ${rule}: ${message.split('\n')[0]}`)
+        console.log(`✗ ${scope} seed ${seed} violates ${rule}: ${message.split('\n')[0]}`)
+        console.log(`    replay: npm run sim -- ${seedOptions(settings, seed)}`)
       }
       progress.show(sum.seeds, sum.failures.length)
-      return sum.failures.length < FAILURES_SHOWN
+      return sum.failures.length < FAILURES_SHOWN && performance.now() < endMs
     },
   })
   progress.end()
   for (const { seed, rule, message } of sum.failures)
     addRegressionSeed(files.seeds, seedOptions(settings, seed), `${rule}: ${message}`)
-  for (const { seed } of sum.failures.slice(0, FAILURES_SHOWN)) {
+  // Shrinking takes minutes, so a run with a time budget leaves it to the replay.
+  for (const { seed } of sum.failures.slice(0, options.minutes === undefined ? FAILURES_SHOWN : 0)) {
     if (sum.failures.find((each) => each.seed === seed)?.rule !== 'process') await runOne(options, seed)
   }
   const hours = (sum.simulatedMs / 3_600_000).toFixed(1)
-  console.log(`${scope}: ${sum.seeds} seeds, ${hours} simulated hours, ${sum.leaders} leaders, ${sum.commits} entries`)
+  console.log(
+    `${scope}: ${sum.seeds} seeds from ${from}, ${hours} simulated hours, ${sum.leaders} leaders, ${sum.commits} entries`,
+  )
   if (isCampaign) writePage()
   return sum
 }

@@ -1,24 +1,22 @@
 /** `npm run sim:mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit. */
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../src/lib/errors.ts'
 import { integer } from '../src/lib/value-types.ts'
 import { argument, harnessCommand, readFlags } from '../testkit/command-line.ts'
-import { replaceBetween } from './generated-section.ts'
-import { markdownTable } from '../src/tools/report/text.ts'
 import { runCampaign } from './campaign.ts'
 import type { Failure } from './chunk.ts'
 import { applyEdit, applyMutant, editsOf } from './mutants/apply-mutant.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
 
-type Flags = { readonly only?: string; readonly scope?: string; readonly survey?: number; readonly writePage?: true }
+type Flags = { readonly only?: string; readonly scope?: string; readonly survey?: number; readonly writeSeeds?: true }
 
 const command = harnessCommand(
   'sim:mutants',
-  'Each mutant first runs with the seed recorded in docs/internals/testing.md. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
+  'Each mutant first runs with the seed in its definition. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
 )
   .option('--only <text>', 'run only mutants whose name contains the text')
   .option(
@@ -26,11 +24,10 @@ const command = harnessCommand(
     'run only mutants of this scope',
   )
   .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
-  .option('--write-page', 'record the detecting seeds in docs/internals/testing.md')
+  .option('--write-seeds', 'store the detecting seeds in sim/mutants')
 
 const tree = fileURLToPath(new URL('../', import.meta.url))
 const root = fileURLToPath(new URL('../../', import.meta.url))
-const page = join(root, 'docs/internals/testing.md')
 const CHUNK_SEEDS = {
   core: 10,
   node: 2,
@@ -48,7 +45,6 @@ const CHUNK_SEEDS = {
 interface MutantResult {
   readonly mutant: Mutant
   readonly failures: readonly Failure[]
-  readonly seeds: number
 }
 
 async function main(args: readonly string[]): Promise<number> {
@@ -61,16 +57,14 @@ async function main(args: readonly string[]): Promise<number> {
   const chosen = mutants.filter((mutant) => mutant.name.includes(only) && mutant.scope.startsWith(scope))
   if (chosen.length === 0) throw new TypeError('no mutant matches --only and --scope')
   checkCompiledText()
-  const recorded = survey === undefined ? recordedSeeds() : new Map<string, number>()
-  const results = await inParallel(chosen, (mutant) => detect(mutant, { survey, recorded: recorded.get(mutant.name) }))
-  if (flags.writePage === true) writePage(results)
-  const caught = results.filter(({ failures }) => failures.length > 0)
-  const moved = caught.filter(({ mutant, failures: [first] }) => first?.seed !== recorded.get(mutant.name))
-  if (survey === undefined && flags.writePage !== true && moved.length > 0) {
+  const results = await inParallel(chosen, (mutant) => detect(mutant, survey))
+  const caught = results.flatMap(({ mutant, failures: [first] }) => (first === undefined ? [] : { mutant, ...first }))
+  const moved = caught.filter(({ mutant, seed }) => seed !== mutant.seed)
+  if (flags.writeSeeds === true) for (const { mutant, seed } of moved) writeSeed(mutant, seed)
+  else if (survey === undefined && moved.length > 0)
     console.log(
-      `${moved.length} mutants were detected by a seed other than the recorded one; run with --write-page to update docs/internals/testing.md`,
+      `${moved.length} mutants were detected by a seed other than their own; --write-seeds stores the new ones`,
     )
-  }
   console.log(`mutants: ${results.length} run, ${results.length - caught.length} survived`)
   return caught.length === results.length ? 0 : 1
 }
@@ -82,24 +76,8 @@ function checkCompiledText(): void {
       applyEdit(mutant.name, edit, readFileSync(join(tree, 'src', `${edit.file}.js`), 'utf8'))
 }
 
-/** The detecting seeds recorded in `docs/internals/testing.md`, by mutant name. */
-function recordedSeeds(): ReadonlyMap<string, number> {
-  if (!existsSync(page)) return new Map()
-  const rows = readFileSync(page, 'utf8').matchAll(
-    /^\| ([^|]+) \|[^|]*\| (?:core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|backup|slaves) \| seed (\d+) \|/gm,
-  )
-  return new Map([...rows].map(([, name = '', seed]) => [name, Number(seed)]))
-}
-
-interface DetectOptions {
-  /** Run this many seeds, even after the mutant is detected. */
-  readonly survey: number | undefined
-  /** The seed that last detected the mutant. */
-  readonly recorded: number | undefined
-}
-
-/** Runs seeds until one detects the mutant. */
-async function detect(mutant: Mutant, { survey, recorded }: DetectOptions): Promise<MutantResult> {
+/** Runs seeds until one detects the mutant, or exactly `survey` seeds. */
+async function detect(mutant: Mutant, survey: number | undefined): Promise<MutantResult> {
   // Inside node_modules, so that the copy can resolve packages.
   const directory = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
   const failures: Failure[] = []
@@ -122,7 +100,7 @@ async function detect(mutant: Mutant, { survey, recorded }: DetectOptions): Prom
   try {
     applyMutant(mutant, { tree, parts: ['src', 'sim', 'testkit'], directory, extension: '.js' })
     const maxSeeds = seedsMax[mutant.scope]
-    if (recorded !== undefined && recorded <= maxSeeds) await run(recorded, 1)
+    if (survey === undefined && mutant.seed <= maxSeeds) await run(mutant.seed, 1)
     if (failures.length === 0) await run(1, survey ?? maxSeeds)
   } finally {
     rmSync(directory, { recursive: true, force: true })
@@ -130,40 +108,18 @@ async function detect(mutant: Mutant, { survey, recorded }: DetectOptions): Prom
   const [first] = failures
   const outcome = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
   console.log(`${mutant.name}: ${outcome}${survey === undefined ? '' : ` (${failures.length} of ${seeds} seeds)`}`)
-  return { mutant, failures, seeds }
+  return { mutant, failures }
 }
 
-function writePage(results: readonly MutantResult[]): void {
-  if (!existsSync(page)) throw new Error('docs/internals/testing.md does not exist')
-  const text = readFileSync(page, 'utf8')
-  const rows = mutants.flatMap((mutant) => {
-    const result = results.find((each) => each.mutant === mutant)
-    if (result !== undefined) return [rowOf(result)]
-    // A mutant that did not run keeps its row.
-    const line = text.split('\n').find((each) => each.startsWith(`| ${mutant.name} |`))
-    return line === undefined
-      ? []
-      : [
-          line
-            .split('|')
-            .slice(1, -1)
-            .map((cell) => cell.trim()),
-        ]
-  })
-  const head = ['mutant', 'reference', 'scope', 'detected by', 'violation', 'Raft script']
-  writeFileSync(page, replaceBetween(text, 'mutants', markdownTable([head, ...rows])))
-}
-
-function rowOf({ mutant, failures: [first], seeds }: MutantResult): string[] {
-  const modes = mutant.modes === undefined ? [] : [`in ${Object.values(mutant.modes).join(' × ')}`]
-  return [
-    mutant.name,
-    mutant.reference,
-    mutant.scope,
-    first === undefined ? `survived ${seeds} seeds` : `seed ${first.seed}`,
-    [first?.rule ?? '', ...modes].join(' '),
-    mutant.script === undefined ? '' : `\`${mutant.script}\``,
-  ]
+function writeSeed({ name }: Mutant, seed: number): void {
+  const directory = join(root, 'sim/mutants')
+  for (const file of readdirSync(directory)) {
+    const lines = readFileSync(join(directory, file), 'utf8').split('\n')
+    const at = lines.findIndex((line) => /^ {4}name: .(.*).,$/.exec(line)?.[1] === name) + 1
+    if (at > 0 && lines[at]?.startsWith('    seed: ') === true)
+      return writeFileSync(join(directory, file), lines.with(at, `    seed: ${seed},`).join('\n'))
+  }
+  throw new Error(`cannot store seed ${seed} for the mutant "${name}"; put its seed on the line after its name`)
 }
 
 /** Maps `items` with one task per CPU, preserving their order. */

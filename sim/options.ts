@@ -6,9 +6,15 @@ import type { RunSettings } from './chunk.ts'
 import { scopeNames, type Scope } from './scopes.ts'
 import type { Mode } from './seed-run.ts'
 import { formatNumbers, parseNumbers } from './runtime/step-numbers.ts'
+import { present } from '../src/lib/assert.ts'
+import { systemRandom } from '../src/lib/prng.ts'
 
 export interface Options {
+  /** The settings of the first of `scopes`. The others differ only in their scope. */
   readonly settings: RunSettings
+  readonly scopes: readonly Scope[]
+  /** The time for all scopes together. With it, `seeds` is infinite. */
+  readonly minutes: number | undefined
   /** A single seed to run in this process. */
   readonly seed: number | undefined
   readonly without: ReadonlySet<number>
@@ -21,7 +27,8 @@ export interface Options {
 }
 
 type Flags = {
-  readonly scope: Scope
+  readonly scope?: readonly Scope[]
+  readonly minutes?: number
   readonly seeds?: number
   readonly from?: number
   readonly seed?: number
@@ -34,18 +41,21 @@ type Flags = {
   readonly campaign?: true
 }
 
+/** Above the seeds of CI and of the recorded campaigns. */
+const FRESH_SEEDS_FROM = 1_000_000_000
+
 const mode = argument(oneOf(['sync', 'async']))
 
 export const command = (): Command =>
   harnessCommand('sim')
     .option(
-      '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|backup|slaves>',
-      'simulate the Raft core, one broker group or several',
-      argument(oneOf(scopeNames)),
-      'core',
+      '--scope <names>',
+      `comma-separated scopes, or all: ${scopeNames.join(', ')} (default: core, or all with --minutes)`,
+      (text) => (text === 'all' ? scopeNames : [...new Set(text.split(',').map(argument(oneOf(scopeNames))))]),
     )
-    .option('--seeds <n>', 'number of seeds to run (default: 1000)', argument(integer(1)))
-    .option('--from <n>', 'first seed (default: 1)', argument(integer(0)))
+    .option('--minutes <n>', 'run fresh seeds for this long, divided evenly among the scopes', argument(integer(1)))
+    .option('--seeds <n>', 'number of seeds to run in each scope (default: 1000)', argument(integer(1)))
+    .option('--from <n>', 'first seed (default: 1, or a random one with --minutes)', argument(integer(0)))
     .option('--seed <n>', 'run one seed in this process and shrink it if it fails', argument(integer(0)))
     .option('--without <steps>', 'skip these steps of the seed, such as 12,20-40', parseNumbers)
     .option('--trace', 'print every event of the seed')
@@ -63,10 +73,19 @@ export const command = (): Command =>
 export function readOptions(args: readonly string[]): Options | 'help' {
   const flags = readFlags<Flags>(command(), args)
   if (flags === 'help') return flags
-  rejectConflicts(flags)
-  const { scope, nodes, flush, replication, seed, without = new Set(), seeds = 1000, from = 1, jobs } = flags
+  const { minutes, nodes, flush, replication, seed, without = new Set(), jobs } = flags
+  const defaults =
+    minutes === undefined
+      ? { scope: ['core'] as const, seeds: 1000, from: 1 }
+      : { scope: scopeNames, seeds: Infinity, from: systemRandom.integer(FRESH_SEEDS_FROM, 2 * FRESH_SEEDS_FROM) }
+  const { scope: scopes, seeds, from } = { ...defaults, ...flags }
+  for (const scope of scopes) rejectConflicts({ ...flags, scope })
+  if (seed !== undefined && scopes.length > 1) throw new TypeError(`--seed requires one scope, got ${scopes.join(',')}`)
+  const scope = present(scopes[0], 'a scope')
   return {
     settings: { scope, nodes: nodes && ({ 3: 3, 5: 5 } as const)[nodes], flush, replication },
+    scopes,
+    minutes,
     seed,
     without,
     showsTrace: flags.trace === true,
@@ -86,7 +105,12 @@ const conflicts: readonly (readonly [
   why: string,
 ])[] = [
   [['trace', 'without'], ({ seed }) => seed === undefined, 'requires --seed'],
-  [['seeds', 'from', 'jobs', 'campaign'], ({ seed }) => seed !== undefined, 'cannot be combined with --seed'],
+  [['seeds'], ({ minutes }) => minutes !== undefined, 'cannot be combined with --minutes'],
+  [
+    ['minutes', 'seeds', 'from', 'jobs', 'campaign'],
+    ({ seed }) => seed !== undefined,
+    'cannot be combined with --seed',
+  ],
   [
     ['from'],
     ({ campaign }) => campaign === true,

@@ -1,7 +1,9 @@
 /** Reports progress on stderr: one updating line on a terminal, otherwise a line every 30 s. */
 export interface ProgressDeps {
   readonly what: string
+  /** The run ends after `count` items or `budgetMs`. One of them is infinite. */
   readonly count: number
+  readonly budgetMs: number
 }
 
 const LINE_EVERY_MS = 30_000
@@ -16,10 +18,10 @@ export class Progress {
   }
 
   show(done: number, failed: number): void {
-    const { what: label, count } = this.#deps
+    const { what: label, count, budgetMs } = this.#deps
     const elapsedMs = performance.now() - this.#startMs
-    const leftS = Math.round(((elapsedMs / done) * (count - done)) / 1000)
-    const line = `${done} of ${count} ${label}, ${failed} failed, about ${leftS} s left`
+    const leftS = Math.round(Math.max(0, Math.min(budgetMs - elapsedMs, (elapsedMs / done) * (count - done))) / 1000)
+    const line = `${done} ${label}, ${failed} failed, about ${leftS} s left`
     if (process.stderr.isTTY) process.stderr.write(`\r\x1b[K${line}`)
     else if (elapsedMs - this.#lineMs > LINE_EVERY_MS) {
       this.#lineMs = elapsedMs

@@ -49,7 +49,7 @@ export function addToTally(tally: Tally, scope: Scope, report: ChunkReport, next
   return mapScopes((each) => (each === scope ? after : tally[each]))
 }
 
-/** Renders the Markdown tables. Regression seeds count as fixed violations because `npm test` runs them. */
+/** Renders the Markdown tables. Regression seeds count as fixed violations because the nightly job runs them. */
 export function tallyTables(tally: Tally, regressionSeeds: readonly RegressionSeed[]): string {
   const rows: readonly (readonly [what: string, of: (each: ScopeTally, scope: Scope) => number])[] = [
     ['seeds', ({ seeds }) => seeds],

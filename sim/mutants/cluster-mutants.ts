@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const clusterMutants: readonly Mutant[] = [
   {
     name: 'a group that catches up skips the intermediate metadata changes',
+    seed: 1,
     file: 'broker/foundation/cluster/change-journal',
     find: 'ids.add(id)',
     replace: 'void id',
@@ -12,6 +13,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without its consumer offsets',
+    seed: 1,
     file: 'broker/extensions/static-topics/mover',
     find: '[...this.#deps.queueHomes.state.offsetRows(this.#move)]',
     replace: '[]',
@@ -20,6 +22,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a queue moves without the results of recent sends',
+    seed: 12,
     file: 'broker/messaging/queue-state/queue-state',
     find: 'sends.sessions.latestTo(queueId, SENDS_MAX)',
     replace: '[]',
@@ -28,6 +31,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a new leader reopens a queue that was released',
+    seed: 1,
     file: 'broker/extensions/static-topics/reconciler',
     find: "if (state === 'sealed')",
     replace: "if (state === 'sealed' || state === 'released')",
@@ -36,6 +40,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a promotion leaves the scheduled messages behind',
+    seed: 1,
     file: 'broker/extensions/mirror/fenced-source',
     find: 'yield* this.#messages(isFenced, next)',
     replace: 'void 0',
@@ -44,6 +49,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a promotion carries over the timers that have fired since its early copy',
+    seed: 3,
     file: 'broker/extensions/mirror/staging',
     find: 'of pending.timers)',
     replace: 'of this.#messages.get(0)?.keys() ?? [])',
@@ -52,6 +58,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'an MQTT subscriber reads its shards independently',
+    seed: 1,
     file: 'gateway/mqtt/shard-reader',
     find: 'other === this || other.isIdle',
     replace: 'true',
@@ -60,6 +67,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a closing MQTT shard does not wait for sessions',
+    seed: 3,
     file: 'broker/extensions/mqtt/shard-watcher',
     find: 'next < this.end &&',
     replace: 'false &&',

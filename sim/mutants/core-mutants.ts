@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const coreMutants: readonly Mutant[] = [
   {
     name: 'appends are acknowledged before fsync',
+    seed: 1,
     file: 'raft/driver/outbox',
     find: 'batch.syncSequence > this.#syncCompleted',
     replace: 'batch.syncSequence < 0',
@@ -14,6 +15,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'entries of earlier terms are committed by counting replicas',
+    seed: 59,
     file: 'raft/core/leader',
     find: '|| node.log.termAt(match) !== node.term',
     replace: '',
@@ -23,6 +25,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a vote is sent before it is persisted',
+    seed: 11,
     file: 'raft/driver/outbox',
     find: 'batch.saveSequence > this.#saveCompleted',
     replace: 'batch.saveSequence < 0',
@@ -32,6 +35,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a vote is lost on restart',
+    seed: 43,
     file: 'raft/driver/replica',
     find: 'const hardState = stableStore.load()',
     replace: 'const hardState = { ...stableStore.load(), vote: null }',
@@ -41,6 +45,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'appends from a stale term are accepted',
+    seed: 2,
     file: 'raft/core/core',
     find: 'if (message.term < node.term)',
     replace: "if (message.term < node.term && message.type !== 'append')",
@@ -50,6 +55,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'the match index of a restarted peer is kept',
+    seed: 114,
     file: 'raft/replication/progress',
     find: 'this.match = 0',
     replace: '',
@@ -60,6 +66,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'the leader counts its own append before fsync',
+    seed: 2,
     file: 'raft/replication/progress-tracker',
     find: 'this.#progress.get(id)?.countedMatch ?? 0)',
     replace: 'id === this.#node.id ? this.#node.log.lastIndex : (this.#progress.get(id)?.countedMatch ?? 0))',
@@ -74,6 +81,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'votes from untrusted logs count toward a quorum',
+    seed: 10,
     file: 'raft/core/candidate',
     find: 'this.#untrustedVoters.has(voter) ? undefined : this.#votes.get(voter)',
     replace: 'this.#votes.get(voter)',
@@ -83,6 +91,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a log becomes trusted before the loss report is committed',
+    seed: 54,
     file: 'raft/core/leader',
     find: 'this.#lossReportPending = untrustedVoters.size > 0',
     replace: 'this.#lossReportPending = false',
@@ -92,6 +101,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a node votes before its initial sync',
+    seed: 8,
     file: 'raft/core/core',
     find: 'node.isSynced && canVote',
     replace: 'canVote',
@@ -106,6 +116,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledgements count during initial sync',
+    seed: 114,
     file: 'raft/replication/progress',
     find: 'return this.#counts ? this.match : 0',
     replace: 'return this.match',
@@ -120,6 +131,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'entries read in an earlier term are still sent',
+    seed: 48,
     file: 'raft/driver/entry-sender',
     find: 'this.#stopped || core.leaderState !== leader',
     replace: 'this.#stopped',
@@ -129,6 +141,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'truncation does not lower the stable index',
+    seed: 171,
     file: 'raft/driver/outbox',
     find: 'batch.lastIndex = Math.min(batch.lastIndex, index)',
     replace: 'batch.lastIndex = Math.max(batch.lastIndex, 0)',
@@ -138,6 +151,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a vote is granted to a candidate with a shorter log',
+    seed: 3,
     file: 'raft/state/log-runs',
     find: 'last.index >= end',
     replace: 'true',
@@ -146,6 +160,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a new leader appends no no-op entry',
+    seed: 14,
     file: 'raft/core/leader',
     find: 'this.#firstIndex = this.#appendEmpty()',
     replace: 'this.#firstIndex = node.log.lastIndex',
@@ -154,6 +169,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'ReadIndex skips the quorum check',
+    seed: 2,
     file: 'raft/replication/progress-tracker',
     find: 'return progress === undefined || progress.syncIncarnation !== 0 ? 0 : progress.round',
     replace: 'return Infinity',
@@ -163,6 +179,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'joint consensus requires only the new majority',
+    seed: 717,
     file: 'raft/membership/quorum',
     find: 'return membership.outgoing.length === 0 ? value : Math.min(value, majorityValue(membership.outgoing, valueOf))',
     replace: 'return value',
@@ -171,6 +188,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a delayed message lowers the commit index',
+    seed: 1,
     file: 'raft/state/node-state',
     find: 'if (index <= this.#commit)',
     replace: 'if (index === this.#commit)',

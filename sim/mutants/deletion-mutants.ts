@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const deletionMutants: readonly Mutant[] = [
   {
     name: 'the leader deletes by the retention of its own file',
+    seed: 9,
     file: 'broker/foundation/settings/group-settings',
     find: 'choices.map(({ key, value }) => [key, value])',
     replace:
@@ -13,6 +14,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'the leader expires messages by its own clock',
+    seed: 1,
     file: 'broker/foundation/peers/group-clock',
     find: 'nowMs: () => this.#nowMs()',
     replace: 'nowMs: () => local.nowMs()',
@@ -21,6 +23,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'a full disk deletes unconsumed messages by default',
+    seed: 3,
     file: 'broker/foundation/maintenance/retention-service',
     find: '!options.deletesUnconsumed &&',
     replace: 'false &&',
@@ -29,6 +32,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'a promotion matches retry topics by their suffix',
+    seed: 6,
     file: 'broker/extensions/mirror/fenced-source',
     find: 'origin !== undefined && isFenced(origin)',
     replace: "origin !== undefined && isFenced(origin.split('_').at(-1))",
@@ -42,6 +46,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'a mirror forgets a divergence when its copy has expired',
+    seed: 4,
     file: 'broker/extensions/mirror/follower',
     find: 'last !== undefined && !isConfirmed',
     replace: 'last !== undefined && !isConfirmed && min < end',
@@ -55,6 +60,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'an election restarts every lease',
+    seed: 2,
     file: 'broker/foundation/leases/lease-watcher',
     find: 'this.#liveness.heardFrom(lease, silentMs)',
     replace: 'this.#liveness.heardFrom(lease)',

@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const limitsMutants: readonly Mutant[] = [
   {
     name: 'a backlog limit ignores the messages that are stored',
+    seed: 1,
     file: 'broker/extensions/topic-limits/gates',
     find: 'base[part] + arrived[part] + held[part]',
     replace: 'held[part]',
@@ -12,6 +13,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: 'a backlog limit ignores delayed and transactional messages',
+    seed: 2,
     file: 'broker/extensions/topic-limits/gates',
     find: ' + pending[part]',
     replace: '',
@@ -20,6 +22,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: 'an ended transaction keeps its room in a topic',
+    seed: 1,
     file: 'broker/extensions/topic-limits/pending',
     find: 'this.#end(HALF_MESSAGES, queueOffset)',
     replace: 'void queueOffset',
@@ -28,6 +31,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: 'a retry ages from its own store time',
+    seed: 3,
     file: 'broker/messaging/delivery/retry-ages',
     find: 'findProperty(message.properties, PropertyName.FIRST_STORE_MS)',
     replace: 'undefined',
@@ -36,6 +40,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: "retention deletes compaction's survivors",
+    seed: 2,
     file: 'broker/extensions/compaction/feature',
     find: 'deps.logHolds.addRewritten(keeper)',
     replace: '',
@@ -44,6 +49,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: 'retention does not count the unconsumed messages that it deletes',
+    seed: 1,
     file: 'broker/extensions/topic-limits/feature',
     find: 'deletions.add(...deleted, at)',
     replace: '',
@@ -52,6 +58,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: 'a limit does not count the unconsumed messages that it removes',
+    seed: 1,
     file: 'broker/extensions/topic-limits/floors',
     find: 'deletions.add(cause, unconsumed, at)',
     replace: 'void unconsumed',
@@ -60,6 +67,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: 'snapshots omit the floors of queues',
+    seed: 1,
     file: 'broker/extensions/topic-limits/floors',
     find: '[...floors].sort(([a], [b]) => a - b)',
     replace: '[]',

@@ -14,6 +14,8 @@ export interface Edit {
 
 export interface Mutant extends Edit {
   readonly name: string
+  /** The seed that last detected the mutant. Keep it on the line after `name`, where `--write-seeds` updates it. */
+  readonly seed: number
   /** A second edit, if the first alone causes no failure. */
   readonly and?: Edit
   /** The scope that must detect the mutant. */

@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const nodeMutants: readonly Mutant[] = [
   {
     name: 'a leader serves requests before applying an entry of its term',
+    seed: 2,
     file: 'broker/foundation/replication/leadership',
     find: '&& this.#appliedTerm === this.#view.term',
     replace: '',
@@ -12,6 +13,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queueOffset counters are kept from an earlier leadership',
+    seed: 8,
     file: 'server/node-core',
     find: 'this.counters.clear()',
     replace: 'void 0',
@@ -20,6 +22,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumer offset commits do not wait for replication',
+    seed: 1,
     file: 'broker/messaging/consume/offset-commits',
     find: 'await this.#deps.proposals.command(',
     replace: 'void (',
@@ -28,6 +31,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'uncommitted messages are served',
+    seed: 1,
     file: 'server/node-core',
     find: 'stable: (index) => this.#local.stable(index),',
     replace: 'stable: (index) => { this.#local.stable(index); this.machine.committed(index) },',
@@ -36,6 +40,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'sync flush skips fsync',
+    seed: 1,
     file: 'store/commitlog/log-files',
     find: 'if (paddingBytes === undefined)',
     replace: 'if (paddingBytes === undefined) return Promise.resolve(file.writev(buffers, position)); else if (false)',
@@ -44,6 +49,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledgements ignore the async flush limits',
+    seed: 8,
     file: 'store/commitlog/group-commit',
     find: 'while (this.#unflushedRatio() >= 1)',
     replace: 'while (this.#unflushedRatio() >= Infinity)',
@@ -53,6 +59,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'async flush ignores its time limit',
+    seed: 9,
     file: 'store/commitlog/group-commit',
     find: 'return Math.max(bytes, age)',
     replace: 'return Math.max(bytes, Math.min(age, 0))',
@@ -61,6 +68,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a log is trusted after a power loss in async flush',
+    seed: 25,
     file: 'store/directory/trust-file',
     find: 'return bootId === null || bootId !== this.#bootId',
     replace: 'return false',
@@ -69,6 +77,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'an election with untrusted logs declares no loss',
+    seed: 30,
     file: 'broker/foundation/group/loss-report',
     find: '|| this.#declaredTerm === term)',
     replace: '|| term > 0)',
@@ -77,6 +86,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'forced recovery without a missing node is ignored',
+    seed: 30,
     file: 'raft/core/core',
     find: 'this.#node.acceptedUntrustedVoters = new Set(ids)',
     replace: 'this.#node.acceptedUntrustedVoters = undefined',
@@ -85,6 +95,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'messages truncated by a failover are not saved',
+    seed: 115,
     file: 'store/recovery/lost-messages',
     find: 'if (frames.length === 0)',
     replace: 'if (frames.length >= 0)',
@@ -93,6 +104,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'saved lost messages are not reported',
+    seed: 24,
     file: 'broker/foundation/group/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
@@ -101,6 +113,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'committed entries that other nodes lost are truncated as if uncommitted',
+    seed: 25,
     file: 'server/node-core',
     find: 'if (index >= Math.max(this.machine.committedIndex, store.appliedIndex))',
     replace: 'if (index >= 0)',
@@ -110,6 +123,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'loss reports are not synced in async flush',
+    seed: 33,
     file: 'broker/foundation/replication/flush-changes',
     find: 'return isEarlyAckCommand(command) ||',
     replace: 'return',
@@ -120,6 +134,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'early acknowledgements start without being recorded in the log',
+    seed: 121,
     file: 'broker/foundation/replication/early-gate',
     find: ' && earlyTerm === term)',
     replace: ')',
@@ -133,6 +148,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'replication ignores the in-flight byte limit',
+    seed: 4,
     file: 'raft/replication/inflights',
     find: 'this.#bytes < this.#window.maxInflightBytes',
     replace: 'this.#bytes < Infinity',
@@ -141,6 +157,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'retention deletes pending delayed and half messages',
+    seed: 16,
     file: 'broker/foundation/maintenance/retention-service',
     find: 'await this.#rewriteBefore(offset, freeBytes)',
     replace: 'Infinity',
@@ -149,6 +166,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'followers ignore the replicated log start',
+    seed: 14,
     file: 'broker/foundation/maintenance/log-start-mover',
     find: 'if (offset > state.store.endOffset)',
     replace: 'if (!this.#deps.leadership.isReady)',
@@ -157,6 +175,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'retention deletes segments before the tables are checkpointed',
+    seed: 16,
     file: 'store/message-store',
     find: 'await this.#writer.checkpoint()',
     replace: 'await Promise.resolve()',
@@ -165,6 +184,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledged but unreplicated bytes are unbounded',
+    seed: 45,
     file: 'broker/foundation/replication/early-acks',
     find: 'this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || ',
     replace: '',
@@ -173,6 +193,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'in-flight proposal bytes are unbounded',
+    seed: 21,
     file: 'broker/foundation/replication/proposals',
     find: '!shares.fits(owner, bytes, options.maxInFlightBytes)',
     replace: 'bytes < 0',
@@ -181,6 +202,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the send queue is unbounded',
+    seed: 33,
     file: 'broker/foundation/replication/admission',
     find: '!this.#shares.fits(owner, 1, this.#max)',
     replace: 'this.#max < 0',
@@ -189,6 +211,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'held pull requests are unbounded',
+    seed: 6,
     file: 'broker/messaging/consume/pull',
     find: 'polls.readerCount < options.maxHeldPulls &&',
     replace: '',
@@ -197,6 +220,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the tail cache never evicts',
+    seed: 6,
     file: 'store/segment/tail-cache',
     find: 'this.#bytes > this.#maxBytes &&',
     replace: 'this.#bytes < 0 &&',
@@ -205,6 +229,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a pull below the minimum offset is redirected to the end of the queue',
+    seed: 14,
     file: 'store/message-store',
     find: "emptyResult('tooSmall', min,",
     replace: "emptyResult('tooSmall', next,",
@@ -213,6 +238,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'delayed messages are delivered immediately',
+    seed: 1,
     file: 'broker/messaging/schedule/delay-schedule',
     find: 'if (dueMs > clock.monotonicMs()) {',
     replace: 'if (dueMs < 0) {',
@@ -221,6 +247,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a POP acknowledgement succeeds before it is committed',
+    seed: 58,
     file: 'broker/messaging/pop/ack',
     find: 'await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))',
     replace:
@@ -230,6 +257,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'an ordered POP ignores unacknowledged messages',
+    seed: 2,
     file: 'broker/messaging/pop/ordered-pops',
     find: 'return this.unblocksAtMs(queue) > nowMs',
     replace: 'return this.unblocksAtMs(queue) > nowMs + Infinity',
@@ -238,6 +266,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a recall succeeds before it is committed',
+    seed: 49,
     file: 'broker/messaging/schedule/timer-schedule',
     find: 'await this.#propose(found, [], receipt?.(found.length > 0), owner)',
     replace: 'this.#propose(found, []).catch(() => undefined); return true',
@@ -246,6 +275,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'timers are skipped after a forward clock jump',
+    seed: 5,
     file: 'broker/messaging/schedule/timer-schedule',
     find: 'const due = await timers.due(clock.nowMs(), LIST_TIMERS)',
     replace:
@@ -255,6 +285,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumers keep their offsets when a topic is recreated',
+    seed: 20,
     // Several guards redirect such a consumer, and each would hide the loss of another, so this edit is where they meet.
     file: 'broker/messaging/consume/pull',
     find: 'if (resetTo !== undefined) {',
@@ -264,6 +295,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queues of a recreated topic continue at their old offsets',
+    seed: 15,
     file: 'server/node-core',
     find: 'this.counters.forgetTopic(topic)',
     replace: 'void 0',
@@ -272,6 +304,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "sends are accepted after their topic's deletion is proposed",
+    seed: 35,
     file: 'broker/foundation/replication/proposals',
     find: 'if (closing !== undefined)',
     replace: 'if (closing === null)',
@@ -280,6 +313,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a retried send is not looked up in the producer session',
+    seed: 1,
     file: 'broker/messaging/deduplication/deduplicator',
     find: 'if (stored !== undefined)',
     replace: 'if (stored === null)',
@@ -288,6 +322,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a retried send does not wait for its uncommitted original',
+    seed: 28,
     file: 'broker/messaging/deduplication/deduplicator',
     find: 'sequence >= pending.end',
     replace: 'sequence >= 0',
@@ -296,6 +331,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the deduplication window ignores stored messages',
+    seed: 6,
     file: 'broker/messaging/deduplication/deduplicator',
     find: 'nowMs - entry[1] < windowMs',
     replace: 'nowMs - entry[1] < -Infinity',
@@ -304,6 +340,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a repeated QoS 2 publish is stored again',
+    seed: 27,
     file: 'broker/extensions/mqtt/sessions',
     find: 'session.unreleased.has(packetId)',
     replace: 'false',
@@ -312,6 +349,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a JMS transaction commits its sends without its acknowledgements',
+    seed: 10,
     file: 'broker/extensions/jms/destinations-table',
     find: 'lease.commits[slot] = sequence',
     replace: 'lease.commits[slot] = sequence; settlements = []',
@@ -320,6 +358,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a JMS take does not bind its message groups',
+    seed: 34,
     file: 'broker/extensions/jms/destinations-table',
     find: 'this.messageGroups.bind(consumer.group, keys, id)',
     replace: 'void 0',
@@ -328,6 +367,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the release of an ordered POP leaves its queue blocked',
+    seed: 41,
     file: 'broker/messaging/pop/ordered-pops',
     find: 'Math.min(last, row?.releasedMs ?? Infinity)',
     replace: 'last',
@@ -336,6 +376,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a pull skips the message after a batch record',
+    seed: 7,
     file: 'store/consumequeue/consume-queue-pull',
     find: 'this.#next += messages',
     replace: 'this.#next += messages + 1',
@@ -344,6 +385,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'reads skip checksum verification',
+    seed: 6,
     file: 'message/entry-frame',
     find: 'crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)',
     replace: 'false',
@@ -352,6 +394,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a new build proposes its commands before the upgrade is finalized',
+    seed: 26,
     file: 'server/node-core',
     find: 'replicated.featureLevelOf(command)',
     replace: '1',
@@ -360,6 +403,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a member that does not respond counts as upgraded',
+    seed: 81,
     file: 'broker/foundation/upgrade/feature',
     find: 'response.meta > 0 ? response.meta : null',
     replace: 'response.meta > 0 ? response.meta : featureLevel.supported',
@@ -368,6 +412,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'compaction keeps the messages that an earlier pass has kept',
+    seed: 22,
     file: 'broker/extensions/compaction/cleaner',
     find: 'latest.get(key) > queueOffset',
     replace: 'latest.get(key) > queueOffset && queueOffset >= row.cleaned',
@@ -376,6 +421,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a lite topic continues after a message that is in flight',
+    seed: 21,
     file: 'broker/extensions/lite/keys',
     find: 'visibleMs.findIndex((one) => one !== ACKED)',
     replace: '-1',
@@ -384,6 +430,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a pop moves on to a lower priority while another reads a higher one',
+    seed: 19,
     file: 'broker/messaging/pop/pops',
     find: 'this.#deps.claims.has(queueKey(queue)) && this.#remaining(queue) > 0',
     replace: 'false',

@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const recoveryMutants: readonly Mutant[] = [
   {
     name: 'a restore leaves out the log after its snapshot',
+    seed: 1,
     file: 'tools/backup/restore-backup',
     find: 'const frame of frames',
     replace: 'const frame of frames.slice(0, 0)',
@@ -12,6 +13,7 @@ export const recoveryMutants: readonly Mutant[] = [
   },
   {
     name: 'a SYNC_MASTER reports success when its slave is gone',
+    seed: 1,
     file: 'broker/foundation/replication/slave-acks',
     find: 'index <= this.#replicatedIndex',
     replace: 'index <= this.#replicatedIndex || this.#slaves.every(({ isConnected }) => !isConnected)',

@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const starvationMutants: readonly Mutant[] = [
   {
     name: 'sends are executed however long they waited to be read',
+    seed: 4,
     file: 'net/input-wait',
     find: 'return nowMs - this.#newestMs > this.#shared.maxMs()',
     replace: 'return false',
@@ -12,6 +13,7 @@ export const starvationMutants: readonly Mutant[] = [
   },
   {
     name: 'a slow leader is taken for a dead one',
+    seed: 8,
     file: 'raft/state/slow-peers',
     find: 'Math.max(0, this.#lateMs - this.#config.electionTimeoutMinMs)',
     replace: '0',
@@ -20,6 +22,7 @@ export const starvationMutants: readonly Mutant[] = [
   },
   {
     name: 'a starved leader blames its disk',
+    seed: 1,
     file: 'broker/foundation/group/slow-disk-step-down',
     find: 'this.#latenessMs > LATENESS.limitMs',
     replace: 'false',

@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const tierMutants: readonly Mutant[] = [
   {
     name: 'retention deletes segments that are not uploaded',
+    seed: 1,
     file: 'broker/extensions/tier/service',
     find: 'Math.min(a, b), tieredTopics.uploadedOffset)',
     replace: 'Math.min(a, b), Infinity)',
@@ -12,6 +13,7 @@ export const tierMutants: readonly Mutant[] = [
   },
   {
     name: 'the collector deletes objects that were uploaded after its claim',
+    seed: 1,
     file: 'broker/extensions/tier/claims',
     find: 'name.epoch >= claim.epoch',
     replace: 'name.epoch > claim.epoch',
@@ -20,6 +22,7 @@ export const tierMutants: readonly Mutant[] = [
   },
   {
     name: 'tiered pages are served without their checksum being verified',
+    seed: 2,
     file: 'broker/extensions/tier/objects',
     find: 'checksum(key, page, stored.subarray(at, end)) !== stored.readUInt32BE(end)',
     replace: 'false',

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { readOptions, seedOptions } from '../../sim/options.ts'
+import { scopeNames } from '../../sim/scopes.ts'
 
 test('parses the options that it prints to reproduce a seed', () => {
   const settings = { scope: 'node', nodes: 5, flush: 'async', replication: 'sync' } as const
@@ -8,7 +9,18 @@ test('parses the options that it prints to reproduce a seed', () => {
   expect(readOptions([...line.split(' '), '--trace'])).toMatchObject({ settings, seed: 4711, showsTrace: true })
 })
 
+test('a time budget runs fresh seeds in the chosen scopes, or in all', () => {
+  const args = ['--minutes', '20', '--scope', 'node,mirror']
+  expect(readOptions(args)).toMatchObject({ minutes: 20, scopes: ['node', 'mirror'], seeds: Infinity })
+  expect(readOptions(args)).not.toEqual(readOptions(args))
+  expect(readOptions(['--minutes', '1', '--from', '7'])).toMatchObject({ scopes: scopeNames, from: 7 })
+})
+
 test.each([
+  ['--minutes 1 --seeds 5', '--seeds cannot be combined with --minutes'],
+  ['--scope node,nope', "'node,nope' is invalid"],
+  ['--scope node,tier --flush async', '--flush cannot be combined with --scope tier'],
+  ['--scope core,node --seed 1', '--seed requires one scope, got core,node'],
   ['--seeds 0', "'--seeds <n>' argument '0' is invalid. It must be an integer of at least 1."],
   ['--seeds 1e3', "'1e3' is invalid"],
   ['--jobs 0', "'--jobs <n>' argument '0' is invalid"],
