@@ -452,7 +452,10 @@ class InProcessCluster implements Cluster {
 
   async #close(): Promise<void> {
     // Also close nodes that are starting or were killed, so that nothing writes to the directory after it is deleted.
-    await Promise.all(this.#members.map(async ({ latest }) => (await latest?.catch(() => undefined))?.close()))
+    const close = async ({ latest }: Member): Promise<void> => (await latest?.catch(() => undefined))?.close()
+    // Leaders stop last. They would otherwise spend an election timeout on handing over to a node that is stopping.
+    await Promise.all(this.#members.filter(({ status }) => status?.role !== 'leader').map(close))
+    await Promise.all(this.#members.map(close))
     await this.#namesrv?.close()
     if (this.#options.dir === undefined) await rm(this.#dir, { recursive: true, force: true })
   }

@@ -163,10 +163,11 @@ export class GroupServices implements Lifecycle {
    * and reports to the group that no early-acknowledged message was lost.
    */
   async leave(): Promise<void> {
-    const { replica, declared, drain } = this.#deps
+    const { replica, declared, drain, peers } = this.#deps
     this.close()
     await declared.transfers.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
-    await replica.tryTransferLeadership()
+    // The last node of a group to stop would only wait for the transfer to time out.
+    if (peers.ids.some((id) => peers.isConnected(id))) await replica.tryTransferLeadership()
     await drain(DRAIN_TIMEOUT_MS)
     await this.#losses.waitUntilReported(LOSS_REPORT_TIMEOUT_MS)
     this.#losses.close()
