@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
-import { defineConfig } from 'vitest/config'
+import { defineConfig, type UserWorkspaceConfig } from 'vitest/config'
 
 /** Tests that start clusters or child processes, or run simulations and crash campaigns: `npm run test:integration`. */
 const integration = [
@@ -15,14 +15,28 @@ const integration = [
   'test/store/**/{corruption,corrupt-tail,many-queues,batch-records,level-database,timer-index,logical-queues}.test.ts',
   'test/gateway/remoting/bindings/forged-requests.test.ts',
   // These wait for real timeouts, or start servers or the compiler.
-  'test/client/**/{batch-handling,client-core,congestion,failure-reporter,moved-offset,transaction-types,two-groups,unresponsive-leader}.test.ts',
+  'test/client/**/{batch-handling,client-core,congestion,failure-reporter,moved-offset,transaction-types,two-groups}.test.ts',
   'test/broker/management/metrics/metrics.test.ts',
   'test/namesrv/access.test.ts',
   'test/server/cluster-access.test.ts',
 ]
-const interop = 'test/interop/**'
+/** Tests that judge real durations. They keep the production settings and the real clock, and run one at a time. */
+const timing = 'test/**/*.timing.test.ts'
+/** The README's commands in a fresh copy of the repository. */
+const firstSteps = 'test/first-steps.test.ts'
+const separate = ['test/interop/**', timing, firstSteps]
 /** It starts and stops V8's coverage itself, which would end the measurement for the test files after it. */
 const withoutCoverage = process.argv.includes('--coverage') ? ['**/unused-extensions.test.ts'] : []
+
+const project = (name: string, test: NonNullable<UserWorkspaceConfig['test']>) => ({
+  extends: true as const,
+  test: { name, ...test },
+})
+/** A stall of the test process counts as at most `maxStallMs` towards the timeouts in that process. */
+const hideStalls = (maxStallMs: number) => ({
+  setupFiles: ['test/stall-free-clock.setup.ts'],
+  env: { MAX_STALL_MS: String(maxStallMs) },
+})
 
 export default defineConfig({
   // The examples import the packages by name; resolve them to the sources.
@@ -34,8 +48,18 @@ export default defineConfig({
   },
   test: {
     projects: [
-      { extends: true, test: { name: 'unit', include: ['test/**/*.test.ts'], exclude: [...integration, interop] } },
-      { extends: true, test: { name: 'integration', include: integration, exclude: [interop, ...withoutCoverage] } },
+      project('unit', { include: ['test/**/*.test.ts'], exclude: [...integration, ...separate], ...hideStalls(50) }),
+      project('integration', {
+        include: integration,
+        exclude: [...separate, ...withoutCoverage],
+        // To a broker, a hidden stall looks like a jump of its wall clock, and these clusters tolerate short stalls.
+        ...hideStalls(500),
+        // These tests spend half of their time waiting for elections, delays and retries.
+        maxWorkers: Math.min(8, 2 * availableParallelism()),
+        sequence: { groupOrder: 1 },
+      }),
+      project('timing', { include: [timing], maxWorkers: 1, sequence: { groupOrder: 2 } }),
+      project('first-steps', { include: [firstSteps], maxWorkers: 1, sequence: { groupOrder: 3 } }),
     ],
     pool: 'forks',
     // Test files share a process: reloading the sources for each file doubles the run time.
@@ -48,6 +72,7 @@ export default defineConfig({
     // Timeouts only catch hangs. On a busy machine, a test takes three times as long as on an idle one.
     testTimeout: 300_000,
     hookTimeout: 300_000,
+    expect: { poll: { timeout: 25_000 } },
     coverage: {
       provider: 'v8',
       include: ['src/**/*.ts'],

@@ -26,13 +26,29 @@ const build = { name: 'build', minutes: 10, command: () => script('build', 'tool
 /** Each is installed first if a selected step needs it. */
 const tools = [
   { name: 'Toxiproxy', neededBy: ['integration', 'chaos'], minutes: 10, command: () => script('toxiproxy') },
-  { name: 'HAProxy', neededBy: ['integration', 'interop', 'failover'], minutes: 10, command: () => script('haproxy') },
+  {
+    name: 'HAProxy',
+    neededBy: ['integration', 'timing', 'interop', 'failover'],
+    minutes: 10,
+    command: () => script('haproxy'),
+  },
   { name: 'Mosquitto', neededBy: ['integration'], minutes: 10, command: () => script('mosquitto') },
   { name: 'SeaweedFS', neededBy: ['integration', 'chaos'], minutes: 10, command: () => script('seaweedfs') },
 ]
 
-/** The unit tests keep two cores busy, and some have short timeouts. */
-const unitTests = [{ name: 'test', minutes: 20, command: () => script('test') }]
+/** Every scope runs this many seeds in the quick steps. The wider steps continue after them. */
+const QUICK_SEEDS = 2
+const seedsUpTo = (scope, last) =>
+  script('sim', '--scope', scope, '--from', `${QUICK_SEEDS + 1}`, '--seeds', `${last - QUICK_SEEDS}`)
+
+/** What a contributor runs before submitting. None of these judges a duration. */
+const quick = [
+  { name: 'check', minutes: 10, command: () => script('check') },
+  { name: 'test', minutes: 20, command: () => script('test') },
+  { name: 'sim-core', minutes: 15, command: () => script('sim', '--seeds', '1000') },
+  { name: 'sim-scopes', minutes: 15, command: () => script('sim', '--scope', 'all', '--seeds', `${QUICK_SEEDS}`) },
+  { name: 'first-steps', minutes: 20, command: () => script('test', '--project=first-steps') },
+]
 
 /** The integration tests mostly wait for elections, delays and retries, so `systemTests` run beside them. */
 const integrationTests = [{ name: 'integration', minutes: 65, command: () => script('test', '--project=integration') }]
@@ -45,8 +61,9 @@ const systemTests = [
   { name: 'failover', minutes: 15, command: () => script('chaos-failover', '--smoke') },
 ]
 
-/** These fail on a pause of a second or on an unexpected election, so no other step at normal priority may run beside them. */
+/** These fail on a pause of a second or on an unexpected election, so they run alone. */
 const timedTests = [
+  { name: 'timing', minutes: 15, command: () => script('test', '--project=timing') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke', '--seed', '1') },
   { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
   {
@@ -57,70 +74,71 @@ const timedTests = [
   { name: 'abuse', minutes: 20, command: () => script('abuse', '--brief', '--seed', '1') },
 ]
 
-/** The stages run in order. The lanes of a stage run concurrently, and the steps of a lane in order. */
-const stages = [[unitTests], [integrationTests, systemTests], [timedTests]]
-
 /**
- * These steps are CPU-bound and independent of real time, so they run during all stages at low priority. The nightly run tries far more
- * seeds, and all mutants.
+ * These steps are CPU-bound and independent of real time, so they use what the integration and system tests leave. The
+ * nightly run tries far more seeds, and all mutants.
  */
 const background = [
-  { name: 'check', minutes: 10, command: () => script('check') },
   { name: 'workflows', minutes: 10, command: () => script('check-workflows') },
-  { name: 'sim-core', minutes: 15, command: () => script('sim', '--seeds', '1000') },
-  { name: 'sim-node', minutes: 30, command: () => script('sim', '--scope', 'node', '--seeds', '40') },
-  { name: 'sim-cluster', minutes: 15, command: () => script('sim', '--scope', 'cluster', '--seeds', '8') },
-  { name: 'sim-mirror', minutes: 15, command: () => script('sim', '--scope', 'mirror', '--seeds', '4') },
-  { name: 'sim-deletion', minutes: 15, command: () => script('sim', '--scope', 'deletion', '--seeds', '8') },
-  { name: 'mutants', minutes: 20, command: () => script('sim-mutants', '--scope', 'core') },
   { name: 'docs', minutes: 15, command: () => script('docs') },
+  { name: 'sim-node', minutes: 30, command: () => seedsUpTo('node', 40) },
+  { name: 'sim-cluster', minutes: 15, command: () => seedsUpTo('cluster', 8) },
+  { name: 'sim-mirror', minutes: 15, command: () => seedsUpTo('mirror', 4) },
+  { name: 'sim-deletion', minutes: 15, command: () => seedsUpTo('deletion', 8) },
+  { name: 'mutants', minutes: 20, command: () => script('sim-mutants', '--scope', 'core') },
 ]
 
-const names = [...stages.flat(2), ...background].map(({ name }) => name)
+const namesOf = (...lanes) => lanes.flat().map(({ name }) => name)
+const names = namesOf(quick, integrationTests, systemTests, background, timedTests)
 
-const USAGE = `.ci/run [STEP...]: runs the named steps and prints the totals
+const USAGE = `.ci/run [quick] [STEP...]: runs the named steps until one fails, and prints the totals
+quick stands for ${namesOf(quick).join(', ')}.
 Without a step, it reinstalls the dependencies and runs every step. --list prints their names.`
+
+/** Aborted by the first step that fails. That ends the steps that run beside it. */
+const pipeline = new AbortController()
 
 await main(async (args) => {
   if (args.includes('--help')) return console.log(USAGE)
   if (args.includes('--list')) return console.log(names.join('\n'))
-  const unknown = args.find((name) => !names.includes(name))
-  if (unknown !== undefined) throw new Error(`unknown step ${unknown}; choose from ${names.join(', ')}`)
-  const isSelected = (name) => args.length === 0 || args.includes(name)
-  const selected = (steps) => steps.filter(({ name }) => isSelected(name))
+  const chosen = args.length === 0 ? names : args.flatMap((name) => (name === 'quick' ? namesOf(quick) : name))
+  const unknown = chosen.find((name) => !names.includes(name))
+  if (unknown !== undefined) throw new Error(`unknown step ${unknown}; choose from quick, ${names.join(', ')}`)
+  const selected = (steps) => steps.filter(({ name }) => chosen.includes(name))
+  const neededTools = tools.filter(({ neededBy }) => neededBy.some((name) => chosen.includes(name)))
 
-  const results = args.length === 0 ? [await run(install)] : []
-  const hasPassed = () => results.every(({ counts }) => counts.tests.failed === 0)
-  if (hasPassed()) results.push(await run(build))
-  if (hasPassed()) {
-    results.push(...(await runSequentially(tools.filter(({ neededBy }) => neededBy.some(isSelected)))))
-    const busyStages = stages.map((lanes) => lanes.map(selected).filter((lane) => lane.length > 0))
-    const foreground = runStages(busyStages)
-    const isAlone = busyStages.flat().length === 0
-    const rest = await runSequentially(selected(background), isAlone ? {} : { isQuiet: true, yieldsTo: foreground })
-    results.push(...(await foreground), ...rest)
-    if (!isAlone) printOutput(rest)
-  }
+  const results = [
+    ...(await runSequentially([...(args.length === 0 ? [install] : []), build, ...selected(quick), ...neededTools])),
+    ...(await runConcurrently([integrationTests, systemTests].map(selected), selected(background))),
+    ...(await runSequentially(selected(timedTests))),
+  ]
   const lines = results.map(({ name, counts, seconds }) => `${name}: ${summary(counts.tests)} in ${seconds} s`)
+  const unfinished = chosen.filter((name) => !namesOf(results).includes(name))
+  if (unfinished.length > 0) lines.push(`not completed because a step failed: ${unfinished.join(', ')}`)
   const minutes = (performance.now() / MINUTE_MS).toFixed(1)
   console.log(`\n${[...lines, `${minutes} minutes in all`, ...results.flatMap(({ failures }) => failures)].join('\n')}`)
   return printTotals(results.map(({ counts }) => counts))
 })
 
-/** The first lane of a stage shows its output as it runs. That of the others follows when the stage has ended. */
-async function runStages(stagesToRun) {
-  const results = []
-  for (const lanes of stagesToRun) {
-    const byLane = await Promise.all(lanes.map((lane, at) => runSequentially(lane, { isQuiet: at > 0 })))
-    printOutput(byLane.slice(1).flat())
-    results.push(...byLane.flat())
-  }
-  return results
+/** Each lane is a sequence of steps. The first shows its output as it runs, and the others when all have ended. */
+async function runConcurrently(lanes, lowPriorityLane) {
+  const running = lanes.filter((lane) => lane.length > 0).map((lane, at) => runSequentially(lane, { isQuiet: at > 0 }))
+  const options = running.length === 0 ? {} : { isQuiet: true, yieldsTo: Promise.all(running) }
+  const byLane = await Promise.all([...running, runSequentially(lowPriorityLane, options)])
+  printOutput(byLane.slice(1).flat())
+  return byLane.flat()
 }
 
 async function runSequentially(steps, options) {
   const results = []
-  for (const step of steps) results.push(await run(step, options))
+  for (const step of steps) {
+    if (pipeline.signal.aborted) break
+    const result = await run(step, options)
+    // Another lane has failed and ended this step, so its result means nothing.
+    if (pipeline.signal.aborted) break
+    results.push(result)
+    if (result.counts.tests.failed > 0) pipeline.abort()
+  }
   return results
 }
 
@@ -139,6 +157,8 @@ async function run({ name, command, minutes }, { isQuiet = false, yieldsTo } = {
   const endIn = (ms) => setTimeout(() => time.abort(), Math.max(1, ms)).unref()
   endIn(TOTAL_MINUTES * MINUTE_MS - startedMs)
   void Promise.resolve(yieldsTo).then(() => endIn(minutes * MINUTE_MS))
+  const end = () => time.abort()
+  pipeline.signal.addEventListener('abort', end)
   const output = []
   const [file, args] = command()
   const code = await runNode(file, args, {
@@ -147,6 +167,7 @@ async function run({ name, command, minutes }, { isQuiet = false, yieldsTo } = {
     quiet: isQuiet,
     lowPriority: yieldsTo !== undefined,
   })
+  pipeline.signal.removeEventListener('abort', end)
   const text = stripVTControlCharacters(Buffer.concat(output).toString())
   const late = time.signal.aborted ? ['killed after its timeout'] : []
   const failures = [...failuresIn(text), ...late].map((line) => `${name}: ${line}`)

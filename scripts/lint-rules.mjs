@@ -1,4 +1,4 @@
-// An oxlint plugin that rejects code which works only on Linux, or only under an ASCII path.
+// An oxlint plugin that rejects code which works only on Linux, under an ASCII path or on an idle machine.
 
 /** A rule from pairs of an ESLint selector and a message. */
 const forbid = (...pairs) => ({
@@ -27,6 +27,20 @@ export default {
       [
         uses('fs', 'cpSync'),
         'On Windows, cpSync ends the process under a non-ASCII path (nodejs/node#54476). Use cp or testkit/copy-tree.ts.',
+      ],
+    ),
+    'tolerate-stalls': forbid(
+      [
+        'ImportDeclaration[source.value=/src|testkit/] > ImportSpecifier[imported.name=/^(startCluster|raftmqUp)$/]',
+        'Use test/support/cluster.ts, whose clusters tolerate stalls, or name the file *.timing.test.ts.',
+      ],
+      [
+        "CallExpression[callee.object.name='vi'][callee.property.name=/^wait(For|Until)$/][arguments.length=1]",
+        'This gives up after one second. Use until or untilPasses from test/support/until.ts.',
+      ],
+      [
+        "CallExpression[callee.name=/^(test|describe)$/] > ObjectExpression > Property[key.name='retry']",
+        'A flaky test is a bug. Fix it instead of retrying it.',
       ],
     ),
     'platform-module': forbid(

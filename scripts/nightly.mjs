@@ -80,7 +80,9 @@ const fuzz = [
 
 const deploy = [{ name: 'test-deploy', args: [] }]
 
-const suites = { tests, deploy, simulation, chaos, 'chaos-modes': chaosModes, endurance, upgrade, fuzz }
+const wine = [{ name: 'test-wine', args: [] }]
+
+const suites = { tests, deploy, wine, simulation, chaos, 'chaos-modes': chaosModes, endurance, upgrade, fuzz }
 const names = Object.keys(suites)
 
 const USAGE = `npm run nightly: runs the long suites (${names.join(', ')}); set NIGHTLY_SUITE to run only one`

@@ -7,6 +7,8 @@ import { setUp } from './setup.mjs'
 import { main, readJson, root, runNode, summary, tool } from './steps.mjs'
 import { expandSubjects } from './test-subjects.mjs'
 
+const SLOWEST_FILES = 10
+
 const hasFailed = ({ status }) => status === 'failed'
 
 /** A file that failed to load or whose hooks failed. It counts as one failed test. */
@@ -16,7 +18,9 @@ let hasUsageError = false
 
 await main(async (given) => {
   const args = expandSubjects(given)
-  await setUp('tools', 'server', 'console')
+  // The unit tests import the sources, and the first steps build a copy of their own.
+  const needsBuild = projectFor(args).length === 0 && !args.some((arg) => /^--project=(unit|first-steps)$/.test(arg))
+  await setUp('tools', needsBuild ? 'release' : 'server')
   const directory = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
   try {
     const results = join(directory, 'results.json')
@@ -27,7 +31,7 @@ await main(async (given) => {
     // Vitest ran nothing: it printed its usage or an argument error.
     if (!existsSync(results)) return code
     const report = readJson(results)
-    for (const line of failures(report)) console.log(line)
+    for (const line of [...slowestFiles(report), ...failures(report)]) console.log(line)
     console.log(summary(counts(report)))
     return code
   } finally {
@@ -54,6 +58,15 @@ function counts({ numPassedTests, numFailedTests, numPendingTests, numTodoTests,
     failed: numFailedTests + testResults.filter(isBroken).length,
     skipped: numPendingTests + numTodoTests,
   }
+}
+
+function slowestFiles({ testResults }) {
+  const lines = testResults
+    .map(({ name, startTime, endTime }) => ({ name, seconds: (endTime - startTime) / 1000 }))
+    .sort((a, b) => b.seconds - a.seconds)
+    .slice(0, SLOWEST_FILES)
+    .map(({ name, seconds }) => `${seconds.toFixed(1).padStart(7)} s  ${relative(root, name)}`)
+  return lines.length > 1 ? ['Slowest files:', ...lines] : []
 }
 
 /** One line per failure, repeated at the end of the output. */

@@ -33,6 +33,27 @@ jobs:
       - run: npm test
       - run: npm run test:integration
 
+  platforms:
+    name: First steps on ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest, ubuntu-24.04-arm]
+    defaults:
+      run:
+        working-directory: 我的 项目/raftmq
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          path: 我的 项目/raftmq
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "22"
+      - run: npm test
+      - run: node scripts/test.mjs --project=first-steps
+
   pipeline:
     name: ${{ matrix.steps }}
     runs-on: ubuntu-latest
@@ -42,13 +63,13 @@ jobs:
       matrix:
         # test/scripts.test.ts checks that each step of `.ci/run --list` is here once.
         steps:
-          - test check workflows docs
-          - integration
+          - check test first-steps workflows docs
+          - integration timing
           - console
           - interop deploy
           - chaos failover
           - fuzz fuzz-cost abuse
-          - sim-core sim-node sim-cluster sim-mirror sim-deletion mutants
+          - sim-core sim-scopes sim-node sim-cluster sim-mirror sim-deletion mutants
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/setup

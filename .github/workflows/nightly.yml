@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, deploy, simulation, chaos, chaos-modes, endurance, upgrade, fuzz]
+        suite: [tests, deploy, wine, simulation, chaos, chaos-modes, endurance, upgrade, fuzz]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -25,6 +25,8 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: npm ci
+      - if: matrix.suite == 'wine'
+        run: sudo apt-get update && sudo apt-get install -y --no-install-recommends wine wine64 binutils-mingw-w64-x86-64
       # Network namespaces need root.
       - if: matrix.suite == 'deploy'
         run: sudo env "PATH=$PATH" NIGHTLY_SUITE=deploy npm run nightly

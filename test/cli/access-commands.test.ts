@@ -4,8 +4,9 @@ import { register as produce } from '../../src/cli/commands/messages/produce.ts'
 import { register as statusCommand } from '../../src/cli/commands/cluster/status.ts'
 import { register as user } from '../../src/cli/commands/access/user.ts'
 import { environmentCredentials } from '../../src/process/environment-credentials.ts'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { runWith, terminal, type Outcome } from '../support/terminal.ts'
+import { startCluster } from '../support/cluster.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
@@ -19,7 +20,7 @@ beforeAll(async () => {
       initAuthenticationUser: '{"username":"root","password":"root-secret"}',
     },
   })
-}, 60_000)
+})
 afterAll(() => cluster.close())
 
 const commands = runWith([acl, produce, statusCommand, user])
@@ -36,7 +37,7 @@ function runAs(accessKey: string, secretKey: string, args: readonly string[], in
 
 const root = (...args: readonly string[]): Promise<Outcome> => runAs('root', 'root-secret', args)
 
-test('creates, updates, shows and deletes a user in every broker group', { timeout: 30_000 }, async () => {
+test('creates, updates, shows and deletes a user in every broker group', async () => {
   expect((await root('user', 'create', 'app')).error).toContain('--password')
   expect((await root('user', 'create', 'app', '--password', 'p')).notes).toBe('created user app\n')
   expect((await root('user', 'set', 'app', '--disable', '--json')).out).toBe('{"command":"user set","user":"app"}\n')
@@ -49,7 +50,7 @@ test('creates, updates, shows and deletes a user in every broker group', { timeo
   expect((await root('user', 'show', 'app')).error).toBe('user app does not exist')
 })
 
-test('sets, shows and deletes ACL rules', { timeout: 30_000 }, async () => {
+test('sets, shows and deletes ACL rules', async () => {
   await root('user', 'create', 'shop', '--password', 'p', '--broker', 'broker-a')
   const set = await root('acl', 'set', 'shop', 'Topic:T', 'Group:g*', '--actions', 'pub,Sub', '--broker', 'broker-a')
   expect(set.notes).toBe('shop allowed pub, Sub: Topic:T, Group:g*\n')
@@ -61,9 +62,7 @@ test('sets, shows and deletes ACL rules', { timeout: 30_000 }, async () => {
   expect((await root('acl', 'set', 'shop', 'Queue:T', '--actions', 'Pub')).error).toContain('The resource is null.')
 })
 
-test('reads passwords from standard input or a file and shows them only to super users', {
-  timeout: 30_000,
-}, async () => {
+test('reads passwords from standard input or a file and shows them only to super users', async () => {
   await runAs('root', 'root-secret', ['user', 'create', 'viewer', '--password-stdin'], 'from stdin\n')
   await root('acl', 'set', 'viewer', 'Cluster:*', '--actions', 'Get')
   const shown = await runAs('viewer', 'from stdin', ['user', 'show', 'root'])
@@ -73,7 +72,7 @@ test('reads passwords from standard input or a file and shows them only to super
   expect((await runAs('viewer', 'wrong', ['user', 'list'])).error).toContain('RAFTMQ_SECRET_KEY_FILE')
 })
 
-test('authenticates with the credentials from the environment', { timeout: 30_000 }, async () => {
+test('authenticates with the credentials from the environment', async () => {
   await root('user', 'create', 'sender', '--password', 'p')
   expect((await runAs('sender', 'p', ['user', 'list'])).error).toContain(
     'no permission to access Cluster:DefaultCluster',

@@ -10,10 +10,11 @@ import { register as message } from '../../src/cli/commands/messages/message.ts'
 import { register as probe } from '../../src/cli/commands/measure/probe.ts'
 import { register as topic } from '../../src/cli/commands/messages/topic.ts'
 import { Admin, Producer, PullConsumer, PushConsumer } from '../../src/client/index.ts'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 const next = (consumer: PullConsumer) =>
   until('a message', async () => (await consumer.poll({ timeoutMs: 100 }))[0] ?? false)
@@ -25,7 +26,7 @@ beforeAll(async () => {
   cluster = await startCluster({ nodes: 1 })
   producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
-}, 60_000)
+})
 afterAll(async () => {
   await producer.close()
   await cluster.close()
@@ -154,7 +155,7 @@ async function deadLetters(name: string): Promise<unknown[]> {
 }
 
 describe('dlq', () => {
-  test('lists dead letters and resends each once to the same group', { timeout: 60_000 }, async () => {
+  test('lists dead letters and resends each once to the same group', async () => {
     const handled: string[] = []
     let isFailing = true
     const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'failing', from: 'first' }).subscribe('D')
@@ -199,7 +200,7 @@ describe('dlq', () => {
     await subscribing.deadLetter(resent)
     expect((await run('dlq', 'resend', '-g', 'pulling')).notes).toBe('resent 1 message to group pulling\n')
     expect((await next(subscribing)).body.toString()).toBe('bad')
-  }, 60_000)
+  })
 
   test('reports an empty queue and an unknown message ID', async () => {
     expect((await run('dlq', 'list', '-g', 'careful')).out).toBe('careful has no dead letters\n')

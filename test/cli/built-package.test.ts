@@ -8,7 +8,7 @@ import { freePorts } from '../../testkit/ports.ts'
 import { buildPackage, main, PackageProcesses } from '../support/package-processes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 test('every bundle chunk loads independently, without a circular top-level await on the entry point', () => {
   const directory = join(dirname(main), '../chunks')

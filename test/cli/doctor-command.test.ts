@@ -1,10 +1,10 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { register } from '../../src/cli/commands/cluster/doctor.ts'
-import { startCluster } from '../../src/index.ts'
 import { diagnose } from '../../src/tools/doctor/diagnose.ts'
 import type { ObservedNamesrv, ObservedNode } from '../../src/tools/doctor/observe.ts'
 import { runWith } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 interface Change extends Partial<ObservedNode> {
   readonly rows?: Readonly<Record<string, string>>

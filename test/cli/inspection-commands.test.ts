@@ -8,10 +8,11 @@ import { register as message } from '../../src/cli/commands/messages/message.ts'
 import { register as probe } from '../../src/cli/commands/measure/probe.ts'
 import { register as topic } from '../../src/cli/commands/messages/topic.ts'
 import { PopConsumer, Producer, PushConsumer, TransactionProducer } from '../../src/client/index.ts'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 let cluster: Cluster
 let producer: Producer
@@ -19,7 +20,7 @@ beforeAll(async () => {
   cluster = await startCluster({ nodes: 1, properties: { enableTopicMessageTypeCheck: 'true' } })
   producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
-}, 60_000)
+})
 afterAll(async () => {
   await producer.close()
   await cluster.close()

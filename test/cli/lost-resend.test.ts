@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { register as lost } from '../../src/cli/commands/recovery/lost.ts'
 import { AdminConnection, Messages, Producer } from '../../src/client/index.ts'
-import { type Cluster, startCluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { encodeProperties } from '../../src/message/properties.ts'
 import { SystemTopic } from '../../src/message/topic-name.ts'
 import { LOG_ORIGIN } from '../../src/store/common/log-position.ts'
@@ -10,6 +10,7 @@ import { framesAfter, recordOf } from '../store/commitlog/log-support.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith } from '../support/terminal.ts'
+import { startCluster } from '../support/cluster.ts'
 
 interface Lost {
   readonly id: string
@@ -24,7 +25,7 @@ beforeAll(async () => {
   cluster = await startCluster({ nodes: 1 })
   producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
-}, 60_000)
+})
 afterAll(async () => {
   await producer.close()
   await cluster.close()

@@ -2,8 +2,9 @@ import { PassThrough } from 'node:stream'
 import { Command } from 'commander'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { register } from '../../src/cli/commands/cluster/member.ts'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
+import { startCluster } from '../support/cluster.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
@@ -29,7 +30,7 @@ async function run(...args: string[]): Promise<{ readonly out: string; readonly 
   return { out: out.join(''), notes: notes.join('') }
 }
 
-test('lists members, adds a learner and removes it', { timeout: 30_000 }, async () => {
+test('lists members, adds a learner and removes it', async () => {
   const list = await run('list')
   const leader = cluster.leader()?.id ?? ''
   expect(list.out.split('\n')[0]).toMatch(/^node +role +peer address +synced +lag entries +last contact$/)
@@ -46,7 +47,7 @@ test('lists members, adds a learner and removes it', { timeout: 30_000 }, async 
   })
 })
 
-test('move changes a peer address without a restart', { timeout: 30_000 }, async () => {
+test('move changes a peer address without a restart', async () => {
   const moved = cluster.nodes.find(({ id }) => id !== cluster.leader()?.id)?.id ?? ''
   const before = (await run('list')).out
   const port = new RegExp(`${moved} +voter +127.0.0.1:(\\d+)`).exec(before)?.[1] ?? ''
@@ -58,7 +59,7 @@ test('move changes a peer address without a restart', { timeout: 30_000 }, async
   )
 })
 
-test('explains why a membership change is rejected', { timeout: 30_000 }, async () => {
+test('explains why a membership change is rejected', async () => {
   await expect(run('promote', '--id', 'n7')).rejects.toThrow('the group has no member n7 (RAFT_UNKNOWN_MEMBER)')
   await expect(run('add', '--id', 'x', '--address', 'a:1')).rejects.toThrow('invalid node id "x": use an id such as n3')
   await expect(run('add', '--id', 'n8', '--address', 'nowhere')).rejects.toThrow(

@@ -15,7 +15,7 @@ import { commandText } from '../../src/lib/platform.ts'
 const processes = new PackageProcesses()
 let dir = ''
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
@@ -264,15 +264,11 @@ test.each([
   [['broker', '-p'], ''],
   [['broker', '-p', 'autoCreateTopicEnable=true'], 'using autoCreateTopicEnable=true'],
   [['namesrv', '-p', '-n', '127.0.0.1:9876'], '-n is ignored'],
-])(
-  'the RocketMQ command line %j is accepted',
-  async (args, warning) => {
-    const run = raftmq(...args)
-    expect(await run.exit).toBe(0)
-    expect(run.errors()).toContain(warning)
-  },
-  60_000,
-)
+])('the RocketMQ command line %j is accepted', async (args, warning) => {
+  const run = raftmq(...args)
+  expect(await run.exit).toBe(0)
+  expect(run.errors()).toContain(warning)
+})
 
 /** Every write to this device fails with ENOSPC. */
 const FULL = '/dev/full'
@@ -287,21 +283,17 @@ async function namesrvOn(log: number | 'pipe'): Promise<{ readonly server: Child
   return { server, address: `127.0.0.1:${port}` }
 }
 
-test.skipIf(!existsSync(FULL))(
-  'a server keeps running if its log is on a full disk',
-  async () => {
-    const log = openSync(FULL, 'w')
-    const { server, address } = await namesrvOn(log)
-    closeSync(log)
-    const exit = new Promise((done) => server.once('exit', done))
-    const set = (): Run => raftmq('config', 'kv', 'set', 'space', 'key', 'value', '-n', address)
-    await expect.poll(() => set().exit, { timeout: 20_000 }).toBe(0)
-    // The shutdown log line cannot be written either.
-    server.kill('SIGTERM')
-    expect(await exit).toBe(0)
-  },
-  60_000,
-)
+test.skipIf(!existsSync(FULL))('a server keeps running if its log is on a full disk', async () => {
+  const log = openSync(FULL, 'w')
+  const { server, address } = await namesrvOn(log)
+  closeSync(log)
+  const exit = new Promise((done) => server.once('exit', done))
+  const set = (): Run => raftmq('config', 'kv', 'set', 'space', 'key', 'value', '-n', address)
+  await expect.poll(() => set().exit, { timeout: 20_000 }).toBe(0)
+  // The shutdown log line cannot be written either.
+  server.kill('SIGTERM')
+  expect(await exit).toBe(0)
+})
 
 test('a server keeps running if its log pipe is never read', async () => {
   const { address } = await namesrvOn('pipe')

@@ -9,7 +9,6 @@ import { WebSocket } from 'ws'
 import { Access } from '../../src/client/admin/access/access.ts'
 import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { Admin, Producer } from '../../src/client/index.ts'
-import { startCluster } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { GrpcClient, message } from '../../testkit/grpc-client.ts'
 import { parseJson } from '../../testkit/json.ts'
@@ -21,9 +20,10 @@ import { opened } from '../support/open.ts'
 import { buildPackage, PackageProcesses } from '../support/package-processes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 const processes = new PackageProcesses()
-beforeAll(buildPackage, 300_000)
+beforeAll(buildPackage)
 afterEach(() => processes.end())
 
 const clusterSecretFile = (): string => {

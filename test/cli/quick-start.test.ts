@@ -2,23 +2,22 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { register as consume } from '../../src/cli/commands/messages/consume.ts'
 import { register as group } from '../../src/cli/commands/messages/group.ts'
 import { register as produce } from '../../src/cli/commands/messages/produce.ts'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { runWith, terminal } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster({ nodes: 1 })
-}, 60_000)
+})
 afterAll(() => cluster.close())
 
 const commands = runWith([consume, group, produce])
 const run = (args: string[], io = terminal()) => commands([...args, '-n', cluster.namesrv], io)
 const lines = (text: string): string[] => text.trimEnd().split('\n').sort()
 
-test('produce sends its arguments, and consume without a group reads them on every run', {
-  timeout: 60_000,
-}, async () => {
+test('produce sends its arguments, and consume without a group reads them on every run', async () => {
   const sent = await run(['produce', '-t', 'demo', 'hello world', '你好'], terminal('ignored\n'))
   expect(sent.notes).toContain('2 messages acknowledged')
   for (let attempt = 0; attempt < 2; attempt++) {
@@ -29,7 +28,7 @@ test('produce sends its arguments, and consume without a group reads them on eve
   expect((await run(['group', 'list'])).out).toBe('')
 })
 
-test('concurrent consumers without a group keep separate topics and filters', { timeout: 60_000 }, async () => {
+test('concurrent consumers without a group keep separate topics and filters', async () => {
   const subscriptions = [
     ['orders', 'A'],
     ['orders', 'B'],

@@ -11,7 +11,6 @@ import { localNamesrvOptions } from '../../src/local-cluster/cluster-directory.t
 import { startLocalCluster } from '../../src/local-cluster/local-cluster.ts'
 import { loadBrokerConfiguration } from '../../src/process/broker-configuration.ts'
 import { startNamesrv } from '../../src/process/start-namesrv.ts'
-import { startCluster } from '../../src/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -21,6 +20,7 @@ import { DataDirectory, nodeFileSystem } from '../../src/store/index.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith } from '../support/terminal.ts'
+import { startCluster } from '../support/cluster.ts'
 
 /** Contents by path. A path that ends with a slash is a directory. */
 type Files = Readonly<Record<string, string | Buffer>>
@@ -83,7 +83,15 @@ const commands: Readonly<Record<string, (dir: string) => Promise<string>>> = {
   slave: (dir) => broker(`storePathRootDir=${dir}`, ...SLAVE),
   up(dir) {
     const group = { nodes: 1, brokers: 1, flush: undefined, replication: undefined, stableAddress: false }
-    const request = { dir, namesrvPort: 9876, port: 10_911, restart: false, verbose: false, ...group }
+    const request = {
+      dir,
+      namesrvPort: 9876,
+      port: 10_911,
+      restart: false,
+      verbose: false,
+      command: 'raftmq up',
+      ...group,
+    }
     return failureOf(startLocalCluster(request, { clock: systemClock, print() {} }).then((cluster) => cluster.stop()))
   },
   startCluster: (dir) => failureOf(startCluster({ dir, nodes: 1 }).then(opened)),

@@ -8,10 +8,11 @@ import { register as doctor } from '../../src/cli/commands/cluster/doctor.ts'
 import { register as status } from '../../src/cli/commands/cluster/status.ts'
 import { register as upgrade } from '../../src/cli/commands/cluster/upgrade.ts'
 import { register as user } from '../../src/cli/commands/access/user.ts'
-import { type Cluster, type ClusterNode, startCluster } from '../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../src/index.ts'
 import { environmentCredentials } from '../../src/process/environment-credentials.ts'
 import { NEXT_LEVEL, nextLevelFeature } from '../../testkit/next-level.ts'
 import { type Outcome, runWith, terminal } from '../support/terminal.ts'
+import { startCluster } from '../support/cluster.ts'
 
 const MORE_FEATURES = Symbol.for('raftmq.moreFeatures')
 const LEVEL = NEXT_LEVEL - 1

@@ -44,4 +44,4 @@ test('TypeScript 5 infers transaction states and rejects a misspelled one', () =
   writeFileSync(join(dir, 'sample.mts'), sample)
   const { stdout, stderr } = spawnSync(process.execPath, [typescript5, '-p', dir], { encoding: 'utf8' })
   expect(stdout + stderr).toBe('')
-}, 120_000)
+})

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { register } from '../../src/cli/commands/measure/compare.ts'
 import { Admin, groupModes, Producer } from '../../src/client/index.ts'
-import { type ClusterNode, startCluster } from '../../src/index.ts'
+import type { ClusterNode } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { injectFaults } from '../../src/tools/compare/inject-faults.ts'
@@ -12,6 +12,7 @@ import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 const setup = { nodes: 3, flush: 'async', replication: 'sync' } as const
 const raftmq = runWith([register])
@@ -47,7 +48,7 @@ async function setUp() {
   return { access, admin, flush, groups, modesAtKills, warnings }
 }
 
-test('kills each leader in the temporary mode, and leaves the group as it was', { timeout: 180_000 }, async () => {
+test('kills each leader in the temporary mode, and leaves the group as it was', async () => {
   const { admin, flush, groups, modesAtKills, warnings } = await setUp()
   const group = await groups.start(setup)
   const parameters = { kills: 2, ratePerSecond: 40 }
@@ -59,7 +60,7 @@ test('kills each leader in the temporary mode, and leaves the group as it was', 
   expect(await admin.route(group.topic)).toBeUndefined()
 })
 
-test('needs consent, and stops for another producer without failing its send', { timeout: 180_000 }, async () => {
+test('needs consent, and stops for another producer without failing its send', async () => {
   const { access, flush, groups } = await setUp()
   const args = ['compare', '-n', access.namesrv, '--out', temporaryDirectory()]
   expect(await raftmq([...args, '--dry-run'])).toMatchObject({

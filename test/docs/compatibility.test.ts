@@ -2,11 +2,11 @@ import { beforeAll, expect, test } from 'vitest'
 import { buildProgram } from '../../src/cli/program.ts'
 import { bindings } from '../../src/gateway/remoting/routes.ts'
 import { unsupportedReason } from '../../src/gateway/remoting/unsupported-requests.ts'
-import { startCluster } from '../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { withRemoting } from '../cluster/support/admin-calls.ts'
 import { readPage } from './pages.ts'
 import { expectReferencePage } from './reference-page.ts'
+import { startCluster } from '../support/cluster.ts'
 
 const sentToClients = new Set<number>([
   RequestCode.CHECK_TRANSACTION_STATE,

@@ -3,16 +3,15 @@ import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { Producer } from '../../src/client/index.ts'
-import { raftmqUp } from '../../testkit/raftmq-up.ts'
 import { opened } from '../support/open.ts'
 import { eventually, FIRST, Operator } from './operator.ts'
-import { TOLERATE_STALLS_LINES } from '../support/tolerate-stalls.ts'
+import { raftmqUp } from '../support/cluster.ts'
 
 const report = (): unknown => JSON.parse(readFileSync('raftmq-verify/verify.json', 'utf8'))
 
-test('the first commands, on a local cluster', { timeout: 300_000 }, async () => {
+test('the first commands, on a local cluster', async () => {
   const operator = await Operator.create()
-  const cluster = await raftmqUp({ dir: resolve('.raftmq'), settings: TOLERATE_STALLS_LINES })
+  const cluster = await raftmqUp({ dir: resolve('.raftmq') })
   opened({ close: () => cluster.stop() })
   vi.stubEnv('NAMESRV_ADDR', cluster.namesrv)
   const skip = { 'npm start': 'It installs and builds the checkout, and then runs `raftmq up`.' }

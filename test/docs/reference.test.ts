@@ -204,7 +204,7 @@ test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s us
   expect(used.filter((name) => !all.some((family) => family.name === name))).toEqual([])
 })
 
-test('the errors page matches the error tables', { timeout: 120_000 }, async () => {
+test('the errors page matches the error tables', async () => {
   const errors = await allErrors()
   await expectReferencePage('errors', [
     '# Errors',

@@ -6,6 +6,8 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { codeBlocks, readPage, root } from './pages.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
+import { buildPackage } from '../support/package-processes.ts'
 
 const inRepository = (path: string): string => fileURLToPath(new URL(path, root))
 
@@ -29,24 +31,22 @@ function compile(sources: readonly string[], ...flags: string[]): string {
 beforeAll(() => {
   project = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
   writeFileSync(join(project, 'package.json'), '{"type":"module"}')
-  // Install the packages with fresh declarations, so that the test does not depend on a previous build.
+  buildPackage()
   const installed = join(project, 'node_modules/raftmq')
-  expect(tsc('-p', inRepository('tsconfig.build.json'), '--emitDeclarationOnly', '--outDir', `${installed}/dist`)).toBe(
-    '',
-  )
+  copyTree(inRepository('dist/types'), join(installed, 'dist/types'))
   writeFileSync(join(installed, 'package.json'), readPage('package.json'))
   for (const name of ['client', 'nestjs']) {
     const directory = join(project, 'node_modules/@raftmq', name)
     mkdirSync(directory, { recursive: true })
     writeFileSync(join(directory, 'package.json'), '{"type":"module","types":"index.d.ts"}')
-    writeFileSync(join(directory, 'index.d.ts'), `export * from '../../raftmq/dist/${name}/index.js'`)
+    writeFileSync(join(directory, 'index.d.ts'), `export * from '../../raftmq/dist/types/${name}/index.js'`)
   }
   symlinkSync(inRepository('node_modules'), join(installed, 'node_modules'), 'junction')
   for (const name of ['@nestjs', '@types', 'pino', 'rxjs', 'zod']) {
     symlinkSync(inRepository(`node_modules/${name}`), join(project, 'node_modules', name), 'junction')
   }
   tsc('--init')
-}, 180_000)
+})
 
 afterAll(() => rmSync(project, { recursive: true }))
 

@@ -1,7 +1,8 @@
 import { readdirSync } from 'node:fs'
 import process from 'node:process'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
+import { startCluster } from '../support/cluster.ts'
 
 /** The expected output of each example, sorted. vitest.config.ts maps `@raftmq/client` to the sources. */
 const printed: Readonly<Record<string, readonly string[]>> = {
@@ -47,7 +48,7 @@ const directory = new URL('../../examples/', import.meta.url)
 let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster({ scriptFilters: true, mqtt: true })
-}, 60_000)
+})
 afterAll(() => cluster.close())
 
 test('every example has an expected output', () => {
@@ -57,15 +58,11 @@ test('every example has an expected output', () => {
 })
 
 // Runs twice, because the second run sees any state that the first leaves behind.
-test.each(Object.entries(printed))(
-  '%s prints the expected output on repeated runs',
-  { timeout: 60_000 },
-  async (file, lines) => {
-    for (const run of ['first', 'second']) expect((await linesOf(`${file}?${run}`)).toSorted()).toEqual(lines)
-  },
-)
+test.each(Object.entries(printed))('%s prints the expected output on repeated runs', async (file, lines) => {
+  for (const run of ['first', 'second']) expect((await linesOf(`${file}?${run}`)).toSorted()).toEqual(lines)
+})
 
-test('ordered.mjs prints each account’s steps in order on repeated runs', { timeout: 60_000 }, async () => {
+test('ordered.mjs prints each account’s steps in order on repeated runs', async () => {
   for (const run of ['third', 'fourth', 'fifth']) {
     const lines = await linesOf(`ordered.mjs?${run}`)
     for (const account of ['alice', 'bob']) {

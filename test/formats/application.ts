@@ -16,7 +16,6 @@ import {
   ScriptFilters,
   TransactionProducer,
 } from '../../src/client/index.ts'
-import { startCluster } from '../../src/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { decodeRecords } from '../../src/message/record.ts'
@@ -27,6 +26,7 @@ import { bodies, Client } from '../gateway/amqp/harness.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
 import { BROKER, type Node, root, SEGMENT_BYTES } from './node.ts'
+import { startCluster } from '../support/cluster.ts'
 
 /** What the broker told the applications, and must still honor. */
 export interface Receipts {

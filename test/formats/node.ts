@@ -1,20 +1,18 @@
 /** The node that writes the fixtures, and those that read them. */
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
-import { propertiesOf } from '../../src/lib/properties.ts'
 import { localNamesrvOptions } from '../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../src/process/machine.ts'
 import { startNamesrv } from '../../src/process/start-namesrv.ts'
 import { startBroker } from '../../src/server/main.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { nodeConfiguration } from '../support/cluster.ts'
 
 export const BROKER = 'broker-a'
 export const SEGMENT_BYTES = 65_536
@@ -49,7 +47,6 @@ export async function planNode(directory: string, more: Readonly<Record<string, 
     storePathRootDir: join(directory, 'store'),
     tierUrl: join(directory, 'tier'),
     mappedFileSizeCommitLog: String(SEGMENT_BYTES),
-    brokerFastFailureEnable: 'false',
     authenticationEnabled: 'true',
     authorizationEnabled: 'true',
     initAuthenticationUser: JSON.stringify({ username: root.accessKey, password: root.secretKey }),
@@ -67,7 +64,7 @@ export async function startNode({ properties, peerPort }: Awaited<ReturnType<typ
   const warnings: string[] = []
   const warn = (_fields: object, message: string): void => void warnings.push(message)
   const broker = opened(
-    await startBroker(readBrokerOptions(propertiesOf(properties, 'the fixtures'), thisMachine()), {
+    await startBroker(nodeConfiguration(properties), {
       log: { ...silentLog, warn, error: warn },
       clock: systemClock,
       random: systemRandom,

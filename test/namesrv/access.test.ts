@@ -269,4 +269,4 @@ test('the KV configuration is bounded', async () => {
     ;({ remark } = await send({ code: RequestCode.PUT_KV_CONFIG, header: { namespace: 'n', key, value } }))
   }
   expect(remark).toContain('would exceed')
-}, 60_000)
+})

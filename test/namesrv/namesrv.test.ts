@@ -1,5 +1,5 @@
 /** Name server requests over real sockets. */
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Clock, nextTurn, systemClock } from '../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
@@ -19,6 +19,7 @@ import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../src/remoting/command.ts'
 import type { HeaderRecord } from '../../src/remoting/fields.ts'
 import { MemoryFiles } from './memory-files.ts'
+import { untilPasses } from '../support/until.ts'
 
 interface Harness {
   readonly files: MemoryFiles
@@ -175,7 +176,7 @@ describe('broker registration', () => {
     await broker.invoke(address, { code: RequestCode.REGISTER_BROKER, header: registerHeader, body: twoTopics }, 5000)
     expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
     broker.close()
-    await vi.waitFor(async () => {
+    await untilPasses(async () => {
       expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
     })
   })
@@ -204,7 +205,7 @@ describe('broker registration', () => {
     time.nowMs = 1901
     scan()
     expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
-    await vi.waitFor(() => expect(broker.existing(address)).toBeUndefined())
+    await untilPasses(() => expect(broker.existing(address)).toBeUndefined())
   })
 
   test('survives a name server pause because buffered heartbeats are read first', async () => {

@@ -40,7 +40,7 @@ import {
   type Log,
   type PushConsumer,
 } from '../../src/client/index.ts'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { formatProperties } from '../../src/lib/properties.ts'
 import { RAFTMQ_TRANSPORT, RaftmqClient, RaftmqContext, RaftmqModule, RaftmqRecord } from '../../src/nestjs/index.ts'
@@ -49,6 +49,7 @@ import { clientAs, tlsProperties } from '../support/certificates.ts'
 import { buildPackage } from '../support/package-processes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { startCluster } from '../support/cluster.ts'
 
 let cluster: Cluster
 let client: RaftmqClient
@@ -56,7 +57,7 @@ let client: RaftmqClient
 const patient = { requestTimeoutMs: 60_000, connectTimeoutMs: 60_000, log: silentLog }
 const patientSends = { ...patient, attemptTimeoutMs: 60_000, sendTimeoutMs: 60_000 }
 
-beforeAll(buildPackage, 300_000)
+beforeAll(buildPackage)
 beforeAll(async () => {
   cluster = await startCluster({ nodes: 1, properties: { messageDelayLevel: '1s', enablePropertyFilter: 'true' } })
   client = new RaftmqClient({ namesrv: cluster.namesrv, replyTimeoutMs: 60_000, ...patientSends })

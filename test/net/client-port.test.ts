@@ -68,7 +68,7 @@ test('accepts plain text and TLS by default, and warns once that the certificate
   }
   expect(log.texts).toEqual([expect.stringContaining('authenticates nothing')])
   expect(sockets.nodes).toBe(nodeSockets)
-}, 60_000)
+})
 
 describe('a PROXY header', () => {
   const trusting = { proxyProtocolTrustedSources: '127.0.0.0/8' }

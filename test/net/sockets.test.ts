@@ -4,6 +4,7 @@ import { present } from '../../src/lib/assert.ts'
 import { BufferPool, Lease } from '../../src/lib/buffer-pool.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { nodeSockets, shareReadBuffer, type StreamSocket, writeAll } from '../../src/net/sockets.ts'
+import { untilPasses } from '../support/until.ts'
 
 interface Pair {
   readonly dialled: StreamSocket
@@ -17,7 +18,7 @@ async function connected(): Promise<Pair> {
   const dialled = await new Promise<StreamSocket>((resolve) => {
     const socket = nodeSockets.connect({ host: '127.0.0.1', port: listener.port }, () => resolve(socket))
   })
-  const accepted = await vi.waitFor(() => present(waiting[0], 'accepted'))
+  const accepted = await untilPasses(() => present(waiting[0], 'accepted'))
   onTestFinished(async () => {
     for (const socket of [dialled, accepted]) socket.destroy()
     await listener.close()
@@ -38,22 +39,22 @@ describe.for(['dialled', 'accepted'] as const)('a socket that was %s', (end) => 
     const sent = Buffer.alloc(300_000, 'a piece of text, ')
     const [first, rest] = [sent.subarray(0, 10), sent.subarray(10)]
     far.write(first)
-    await vi.waitFor(() => expect(Buffer.concat(chunks)).toHaveLength(10))
+    await untilPasses(() => expect(Buffer.concat(chunks)).toHaveLength(10))
     far.write(rest)
-    await vi.waitFor(() => expect(Buffer.concat(chunks)).toHaveLength(sent.length))
+    await untilPasses(() => expect(Buffer.concat(chunks)).toHaveLength(sent.length))
     expect(Buffer.concat(chunks).equals(sent)).toBe(true)
   })
 
   test('buffers data that arrives before a listener is attached', async () => {
     const [near, far] = await ends()
     far.write('early')
-    await vi.waitFor(() => expect(near.readableLength).toBe(5))
+    await untilPasses(() => expect(near.readableLength).toBe(5))
     near.write('other')
     await once(far, 'data')
     const received: string[] = []
     near.on('data', (chunk: Buffer) => received.push(chunk.toString()))
     far.write(' late')
-    await vi.waitFor(() => expect(received.join('')).toBe('early late'))
+    await untilPasses(() => expect(received.join('')).toBe('early late'))
   })
 })
 
@@ -77,16 +78,16 @@ test('a paused outbound socket delivers data and end-of-stream only after resume
   })
   dialled.on('end', () => received.push('end'))
   accepted.write('one')
-  await vi.waitFor(() => expect(received).toEqual(['one']))
+  await untilPasses(() => expect(received).toEqual(['one']))
   accepted.write('two')
   accepted.end()
   await once(accepted, 'finish')
   await new Promise((resolve) => setImmediate(resolve))
   expect(received).toEqual(['one'])
   dialled.resume()
-  await vi.waitFor(() => expect(received).toEqual(['one', 'two']))
+  await untilPasses(() => expect(received).toEqual(['one', 'two']))
   dialled.resume()
-  await vi.waitFor(() => expect(received).toEqual(['one', 'two', 'end']))
+  await untilPasses(() => expect(received).toEqual(['one', 'two', 'end']))
 })
 
 test('a paused inbound socket buffers a bounded amount, in order', async () => {
@@ -95,11 +96,11 @@ test('a paused inbound socket buffers a bounded amount, in order', async () => {
   accepted.on('data', (chunk: Buffer) => chunks.push(Buffer.from(chunk))).pause()
   const sent = Buffer.alloc(1_000_000, 'a piece of text, ')
   dialled.write(sent)
-  await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThanOrEqual(accepted.readableHighWaterMark))
+  await untilPasses(() => expect(accepted.readableLength).toBeGreaterThanOrEqual(accepted.readableHighWaterMark))
   expect(accepted.readableLength).toBeLessThanOrEqual(accepted.readableHighWaterMark + 65_536)
   expect(chunks).toEqual([])
   accepted.resume()
-  await vi.waitFor(() => expect(Buffer.concat(chunks).equals(sent)).toBe(true))
+  await untilPasses(() => expect(Buffer.concat(chunks).equals(sent)).toBe(true))
 })
 
 test('a paused inbound socket detects a disconnect', async () => {
@@ -108,7 +109,7 @@ test('a paused inbound socket detects a disconnect', async () => {
   dialled.write('one')
   await once(accepted, 'pause')
   dialled.destroy()
-  await vi.waitFor(() => expect(accepted.closed).toBe(true))
+  await untilPasses(() => expect(accepted.closed).toBe(true))
 })
 
 describe('shareReadBuffer', () => {
@@ -122,13 +123,13 @@ describe('shareReadBuffer', () => {
     })
     for (const [at, text] of ['a', 'b'].entries()) {
       dialled.write(text)
-      await vi.waitFor(() => expect(copies).toHaveLength(at + 1))
+      await untilPasses(() => expect(copies).toHaveLength(at + 1))
     }
     expect(memory[0] === memory[1]).toBe(true)
     accepted.pause()
     const sent = Buffer.alloc(1_000_000, 'a piece of text, ')
     dialled.write(sent)
-    await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThan(0))
+    await untilPasses(() => expect(accepted.readableLength).toBeGreaterThan(0))
     expect(accepted.readableLength).toBeLessThanOrEqual(131_072)
     accepted.resume()
     await vi.waitFor(() => expect(Buffer.concat(copies).subarray(2).equals(sent)).toBe(true), 10_000)
@@ -139,7 +140,7 @@ describe('shareReadBuffer', () => {
     shareReadBuffer(accepted)
     accepted.on('data', () => undefined).pause()
     dialled.write(Buffer.alloc(2_000_000))
-    await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThan(0))
+    await untilPasses(() => expect(accepted.readableLength).toBeGreaterThan(0))
     for (let turn = 0; turn < 50; turn++) {
       accepted.resume().pause()
       await new Promise(setImmediate)
@@ -181,7 +182,7 @@ test('writeAll holds leases until the write completes', async () => {
   lease.add(block)
   block.release()
   writeAll(dialled, [Buffer.from('a head'), block.bytes], [lease])
-  await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThan(0))
+  await untilPasses(() => expect(accepted.readableLength).toBeGreaterThan(0))
   expect(lease.isEmpty).toBe(false)
   accepted.on('data', () => undefined)
   await vi.waitFor(() => expect(lease.isEmpty).toBe(true), 10_000)

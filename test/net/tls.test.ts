@@ -1,7 +1,7 @@
 /** TLS listeners, over real sockets. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { socketsByTls, type ClientTls } from '../../src/client/core/client-tls.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -16,6 +16,7 @@ import { tlsListener, type TlsListenerOptions } from '../../src/net/tls/listener
 import { clientAs, nodePaths, pem } from '../support/certificates.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 import { FrozenClock } from '../support/frozen-clock.ts'
+import { untilPasses } from '../support/until.ts'
 
 const ECHO = 9_000
 const host = '127.0.0.1'
@@ -179,9 +180,9 @@ describe('a handshake', () => {
     const port = await open({ clock }, { connectionsMax: 1 })
     const { closed } = await connectRaw(port.server, partialHandshake)
     // The server may not have seen the first connection yet.
-    await vi.waitFor(() => expect(port.invoke(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' }))
+    await untilPasses(() => expect(port.invoke(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' }))
     expect(port.log.texts).toContain('connection rejected: too many connections')
-    await vi.waitFor(() => {
+    await untilPasses(() => {
       clock.advance(10_000)
       return expect(port.invoke(clientAs())).resolves.toBe(1)
     })

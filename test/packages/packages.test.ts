@@ -6,12 +6,13 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse as parseYaml } from 'yaml'
-import { startCluster, type Cluster } from '../../src/index.ts'
+import type { Cluster } from '../../src/index.ts'
 import { parseJson } from '../../testkit/json.ts'
 import { checkout, temporaryDirectory } from '../../testkit/paths.ts'
 import { certificatePath, tlsProperties } from '../support/certificates.ts'
 import { differingExports, nestApplication, roundTrip, serverAndClient, typed } from './programs.ts'
 import { Project, type Format } from './project.ts'
+import { startCluster } from '../support/cluster.ts'
 
 /** The oldest supported TypeScript version, and the bundlers. */
 const TOOLS = ['typescript@5.4.5', 'esbuild@0.28.2', 'webpack@5.114.4']

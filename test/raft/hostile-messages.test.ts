@@ -132,7 +132,7 @@ const mistyped = fc.tuple(anyMessage, fc.nat(), junk).map(([message, at, value])
   return { ...message, [names[at % names.length] ?? '']: value }
 })
 
-test('arbitrary messages stop no replica and do not prevent elections', { timeout: 120_000 }, async () => {
+test('arbitrary messages stop no replica and do not prevent elections', async () => {
   const messages = fc.array(fc.oneof(anyMessage, inSession, mistyped), { minLength: 1, maxLength: 12 })
   const property = fc.asyncProperty(messages, async (all) => {
     const group = await bootstrappedGroup()

@@ -1,7 +1,7 @@
 /** The buffer budget against peers that never complete their frames, over real sockets. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { BufferBudget } from '../../src/net/buffer-budget.ts'
@@ -11,6 +11,7 @@ import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
+import { untilPasses } from '../support/until.ts'
 
 const ECHO = 1000
 const MiB = 1024 * 1024
@@ -57,7 +58,7 @@ test('incomplete large frames stay within the budget and do not block small requ
   expect(await invoke(1_000)).toBe(1_000)
   expect(log.texts).toEqual(['connection closed: the budget for connection buffers is exhausted'])
   for (const peer of peers) peer.destroy()
-  await vi.waitFor(() => expect(server.connections.size).toBe(1))
+  await untilPasses(() => expect(server.connections.size).toBe(1))
   expect(await invoke(3 * MiB)).toBe(3 * MiB)
 })
 

@@ -1,6 +1,6 @@
 /** Connections over real sockets, with a manual clock where timing matters. */
 import { connect, createServer, type Socket } from 'node:net'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { assert, AssertionError } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'
@@ -16,6 +16,7 @@ import { SWEEP_MS } from '../../src/remoting/limits.ts'
 import { type Call, route, type Route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
 import { FrozenClock } from '../support/frozen-clock.ts'
+import { untilPasses } from '../support/until.ts'
 
 const ECHO = 1000
 const HOLD = 1001
@@ -73,8 +74,9 @@ async function start(deps: Partial<ServerDeps> = {}, extraRoutes: readonly Route
   return { server, address: `127.0.0.1:${server.port}`, held, handled, log, accepted }
 }
 
+/** Its requests never time out, unless the test passes a clock and advances it. */
 function newClient(deps: Partial<ConstructorParameters<typeof RemotingClient>[0]> = {}): RemotingClient {
-  const client = new RemotingClient({ clock: systemClock, log: silentLog, ...deps })
+  const client = new RemotingClient({ clock: new FrozenClock(), log: silentLog, ...deps })
   onTestFinished(() => client.close())
   return client
 }
@@ -117,7 +119,7 @@ describe('a request', () => {
     const { address, held } = await start()
     const client = newClient()
     const responses = [1, 2, 3].map(() => client.invoke(address, { code: HOLD }, 5000))
-    await vi.waitFor(() => expect(held).toHaveLength(3))
+    await untilPasses(() => expect(held).toHaveLength(3))
     for (const [i, call] of held.toReversed().entries()) call.respond({ code: 100 - i })
     expect((await Promise.all(responses)).map(({ code }) => code)).toEqual([98, 99, 100])
   })
@@ -129,7 +131,7 @@ describe('a request', () => {
     raw.on('data', (chunk) => sizes.push(chunk.length))
     raw.write(Buffer.concat(Array.from({ length: 100 }, (_, i) => echoFrame('a'.repeat(20), i))))
     const each = echoFrame('', 0).length
-    await vi.waitFor(() => expect(sizes.reduce((sum, size) => sum + size, 0)).toBeGreaterThan(90 * each))
+    await untilPasses(() => expect(sizes.reduce((sum, size) => sum + size, 0)).toBeGreaterThan(90 * each))
     expect(sizes.length).toBeLessThan(5)
   })
 
@@ -139,7 +141,7 @@ describe('a request', () => {
     const received: Buffer[] = []
     socket.on('data', (chunk) => received.push(chunk))
     socket.write(Buffer.concat([echoFrame('one way', 1, 2), echoFrame('both ways', 2)]))
-    await vi.waitFor(() => expect(received.length).toBeGreaterThan(0))
+    await untilPasses(() => expect(received.length).toBeGreaterThan(0))
     expect(handled).toEqual(['one way', 'both ways'])
     expect(accepted[0]?.requestsInFlight).toBe(0)
     const reply = Buffer.concat(received)
@@ -154,7 +156,7 @@ describe('a request', () => {
     const connection = await client.connect(address)
     const reply = connection.invoke({ code: HOLD }, 3000)
     const longRequest = connection.invoke({ code: HOLD }, 10_000)
-    await vi.waitFor(() => expect(held).toHaveLength(2))
+    await untilPasses(() => expect(held).toHaveLength(2))
     clock.advance(2999)
     clock.advance(SWEEP_MS)
     await expect(reply).rejects.toMatchObject({ code: 'REMOTING_TIMEOUT', retriable: true })
@@ -208,13 +210,13 @@ describe('a handler', () => {
       for (const listener of previous) process.on('uncaughtException', listener)
     })
     socket.write(encodeFrame({ form: 0, code: 9, language: 0, version: 0, opaque: 0, flag: 0 }, {}))
-    await vi.waitFor(() => expect(thrown.map(errorCode)).toEqual(['RMQ_ASSERTION']))
+    await untilPasses(() => expect(thrown.map(errorCode)).toEqual(['RMQ_ASSERTION']))
   })
 
   test('can respond only once', async () => {
     const { address, held } = await start()
     const reply = newClient().invoke(address, { code: HOLD }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     held[0]?.respond({ code: 0 })
     expect(() => held[0]?.respond({ code: 0 })).toThrow('respond was called twice')
     expect((await reply).code).toBe(0)
@@ -224,10 +226,10 @@ describe('a handler', () => {
     const { address, held, server } = await start()
     const client = newClient()
     const reply = client.invoke(address, { code: HOLD }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     client.disconnect(address, 'aborted')
     await expect(reply).rejects.toThrow(`${address}: connection closed: aborted`)
-    await vi.waitFor(() => expect(server.connections.size).toBe(0))
+    await untilPasses(() => expect(server.connections.size).toBe(0))
     held[0]?.respond({ code: 0 })
   })
 })
@@ -256,6 +258,8 @@ describe('invalid input', () => {
     const { server, handled } = await start()
     const socket = await rawSocket(server)
     const disconnected = closed(socket)
+    // The server may answer the first frame before it reads the second, and a socket with unread data never closes.
+    socket.resume()
     socket.write(Buffer.concat([echoFrame('good', 1), Buffer.alloc(8), echoFrame('never read', 2)]))
     await disconnected
     expect(handled).toEqual(['good'])
@@ -267,21 +271,21 @@ describe('limits', () => {
     const { server, held, handled } = await start({ limits: { requestsInFlightMax: 3 } })
     const socket = await rawSocket(server)
     for (const opaque of [1, 2, 3]) socket.write(holdFrame(opaque))
-    await vi.waitFor(() => expect(held).toHaveLength(3))
+    await untilPasses(() => expect(held).toHaveLength(3))
     socket.write(echoFrame('queued request', 4))
     const bystander = newClient()
     await bystander.invoke(`127.0.0.1:${server.port}`, echo('bystander'), 5000)
     await bystander.invoke(`127.0.0.1:${server.port}`, echo('bystander'), 5000)
     expect(handled).toEqual(['bystander', 'bystander'])
     held[0]?.respond({ code: 0 })
-    await vi.waitFor(() => expect(handled).toContain('queued request'))
+    await untilPasses(() => expect(handled).toContain('queued request'))
   })
 
   test('responds with SYSTEM_BUSY above the shared in-flight byte limit', async () => {
     const { address, held, handled, server } = await start({ requestBytesInFlightMax: 10_000 })
     const [first, second] = [newClient(), newClient()]
     const big = first.invoke(address, { code: HOLD, body: Buffer.alloc(20_000) }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     expect(await second.invoke(address, echo('too much'), 5000)).toMatchObject({
       code: 2,
       remark: '[OVERLOAD]system busy, start flow control for a while',
@@ -291,10 +295,10 @@ describe('limits', () => {
     expect((await second.invoke(address, echo('fits'), 5000)).code).toBe(0)
     // Closing a connection releases its share.
     const lost = first.invoke(address, { code: HOLD, body: Buffer.alloc(20_000) }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(2))
+    await untilPasses(() => expect(held).toHaveLength(2))
     first.close()
     await expect(lost).rejects.toMatchObject({ code: 'REMOTING_CONNECTION_CLOSED' })
-    await vi.waitFor(() => expect(server.connections.size).toBe(1))
+    await untilPasses(() => expect(server.connections.size).toBe(1))
     held[1]?.respond({ code: 0 })
     expect((await second.invoke(address, echo('fits again'), 5000)).code).toBe(0)
     expect(handled).toEqual(['fits', 'fits again'])
@@ -309,7 +313,7 @@ describe('limits', () => {
     const socket = await rawSocket(server)
     socket.pause()
     const requestFrame = encodeFrame({ form: 0, code: 5, language: 0, version: 0, opaque: 1, flag: 0 }, {})
-    const connection = await vi.waitFor(() => {
+    const connection = await untilPasses(() => {
       const [first] = accepted
       assert(first !== undefined, 'accepted')
       return first
@@ -318,7 +322,9 @@ describe('limits', () => {
     while (connection.outgoingBytes <= limits.outgoingBytesSoftMax) {
       const before = connection.outgoingBytes
       socket.write(requestFrame)
-      await vi.waitFor(() => expect(connection.outgoingBytes === before && connection.requestsInFlight > 0).toBe(false))
+      await untilPasses(() =>
+        expect(connection.outgoingBytes === before && connection.requestsInFlight > 0).toBe(false),
+      )
       await new Promise((resolve) => setImmediate(resolve))
     }
     clock.advance(900)
@@ -342,7 +348,7 @@ describe('limits', () => {
     socket.pause()
     const disconnected = closed(socket)
     socket.write(encodeFrame({ form: 0, code: 5, language: 0, version: 0, opaque: 1, flag: 0 }, {}))
-    await vi.waitFor(() => expect(log.warnings).toEqual(['connection closed: too many unsent bytes']))
+    await untilPasses(() => expect(log.warnings).toEqual(['connection closed: too many unsent bytes']))
     socket.resume()
     await disconnected
   })
@@ -367,7 +373,7 @@ describe('limits', () => {
     const connection = await client.connect(address)
     const waiting = [connection.invoke({ code: HOLD }, 5000), connection.invoke({ code: HOLD }, 5000)]
     await expect(connection.invoke({ code: HOLD }, 5000)).rejects.toMatchObject({ code: 'REMOTING_TOO_MANY_REQUESTS' })
-    await vi.waitFor(() => expect(held).toHaveLength(2))
+    await untilPasses(() => expect(held).toHaveLength(2))
     for (const call of held) call.respond({ code: 0 })
     await Promise.all(waiting)
     expect((await connection.invoke(echo('accepted again'), 5000)).code).toBe(0)
@@ -376,7 +382,7 @@ describe('limits', () => {
   test('rejects connections above connectionsMax and logs it once', async () => {
     const { server, log } = await start({ connectionsMax: 1 })
     const first = await rawSocket(server)
-    await vi.waitFor(() => expect(server.connections.size).toBe(1))
+    await untilPasses(() => expect(server.connections.size).toBe(1))
     for (const _ of [1, 2, 3]) await closed(await rawSocket(server))
     expect(log.warnings).toEqual(['connection rejected: too many connections'])
     expect(first.destroyed).toBe(false)
@@ -388,7 +394,7 @@ describe('limits', () => {
     const busy = newClient()
     await busy.invoke(address, echo('a'), 5000)
     const idle = await rawSocket(server)
-    await vi.waitFor(() => expect(server.connections.size).toBe(2))
+    await untilPasses(() => expect(server.connections.size).toBe(2))
     clock.advance(100_000)
     await busy.invoke(address, echo('b'), 5000)
     const disconnected = closed(idle)
@@ -404,7 +410,7 @@ describe('server shutdown', () => {
     const { address, held, server } = await start()
     const client = newClient()
     const reply = client.invoke(address, { code: HOLD }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     const stopped = server.close(5000)
     held[0]?.respond({ code: 0, body: Buffer.alloc(300_000) })
     expect((await reply).body.length).toBe(300_000)
@@ -418,7 +424,7 @@ describe('server shutdown', () => {
     const { address, held, server } = await start({ clock })
     const client = newClient()
     const slow = client.invoke(address, { code: HOLD }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     const stopped = server.close(5000)
     clock.advance(1000)
     expect((await client.invoke(address, echo('late'), 5000)).code).toBe(0)
@@ -430,7 +436,7 @@ describe('server shutdown', () => {
   test('closes remaining connections after the grace period', async () => {
     const { address, held, server } = await start()
     const reply = newClient().invoke(address, { code: HOLD }, 60_000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     const lost = expect(reply).rejects.toMatchObject({ code: 'REMOTING_CONNECTION_CLOSED' })
     await server.close(20)
     await lost
@@ -444,7 +450,7 @@ describe('a client', () => {
     await Promise.all([1, 2, 3].map((i) => client.invoke(address, echo(String(i)), 5000)))
     expect(accepted).toHaveLength(1)
     accepted[0]?.close()
-    await vi.waitFor(() => expect(client.existing(address)).toBeUndefined())
+    await untilPasses(() => expect(client.existing(address)).toBeUndefined())
     expect((await client.invoke(address, echo('again'), 5000)).code).toBe(0)
     expect(accepted).toHaveLength(2)
   })
@@ -472,14 +478,14 @@ describe('a client', () => {
     await client.connect(address)
     await client.invokeOneway(address, echo('final request'))
     client.close()
-    await vi.waitFor(() => expect(handled).toEqual(['final request']))
+    await untilPasses(() => expect(handled).toEqual(['final request']))
   })
 
   test('fails pending and new requests after close', async () => {
     const { address, held } = await start()
     const client = newClient()
     const waiting = client.invoke(address, { code: HOLD }, 5000)
-    await vi.waitFor(() => expect(held).toHaveLength(1))
+    await untilPasses(() => expect(held).toHaveLength(1))
     const dialling = client.connect('127.0.0.1:1')
     const order: string[] = []
     void dialling.catch(() => order.push('aborted'))

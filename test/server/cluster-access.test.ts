@@ -10,7 +10,7 @@ import { opened } from '../support/open.ts'
 import { clusterWithTopic } from '../support/sending.ts'
 import { until } from '../support/until.ts'
 
-test('a broker group that does not relay, like a stock one, is reported as refusing', { timeout: 60_000 }, async () => {
+test('a broker group that does not relay, like a stock one, is reported as refusing', async () => {
   const { namesrv } = await clusterWithTopic()
   const parts = { clock: systemClock, log: silentLog, random: systemRandom, namesrvs: () => [namesrv] }
   const access = opened(

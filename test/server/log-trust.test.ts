@@ -1,12 +1,14 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { LogTrust } from '../../src/server/log-trust.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import type { HardStateFields } from '../../src/store/directory/hard-state.ts'
 
-function createLogTrust(trust: { readonly isSameBoot: boolean; readonly isUntrusted: boolean }): {
-  logTrust: LogTrust
-  steps: string[]
-} {
+function createLogTrust(trust: {
+  readonly isSameBoot: boolean
+  readonly isUntrusted: boolean
+  readonly isBootKnown?: boolean
+}) {
+  const warn = vi.fn()
   const steps: string[] = []
   const hardState = {
     value: { term: 3, vote: 'n1', trusted: true },
@@ -18,13 +20,14 @@ function createLogTrust(trust: { readonly isSameBoot: boolean; readonly isUntrus
   }
   const file = {
     isSameBoot: trust.isSameBoot,
+    isBootKnown: trust.isBootKnown ?? true,
     isLogUntrusted: () => trust.isUntrusted,
     endUnsynced() {
       steps.push('clears the trust file')
       return Promise.resolve()
     },
   }
-  return { logTrust: new LogTrust({ trust: file, hardState, log: silentLog }), steps }
+  return { logTrust: new LogTrust({ trust: file, hardState, log: { ...silentLog, warn } }), steps, warn }
 }
 
 const MARK_UNTRUSTED = 'saves {"term":3,"vote":"n1","trusted":false}'
@@ -45,4 +48,13 @@ test('the trust file is cleared only after the hard state is saved', async () =>
   const { logTrust, steps } = createLogTrust({ isSameBoot: false, isUntrusted: true })
   await logTrust.opened('unclean')
   expect(steps).toEqual([MARK_UNTRUSTED, 'clears the trust file'])
+})
+
+test.each([
+  [true, ', and the machine has restarted:'],
+  [false, ', and it is unknown whether the machine has restarted:'],
+])('an untrusted log is explained by what the node knows of the boot (known: %s)', async (isBootKnown, reason) => {
+  const { logTrust, warn } = createLogTrust({ isSameBoot: false, isUntrusted: true, isBootKnown })
+  await logTrust.opened('unclean')
+  expect(warn).toHaveBeenCalledExactlyOnceWith({}, expect.stringContaining(reason))
 })

@@ -15,7 +15,6 @@ test.each([
   { nodes: 3, restarts: true },
 ])(
   'with all $nodes disks full, reads continue and sends fail with "disk full" (leader restarts: $restarts)',
-  { timeout: 60_000 },
   async ({ nodes, restarts }) => {
     const { cluster, sendRequest, send, wait } = await idleGroup({ nodes })
     const read = async (machine = cluster.machines[0]): Promise<string[]> =>

@@ -33,7 +33,6 @@ test.each([false, true])(
     // An ordered message is in flight in its own queue again; any other has moved to the retry topic.
     expect(await isDeleted()).toBe(!order)
   },
-  60_000,
 )
 
 test('disk pressure neither deletes a popped message nor redelivers it early', async () => {
@@ -43,4 +42,4 @@ test('disk pressure neither deletes a popped message nor redelivers it early', a
   expect([await isDeleted(), await pop()]).toEqual([false, []])
   await wait(INVISIBLE_MS)
   expect([await isDeleted(), await pop()]).toEqual([true, ['unacknowledged']])
-}, 60_000)
+})

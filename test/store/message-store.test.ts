@@ -155,7 +155,6 @@ describe('the message store', () => {
       expect(harness.fatals).toEqual([])
       expect(harness.disk.maxOpenFiles).toBeLessThanOrEqual(2 * 2 + 8 + 2)
     },
-    60_000,
   )
 
   test('works beyond 256 TiB of log, although files store 48-bit offsets', async () => {

@@ -3,6 +3,7 @@ import { spawn, spawnSync, type ChildProcess, type ChildProcessByStdio } from 'n
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
+import { TOLERATE_STALLS_ENVIRONMENT } from './tolerate-stalls.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 export const main = join(root, 'dist/cli/main.js')
@@ -32,7 +33,8 @@ export class PackageProcesses {
 
   /** Runs another script of the package. */
   program(path: string, dir: string, args: readonly string[]): Run {
-    const child = spawn(process.execPath, [path, ...args], { stdio: ['ignore', 'pipe', 'pipe'], cwd: dir })
+    const env = { ...TOLERATE_STALLS_ENVIRONMENT, ...process.env }
+    const child = spawn(process.execPath, [path, ...args], { stdio: ['ignore', 'pipe', 'pipe'], cwd: dir, env })
     this.#running.push(child)
     return watched(child)
   }
@@ -47,7 +49,7 @@ export class PackageProcesses {
   }
 }
 
-function watched(child: ChildProcessByStdio<null, Readable, Readable>): Run {
+export function watched(child: ChildProcessByStdio<null, Readable, Readable>): Run {
   let [output, errors] = ['', '']
   const waiting = new Set<() => void>()
   const notify = (): void => {

@@ -13,3 +13,8 @@ export const TOLERATE_STALLS = {
 
 /** The same settings as lines of a configuration file. */
 export const TOLERATE_STALLS_LINES = Object.entries(TOLERATE_STALLS).map((entry) => entry.join('='))
+
+/** The same settings as environment variables, for the nodes of a command that takes no file. */
+export const TOLERATE_STALLS_ENVIRONMENT = Object.fromEntries(
+  Object.entries(TOLERATE_STALLS).map(([key, value]) => [`RAFTMQ_BROKER_${key.toUpperCase()}`, value]),
+)

@@ -18,3 +18,17 @@ export async function until<T>(
     )
   }
 }
+
+/** Repeats `check` until it does not throw. Throws its last error on timeout. */
+export async function untilPasses<T>(check: () => T | Promise<T>, timeoutMs = 20_000): Promise<T> {
+  let failure: unknown
+  const probe = async (): Promise<{ readonly value: T } | false> => {
+    try {
+      return { value: await check() }
+    } catch (error) {
+      failure = error
+      return false
+    }
+  }
+  return (await until('a check to pass', probe, timeoutMs).catch(() => Promise.reject(failure))).value
+}

@@ -9,7 +9,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 const processes = new PackageProcesses()
 let dir = ''
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 beforeEach(() => {
   dir = temporaryDirectory()
@@ -91,4 +91,4 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   expect(other.errors()).toMatch(
     /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 300 .*, not .* --rate 400 .*; use --fresh to start over or --out to choose another directory\n$/,
   )
-}, 300_000)
+})

@@ -10,7 +10,7 @@ import { present } from '../../../src/lib/assert.ts'
 import { localTarget } from '../../../src/tools/faults/local.ts'
 import type { Verification } from '../../../src/tools/verify/verification.ts'
 import { parseJson } from '../../../testkit/json.ts'
-import { raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
+import type { UpCluster } from '../../../testkit/raftmq-up.ts'
 import { brokerPod, fakePrograms } from '../../support/fake-programs.ts'
 import { buildPackage, main, PackageProcesses } from '../../support/package-processes.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -19,8 +19,9 @@ import { until } from '../../support/until.ts'
 import { Admin } from '../../../src/client/index.ts'
 import { setGroupMode } from '../../../src/client/admin/group-modes.ts'
 import { opened } from '../../support/open.ts'
+import { raftmqUp } from '../../support/cluster.ts'
 
-beforeAll(buildPackage, 300_000)
+beforeAll(buildPackage)
 
 const TIMEOUT_MS = 600_000
 const run = runWith([register])

@@ -4,7 +4,6 @@ import { expect, onTestFinished, test } from 'vitest'
 import { register } from '../../../src/cli/commands/measure/verify.ts'
 import type { ConnectionOptions } from '../../../src/cli/support/environment.ts'
 import { Admin } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { formatProperties } from '../../../src/lib/properties.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
@@ -17,6 +16,7 @@ import { clusterWithTopic } from '../../support/sending.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const run = runWith([register])
 const SENDS: readonly number[] = [RequestCode.SEND_MESSAGE, RequestCode.SEND_MESSAGE_V2, RequestCode.SEND_BATCH_MESSAGE]
@@ -100,7 +100,7 @@ test('passes across a leader kill, with TLS and credentials, and deletes its top
   expect(result.replicas.filter((replica) => replica.error === null).length).toBeGreaterThanOrEqual(2)
   expect(result.acknowledged).toBeGreaterThan(0)
   await until('the topic is deleted', async () => (await topics()).length === 0)
-}, 300_000)
+})
 
 test('fails when acknowledged messages are lost', async () => {
   const { error, out, html, result } = await verifyFake(

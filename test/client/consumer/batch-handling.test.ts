@@ -13,7 +13,6 @@ import {
   type PushConsumerOptions,
   type ReceivedMessage,
 } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
@@ -22,6 +21,7 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const textOf = (messages: readonly ReceivedMessage[]): string => messages.map(({ body }) => body.toString()).join('')
 const named = (messages: readonly ReceivedMessage[], body: string): ReceivedMessage =>

@@ -1,13 +1,11 @@
 import { expect, test } from 'vitest'
 import { Producer, PushConsumer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { opened } from '../../support/open.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
-test('warns only members that subscribe to different topics', {
-  timeout: 60_000,
-}, async () => {
+test('warns only members that subscribe to different topics', async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
   const producer = opened(new Producer({ namesrv }))
   await producer.start()
@@ -29,9 +27,7 @@ test('warns only members that subscribe to different topics', {
   expect(matching.flatMap(({ texts }) => texts)).toEqual([])
 })
 
-test('warns about different filters, but not about equivalent ones', {
-  timeout: 60_000,
-}, async () => {
+test('warns about different filters, but not about equivalent ones', async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
   const producer = opened(new Producer({ namesrv }))
   await producer.start()

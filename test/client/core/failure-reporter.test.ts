@@ -7,12 +7,12 @@ import { systemClock, type Clock } from '../../../src/lib/clock.ts'
 import { childLog, silentLog } from '../../../src/lib/log.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { PopConsumer, PullConsumer, PushConsumer, sql } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { opened } from '../../support/open.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 test('logs the first failure at debug level and warns once if failures persist', () => {
   const clock = new ManualClock()
@@ -93,9 +93,7 @@ test('the default logger prints a stack trace on separate lines', async () => {
   })
 })
 
-test('an invalid SQL filter fails startup and closes the consumer', {
-  timeout: 60_000,
-}, async () => {
+test('an invalid SQL filter fails startup and closes the consumer', async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
   const filter = sql('amount >> 2')
   const rejected = { code: 'CLIENT_REJECTED', message: expect.stringContaining('column 9') }

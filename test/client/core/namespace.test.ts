@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { PopConsumer, Producer, PullConsumer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
 import { Namespace } from '../../../src/client/core/namespace.ts'
-import { startCluster } from '../../../src/index.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 /** Expected values follow RocketMQ's NamespaceUtil. */
 test.each([
@@ -24,7 +24,7 @@ test('leaves names from other namespaces unchanged', () => {
 })
 
 describe('namespaced clients', () => {
-  test('see only their namespace’s messages, under unprefixed names', { timeout: 60_000 }, async () => {
+  test('see only their namespace’s messages, under unprefixed names', async () => {
     const { namesrv } = opened(await startCluster({ nodes: 1 }))
     const namespaced = { namesrv, namespace: 'shop', group: 'G' }
     const inside = opened(new Producer(namespaced))
@@ -65,7 +65,7 @@ describe('namespaced clients', () => {
     }
   })
 
-  test('support replies, recalls and transactions', { timeout: 60_000 }, async () => {
+  test('support replies, recalls and transactions', async () => {
     const { namesrv } = opened(await startCluster({ nodes: 1 }))
     const namespaced = { namesrv, namespace: 'shop', group: 'G' }
     const producer = opened(new Producer(namespaced))

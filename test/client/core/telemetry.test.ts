@@ -5,12 +5,12 @@ import type { OpenTelemetry } from '../../../src/client/index.ts'
 import { ClientCore } from '../../../src/client/core/client-core.ts'
 import { resolveClientOptions } from '../../../src/client/core/options.ts'
 import { loadTelemetry } from '../../../src/client/core/telemetry.ts'
-import { startCluster } from '../../../src/index.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { enableMultiQueue } from '../../support/fake-parts.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 interface Span {
   readonly name: string
@@ -306,7 +306,7 @@ describe('OpenTelemetry', () => {
     }
   })
 
-  test('creates spans for commits, rollbacks and recalls', { timeout: 30_000 }, async () => {
+  test('creates spans for commits, rollbacks and recalls', async () => {
     const { api, spans } = telemetry()
     const cluster = await startCluster({ nodes: 1 })
     opened(cluster)

@@ -1,14 +1,11 @@
 /** Uses V8's coverage to find the files that run for a send and a pull on a node that has all features. */
 import { Session } from 'node:inspector/promises'
 import { expect, onTestFinished, test } from 'vitest'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { Admin, Producer } from '../../../src/client/index.ts'
 import { type Clock, systemClock, type Timer } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { startBroker } from '../../../src/server/main.ts'
 import { freePorts } from '../../../testkit/ports.ts'
@@ -16,6 +13,7 @@ import { remotingDriver } from '../../gateway/contract/drivers.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 /** During a measurement, it holds back the earlier timers of extensions and tasks: their background work is not part of a send or a pull. */
 class MeasuringClock {
@@ -85,7 +83,7 @@ test('a plain send and pull run no file of an extension that their topic does no
   }
   const measuring = new MeasuringClock()
   const parts = { log: silentLog, clock: measuring.clock, random: systemRandom, pid: process.pid }
-  const node = await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts)
+  const node = await startBroker(nodeConfiguration(properties), parts)
   onTestFinished(() => node.close())
   await until('the node is ready', () => node.status.isReady)
   const admin = opened(new Admin({ namesrv }))

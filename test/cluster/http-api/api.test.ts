@@ -11,7 +11,7 @@ import {
 import type { Input, Output } from '../../../src/http-api/api/routes.ts'
 import type { ClusterEvent } from '../../../src/http-api/api/schemas.ts'
 import type { RunningConsole } from '../../../src/http-api/index.ts'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { opened } from '../../support/open.ts'
@@ -19,6 +19,7 @@ import { until } from '../../support/until.ts'
 import { leaderOf } from '../support/cluster-state.ts'
 import { Api, consoleOf } from './harness.ts'
 import { clientErrors } from '../../../src/client/core/errors.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const broker = 'broker-a'
 let cluster: Cluster

@@ -10,12 +10,13 @@ import { type ChaosController, ChaosState } from '../../../src/http-api/api/chao
 import { API_BASE, hasBody, pathFields, type Route, routes } from '../../../src/http-api/api/routes.ts'
 import { ApiError } from '../../../src/http-api/api/schemas.ts'
 import type { ConsoleOptions, RunningConsole } from '../../../src/http-api/index.ts'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { nodePaths, pem } from '../../support/certificates.ts'
 import { until } from '../../support/until.ts'
 import { Api, basic, consoleOf, type Headers, raw } from './harness.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const json = { 'content-type': 'application/json' }
 let cluster: Cluster
@@ -113,7 +114,7 @@ describe('with a cluster that has no authentication', () => {
     })
   })
 
-  test('answers hostile input on every route with a well-formed response', { timeout: 300_000 }, async () => {
+  test('answers hostile input on every route with a well-formed response', async () => {
     await new Api(web).call('createGroup', { group: 't' })
     const tokens = ['[["broker-a",[9007199254740991]]]', '["t","broker-a",9007199254740991,0,"x"]'].map((token) =>
       Buffer.from(token).toString('base64url'),

@@ -1,11 +1,12 @@
+import { createServer } from 'node:net'
 import { expect, test } from 'vitest'
-import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
-import { seededRandom } from '../../../src/lib/prng.ts'
+import { grpcPorts } from '../../../src/local-cluster/free-ports.ts'
+import { opened } from '../../support/open.ts'
 
-test('does not hand out the same port twice, because a stopped node may restart on it', async () => {
-  // Enough rounds that the oldest allocations are forgotten on the way.
-  for (let seed = 1; seed <= 30; seed++) {
-    const [first, again] = [await unusedPorts(20, seededRandom(seed)), await unusedPorts(20, seededRandom(seed))]
-    expect(new Set([...first, ...again]).size).toBe(40)
-  }
+test.each([8_081, 8_091, 8_201])('the default gRPC ports of two groups avoid port %i if it is taken', async (port) => {
+  // If this fails, another process has the port, which serves the test as well.
+  await new Promise((resolve) =>
+    opened(createServer()).on('error', resolve).on('listening', resolve).listen(port, '127.0.0.1'),
+  )
+  expect(await grpcPorts(true, 10_911, { nodes: 3, brokers: 2, removed: [] })).toMatchObject({ first: 10_913 })
 })

@@ -7,10 +7,10 @@ import { inspect } from 'node:util'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { Producer, PushConsumer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 test('an in-process cluster accepts messages, survives a leader kill and removes its data on close', async () => {
   const cluster = await startCluster()

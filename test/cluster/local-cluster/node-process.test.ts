@@ -7,7 +7,7 @@ import { distDir } from '../../../testkit/paths.ts'
 import { buildPackage } from '../../support/package-processes.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 test('applies the environment and Node.js options of a restart to that run only', async () => {
   const dir = temporaryDirectory()
@@ -21,4 +21,4 @@ test('applies the environment and Node.js options of a restart to that run only'
     await cluster.waitUntilServing()
   }
   expect(readFileSync(join(node.plan.dir, 'node.log'), 'utf8').match(/^preloaded.*/gm)).toEqual(['preloaded once'])
-}, 120_000)
+})

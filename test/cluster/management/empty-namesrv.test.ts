@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { Admin } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 test('administration sees the cluster although one name server has no registrations', async () => {
   const cluster = opened(await startCluster({ nodes: 1 }))

@@ -3,12 +3,12 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { MessageHomes } from '../../../src/broker/messaging/outbox/homes.ts'
 import { register } from '../../../src/cli/commands/cluster/doctor.ts'
 import { Admin, PopConsumer, Producer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { runWith } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 test('a POP redelivery that always fails is in the log, the metric of the alert and doctor, until it succeeds', async () => {
   const [port = 0] = await unusedPorts(1, systemRandom)

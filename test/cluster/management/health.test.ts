@@ -4,7 +4,6 @@ import { MetadataCopier } from '../../../src/broker/foundation/cluster/metadata-
 import { register as config } from '../../../src/cli/commands/cluster/config.ts'
 import { register as group } from '../../../src/cli/commands/messages/group.ts'
 import { Access, Admin, AdminConnection, GroupOffsets, Producer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
@@ -17,6 +16,7 @@ import { runWith } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
 import { Api, basic, consoleOf } from '../http-api/harness.ts'
 import { root, SeparateGroups } from '../support/separate-groups.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const cli = runWith([config, group])
 const [A, B, C] = ['broker-a', 'broker-b', 'broker-c']
@@ -65,7 +65,7 @@ test('lag counts the queues of a broker group in which the consumer group has no
   const down = `127.0.0.1:${await freePorts(1)}`
   const { error } = await cli(['config', 'kv', 'set', 'space', 'key', 'value', '-n', `${down};${namesrv}`])
   expect(error).toContain(`the change was applied to ${namesrv}, but failed on ${down} (cannot reach`)
-}, 60_000)
+})
 
 test('a missing group is reported with its topics, by a group that has restarted since, and fails the commands that need it', async () => {
   const groups = await SeparateGroups.start(A, B)
@@ -141,7 +141,7 @@ test('a missing group is reported with its topics, by a group that has restarted
     failed: [A],
   })
   expect(await offsets.reset({ group: 'billing', topic: 'only-b', to: 'last' })).toHaveLength(4)
-}, 120_000)
+})
 
 test('a name server that only the brokers know is expected too', async () => {
   const groups = await SeparateGroups.start()
@@ -160,7 +160,7 @@ test('a name server that only the brokers know is expected too', async () => {
   expect((await groups.run('status')).error).toBe(`name server ${address} is unreachable: connection refused`)
   expect((await groups.run('doctor')).out).toContain(`error: name server ${address} is unreachable`)
   await until('the console shows it', async () => (await api.call('getCluster', {})).health === 'degraded')
-}, 60_000)
+})
 
 test('groups that cannot serve the users of the cluster are reported', async () => {
   const groups = await SeparateGroups.start(A, B)
@@ -184,7 +184,7 @@ test('groups that cannot serve the users of the cluster are reported', async () 
   for (const name of [A, B]) await groups.start(name)
   await until('it is reported', async () => (await kindsOf(admin)) === `groupSeparate ${C}`)
   expect((await groups.run('doctor')).out).toContain(`fix: Run "raftmq cluster merge --broker ${C} --to-broker ${A}"`)
-}, 60_000)
+})
 
 test('a draining group is a warning, and a removed one is no longer expected', async () => {
   const groups = await SeparateGroups.start(A, B)
@@ -202,7 +202,7 @@ test('a draining group is a warning, and a removed one is no longer expected', a
   expect((await groups.run('status')).error).toBeUndefined()
   expect((await groups.run('clean log')).error).toBeUndefined()
   await until('the console forgets it', async () => (await api.call('getCluster', {})).brokers.length === 1)
-}, 60_000)
+})
 
 test('the console takes the time of an election that it has not watched from the nodes', async () => {
   const cluster = opened(await startCluster())
@@ -225,4 +225,4 @@ test('the console takes the time of an election that it has not watched from the
   const { items } = await api.call('listEvents', {})
   expect(items[0]).toMatchObject({ type: 'leaderElected', node: to })
   expect(items.filter(({ type, atMs }) => type !== 'leaderElected' || atMs > returnedAtMs)).toEqual([])
-}, 60_000)
+})

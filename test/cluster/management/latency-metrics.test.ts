@@ -6,11 +6,11 @@ import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
-import { startCluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { until } from '../../support/until.ts'
 import { leaderOf, runtimeInfo } from '../support/cluster-state.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 async function scrape(port: number): Promise<(name: string, label?: string) => number> {
   const lines = (await (await fetch(`http://127.0.0.1:${port}/metrics`)).text()).split('\n')

@@ -18,7 +18,7 @@ import {
   sql,
   TransactionProducer,
 } from '../../../src/client/index.ts'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
@@ -29,6 +29,7 @@ import { opened } from '../../support/open.ts'
 import { runWith } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
 import { root, SeparateGroups } from '../support/separate-groups.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const timeout = 120_000
 const commands = runWith([dlq, group, message])

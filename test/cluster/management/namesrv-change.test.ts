@@ -3,7 +3,7 @@ import { SeparateGroups } from '../support/separate-groups.ts'
 
 const A = 'broker-a'
 
-test('only a super user changes the name servers of a node', { timeout: 120_000 }, async () => {
+test('only a super user changes the name servers of a node', async () => {
   const groups = await SeparateGroups.start(A)
   await groups.call(A, 'createUser', { username: 'operator', password: 'secret' })
   const entries = [{ resource: 'Cluster:*', actions: ['All'], sourceIps: [], decision: 'Allow' }]

@@ -1,25 +1,23 @@
 import { expect, test } from 'vitest'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { Admin } from '../../../src/client/index.ts'
 import { localSecretFile } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { loadClusterSecret } from '../../../src/process/cluster-secret-file.ts'
-import { startCluster } from '../../../src/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import { startBroker } from '../../../src/server/main.ts'
 import { machine } from '../../support/machine.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
+import { startCluster, nodeConfiguration } from '../../support/cluster.ts'
 
 function saveSettings(): never {
   throw new Error('read-only file system')
 }
 
-test('a configuration change that cannot be saved is reported as a failure', { timeout: 60_000 }, async () => {
+test('a configuration change that cannot be saved is reported as a failure', async () => {
   const dir = temporaryDirectory()
   const { namesrv } = opened(await startCluster({ nodes: 1, dir }))
   const [port, peerPort] = await unusedPorts(2, systemRandom)
@@ -34,7 +32,7 @@ test('a configuration change that cannot be saved is reported as a failure', { t
   }
   const clusterSecret = loadClusterSecret({ clusterSecretFile: localSecretFile(dir) })
   const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, clusterSecret }
-  const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), machine)
+  const configuration = nodeConfiguration(properties, machine)
   const broker = opened(await startBroker(configuration, { ...parts, saveSettings }))
   await until('the broker is registered', () => broker.status.isReady)
   await expect(opened(new Admin({ namesrv })).updateConfig('read-only', { slaveReadEnable: 'true' })).rejects.toThrow(

@@ -13,13 +13,14 @@ import {
 import { updateOffset } from '../../../src/client/core/broker-client.ts'
 import { leaderAddress } from '../../../src/client/admin/base/connection.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { GrpcClient } from '../../../testkit/grpc-client.ts'
 import { Client } from '../../gateway/amqp/harness.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 let names = 0
 
@@ -84,7 +85,7 @@ const atLeast = (count: number) => (bodies: readonly string[]) =>
 describe.each([
   ['more queues', 'broker-a', 4],
   ['a second broker group', 'broker-b', 2],
-])('after a topic has grown to %s', { timeout: 60_000 }, (_how, broker, count) => {
+])('after a topic has grown to %s', (_how, broker, count) => {
   let cluster: Cluster
   beforeAll(async () => {
     cluster = await startCluster({ brokers: 2, nodes: 1, grpc: true, amqp: true, flush: 'async' })
@@ -190,9 +191,7 @@ describe.each([
   })
 })
 
-test('a second broker group waits for the first to have a leader, also across its own failover', {
-  timeout: 120_000,
-}, async () => {
+test('a second broker group waits for the first to have a leader, also across its own failover', async () => {
   const cluster = opened(await startCluster({ brokers: 2, flush: 'async' }))
   const { topic, group, options, offsets, resize, send, untilCommitted, consume } = await fixture(cluster)
   await consume(new PushConsumer(options), untilCommitted)

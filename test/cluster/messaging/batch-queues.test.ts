@@ -11,7 +11,6 @@ import {
   sql,
   tag,
 } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { encodeBatch } from '../../../src/message/batch.ts'
 import { compressBody, compressionSysFlag } from '../../../src/message/compression.ts'
@@ -21,6 +20,7 @@ import { GrpcClient } from '../../../testkit/grpc-client.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { bodies, receiveAll } from '../../gateway/grpc/harness.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const PATIENT = { timeout: 60_000, interval: 20 }
 const topic = 'batched'
@@ -34,7 +34,6 @@ async function setUp(
   queueType: QueueType = 'BatchCQ',
 ) {
   const properties = {
-    brokerFastFailureEnable: 'false',
     enablePropertyFilter: 'true',
     grpcClientConsumerMinLongPollingTimeoutMillis: '0',
   }

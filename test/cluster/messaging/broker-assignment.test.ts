@@ -1,12 +1,10 @@
 import { expect, test } from 'vitest'
-import { startCluster } from '../../../src/index.ts'
 import { AdminConnection, Producer, PushConsumer, setRequestMode } from '../../../src/client/index.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
-test('consumers follow broker-side assignment and switch between PULL and POP', {
-  timeout: 60_000,
-}, async () => {
+test('consumers follow broker-side assignment and switch between PULL and POP', async () => {
   const cluster = opened(await startCluster({ nodes: 1 }))
   const { namesrv } = cluster
   const producer = opened(new Producer({ namesrv, group: 'p' }))

@@ -45,4 +45,4 @@ test('a group that is down affects the clients that need it, until it is removed
   await admin.removeBrokerGroup(B, { force: true })
   await until('the consumer recovers', () => affected.health.status === 'healthy', 30_000)
   await stranded.checkHealth()
-}, 120_000)
+})

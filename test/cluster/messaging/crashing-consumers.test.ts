@@ -2,14 +2,15 @@
 import { execFile } from 'node:child_process'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Admin, AdminConnection, DeadLetters, Producer, PushConsumer } from '../../../src/client/index.ts'
-import { startCluster, type Cluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster({ nodes: 1 })
-}, 60_000)
+})
 afterAll(() => cluster.close())
 
 const access = () => ({ namesrv: cluster.namesrv, requestTimeoutMs: 60_000, log: silentLog })
@@ -57,7 +58,7 @@ async function deadLetters(group: string): Promise<string[]> {
   return letters
 }
 
-describe.concurrent('a message that kills its consumer', { timeout: 120_000 }, () => {
+describe.concurrent('a message that kills its consumer', () => {
   test.each(['loop', 'pull', 'concurrent', 'batches'])('is dead-lettered alone: %s', async (kind) => {
     await fill(kind, 'slow', 'poison', 'last')
     const seen: string[] = []

@@ -1,11 +1,12 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { Admin, PopConsumer, Producer, PushConsumer } from '../../../src/client/index.ts'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const MESSAGES = 10_000
 const TIMEOUT_MS = 120_000

@@ -1,11 +1,9 @@
 import { expect, test } from 'vitest'
 import { Admin, AdminConnection, GroupOffsets, Producer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
-test('an offset committed by an admin overrides a pending reset', {
-  timeout: 60_000,
-}, async () => {
+test('an offset committed by an admin overrides a pending reset', async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
   const admin = opened(new Admin({ namesrv }))
   await admin.createTopic({ topic: 'T', queues: 1 })

@@ -9,7 +9,7 @@ import {
   type SendResult,
   TransactionProducer,
 } from '../../../src/client/index.ts'
-import { type Cluster, type ClusterNode, startCluster } from '../../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { encodeBatch } from '../../../src/message/batch.ts'
 import { SystemTopic } from '../../../src/message/topic-name.ts'
@@ -17,6 +17,7 @@ import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const PATIENT = { timeout: 60_000, interval: 20 }
 const leaderOf = (cluster: Cluster): ClusterNode => present(cluster.leader(), 'a leader')

@@ -2,14 +2,15 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Admin, AdminConnection, GroupSettings, LiteConsumer, PopConsumer } from '../../../src/client/index.ts'
 import { Producer, PullConsumer, PushConsumer } from '../../../src/client/index.ts'
-import { startCluster, type Cluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster({ nodes: 1, properties: { messageDelayLevel: '1s' } })
-}, 60_000)
+})
 afterAll(() => cluster.close())
 
 const access = () => ({ namesrv: cluster.namesrv, requestTimeoutMs: 60_000, log: silentLog })
@@ -52,7 +53,7 @@ async function deadLetters(group: string, count: number): Promise<string[]> {
   return bodies
 }
 
-describe.concurrent.each(kinds)('%s', { timeout: 120_000 }, (kind, create) => {
+describe.concurrent.each(kinds)('%s', (kind, create) => {
   test('dead-letters a message that ends the loop of each new consumer', async () => {
     const name = `${kind}-crashing`
     await fill(name, 'poison', 'good')
@@ -88,7 +89,7 @@ describe.concurrent.each(kinds)('%s', { timeout: 120_000 }, (kind, create) => {
   })
 })
 
-test.each(['throw', 'retry'])('a pull consumer with a limit gives up after %s', { timeout: 60_000 }, async (how) => {
+test.each(['throw', 'retry'])('a pull consumer with a limit gives up after %s', async (how) => {
   const name = `pull-${how}`
   await fill(name, 'poison', 'good')
   const seen: string[] = []
@@ -108,7 +109,7 @@ test.each(['throw', 'retry'])('a pull consumer with a limit gives up after %s', 
   expect(await deadLetters(name, 1)).toEqual(['poison'])
 })
 
-test('a pull consumer returns a retried message again, and moves past a dead letter', { timeout: 60_000 }, async () => {
+test('a pull consumer returns a retried message again, and moves past a dead letter', async () => {
   await fill('pull', 'poison', 'good')
   await using consumer = new PullConsumer({ ...access(), group: 'pull', from }).subscribe('pull')
   const seen: string[] = []

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { startCluster } from '../../../src/index.ts'
 import { Producer, PushConsumer, type ReceivedMessage } from '../../../src/client/index.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
 import { leaderOf } from '../support/cluster-state.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 /** Checks that each key's steps (0, 1, 2, …) are handled in order and one at a time. */
 class OrderChecker {
@@ -30,9 +30,7 @@ class OrderChecker {
 
 const keys = ['alice', 'bob', 'carol', 'dave', 'erin', 'frank']
 
-test('preserves per-key order across rebalances and a leader kill', {
-  timeout: 120_000,
-}, async () => {
+test('preserves per-key order across rebalances and a leader kill', async () => {
   const cluster = opened(await startCluster({ nodes: 3 }))
   const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'p', batch: false }))
   await producer.start()

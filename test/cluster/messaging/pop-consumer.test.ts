@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import {
   AdminConnection,
   DeadLetters,
@@ -14,6 +14,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 async function withProducer(nodes: number): Promise<{ cluster: Cluster; producer: Producer }> {
   const cluster = opened(await startCluster({ nodes }))
@@ -25,7 +26,7 @@ async function withProducer(nodes: number): Promise<{ cluster: Cluster; producer
 const bodyOf = (message: ReceivedMessage): string => message.body.toString()
 
 describe('POP consumer', () => {
-  test('shares messages between members without duplicates and retries failures', { timeout: 60_000 }, async () => {
+  test('shares messages between members without duplicates and retries failures', async () => {
     const { cluster, producer } = await withProducer(1)
     const bodies = Array.from({ length: 60 }, (_, at) => `m${at}`)
     for (const body of bodies) await producer.send({ topic: 'T', body, tag: body === 'm7' ? 'other' : 'wanted' })
@@ -64,9 +65,7 @@ describe('POP consumer', () => {
     expect(received.slice(-2)).toEqual(['b 0', 'c 0'])
   })
 
-  test('preserves order in ordered mode across a leader kill', {
-    timeout: 60_000,
-  }, async () => {
+  test('preserves order in ordered mode across a leader kill', async () => {
     const { cluster, producer } = await withProducer(3)
     const send = async (prefix: string): Promise<void> => {
       for (let at = 0; at < 20; at++) await producer.send({ topic: 'O', body: `${prefix}${at}`, shardingKey: 'one' })
@@ -96,7 +95,7 @@ describe('POP consumer', () => {
     expect(firsts).toEqual(wanted)
   })
 
-  test('dead-letters messages that exhaust their retries or cannot be decoded', { timeout: 60_000 }, async () => {
+  test('dead-letters messages that exhaust their retries or cannot be decoded', async () => {
     const { cluster, producer } = await withProducer(1)
     const numbers = new TypedTopic('N', json(numberOf))
     for (const body of ['"x"', '7', '8']) await producer.send({ topic: 'N', body })
@@ -129,7 +128,7 @@ describe('POP consumer', () => {
     await until('the decodable message', () => handled.length === 4)
   })
 
-  test('takes no messages while paused', { timeout: 60_000 }, async () => {
+  test('takes no messages while paused', async () => {
     const { cluster, producer } = await withProducer(1)
     const options = { namesrv: cluster.namesrv, group: 'z', from: 'first', pollMs: 500 } as const
     const paused = opened(new PopConsumer(options).subscribe('Z'))
@@ -146,7 +145,7 @@ describe('POP consumer', () => {
     await until('the released message', () => handled.length === 1)
   })
 
-  test('closes promptly and releases messages that it has not started', { timeout: 60_000 }, async () => {
+  test('closes promptly and releases messages that it has not started', async () => {
     const { cluster, producer } = await withProducer(1)
     const options = { namesrv: cluster.namesrv, group: 'g', from: 'first' } as const
     const idle = opened(new PopConsumer(options).subscribe('C'))
@@ -163,7 +162,7 @@ describe('POP consumer', () => {
     expect(systemClock.monotonicMs() - startMs).toBeLessThan(10_000)
   })
 
-  test('picks up new topics and is not blocked by idle ones', { timeout: 60_000 }, async () => {
+  test('picks up new topics and is not blocked by idle ones', async () => {
     const { cluster, producer } = await withProducer(1)
     const topics = Array.from({ length: 6 }, (_, at) => `W${at}`)
     const consumer = opened(new PopConsumer({ namesrv: cluster.namesrv, group: 'w', from: 'first', concurrency: 2 }))

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { Producer } from '../../../src/client/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
@@ -11,6 +11,7 @@ import { tablesState } from '../support/admin-calls.ts'
 import { leaderOf } from '../support/cluster-state.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const INVISIBLE_MS = 6_000
 
@@ -54,9 +55,7 @@ async function acknowledge(client: RemotingClient, cluster: Cluster, response: R
 }
 
 describe.each(retryTopics)('popped messages with $version retry topics', ({ version, retry }) => {
-  test('stay acknowledged across a leader kill, and are redelivered otherwise', {
-    timeout: 60_000,
-  }, async () => {
+  test('stay acknowledged across a leader kill, and are redelivered otherwise', async () => {
     const cluster = opened(
       await startCluster({ nodes: 3, properties: { enableRetryTopicV2: String(version === 'V2') } }),
     )

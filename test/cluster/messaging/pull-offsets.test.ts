@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { Admin, Producer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { ConsumeStats } from '../../../src/remoting/bodies/queue.ts'
@@ -8,8 +7,9 @@ import { RemotingClient } from '../../../src/remoting/client.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { pullHeader } from '../../gateway/remoting/bindings/request-headers.ts'
 import { opened } from '../../support/open.ts'
+import { startCluster } from '../../support/cluster.ts'
 
-test('consume stats report the pull offset of pulls, pops and follower pulls', { timeout: 60_000 }, async () => {
+test('consume stats report the pull offset of pulls, pops and follower pulls', async () => {
   const cluster = opened(await startCluster())
   const { namesrv } = cluster
   const admin = opened(new Admin({ namesrv }))

@@ -4,15 +4,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { leaderOf, nextLeader } from '../support/cluster-state.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 test.each(['broadcast', 'cluster'] as const)(
   'a %s consumer receives all messages of a topic that is deleted and recreated',
-  { timeout: 60_000 },
   async (model) => {
     const directory = mkdtempSync(join(tmpdir(), 'raftmq-recreated-'))
     const cluster = await startCluster({ nodes: 1, properties: { slaveReadEnable: 'true' } })
@@ -62,11 +61,9 @@ test('a broadcast consumer that is stopped while its topic is recreated starts a
   expect(await sendAndConsume('old 1')).toEqual(['old 1'])
   await admin.deleteTopic('demo')
   expect(await sendAndConsume('new 0', 'new 1', 'new 2')).toEqual(['new 0', 'new 1', 'new 2'])
-}, 60_000)
+})
 
-test('a consumer receives all messages of a recreated topic if the leader dies right after the deletion', {
-  timeout: 60_000,
-}, async () => {
+test('a consumer receives all messages of a recreated topic if the leader dies right after the deletion', async () => {
   const cluster = opened(await startCluster())
   const { namesrv } = cluster
   const admin = opened(new Admin({ namesrv }))
@@ -94,7 +91,7 @@ test('a consumer receives all messages of a recreated topic if the leader dies r
   expect(bodies.slice(5)).toEqual([0, 1, 2, 3, 4].map((i) => `new ${i}`))
 })
 
-test("a producer adapts immediately when its topic's queue count shrinks", { timeout: 60_000 }, async () => {
+test("a producer adapts immediately when its topic's queue count shrinks", async () => {
   const cluster = opened(await startCluster({ nodes: 1 }))
   const { namesrv } = cluster
   const admin = opened(new Admin({ namesrv }))

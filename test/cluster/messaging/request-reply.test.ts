@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { Producer, PushConsumer } from '../../../src/client/index.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
@@ -11,13 +11,14 @@ import { route, Router } from '../../../src/remoting/route.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { withRemoting } from '../support/admin-calls.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 async function start(nodes: number): Promise<Cluster> {
   return opened(await startCluster({ nodes }))
 }
 
 describe('request-reply', () => {
-  test("returns the handler's reply and times out without one", { timeout: 30_000 }, async () => {
+  test("returns the handler's reply and times out without one", async () => {
     const { namesrv } = await start(1)
     const replier = opened(new Producer({ namesrv, group: 'repliers' }))
     await replier.start()
@@ -37,9 +38,7 @@ describe('request-reply', () => {
     expect(errorCode(await silent.catch((error: unknown) => error))).toBe('CLIENT_NO_REPLY')
   })
 
-  test("routes a reply to the node that holds the requester's connection", {
-    timeout: 30_000,
-  }, async () => {
+  test("routes a reply to the node that holds the requester's connection", async () => {
     const cluster = await start(3)
     const [first, second] = cluster.nodes.filter((node) => node !== cluster.leader())
     const pushed: string[] = []
@@ -76,7 +75,7 @@ describe('request-reply', () => {
     expect(pushed).toEqual(['over two nodes'])
   })
 
-  test('a new leader learns of producers connected to other nodes', { timeout: 30_000 }, async () => {
+  test('a new leader learns of producers connected to other nodes', async () => {
     const cluster = await start(3)
     const old = cluster.leader()
     const [first, second] = cluster.nodes.filter((node) => node !== old)

@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { startCluster, type Cluster, type StartClusterOptions } from '../../../src/index.ts'
+import type { Cluster, StartClusterOptions } from '../../../src/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import {
   Producer,
@@ -14,6 +14,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { runtimeInfo, leaderOf } from '../support/cluster-state.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
 
@@ -76,9 +77,7 @@ describe('scheduled messages', () => {
     await producer.close()
   })
 
-  test('survive retention, a restart and the loss of the timer index, and can still be recalled', {
-    timeout: 90_000,
-  }, async () => {
+  test('survive retention, a restart and the loss of the timer index, and can still be recalled', async () => {
     const everyHour = Array.from({ length: 24 }, (_, hour) => hour).join(';')
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
     const dir = temporaryDirectory()
@@ -123,9 +122,7 @@ describe('scheduled messages', () => {
 })
 
 describe('transactions', () => {
-  test("end exactly once, by the producer's decision or a check-back, across a failover", {
-    timeout: 60_000,
-  }, async () => {
+  test("end exactly once, by the producer's decision or a check-back, across a failover", async () => {
     const properties = { transactionCheckInterval: '1000', transactionTimeOut: '500' }
     const cluster = await start({ properties })
     const checked: string[] = []
@@ -160,9 +157,7 @@ describe('transactions', () => {
     await producer.close()
   })
 
-  test('are delivered immediately after a commit in async replication too', {
-    timeout: 60_000,
-  }, async () => {
+  test('are delivered immediately after a commit in async replication too', async () => {
     const cluster = await start({ replication: 'async' })
     const producer = new TransactionProducer({ namesrv: cluster.namesrv, group: 'payments', check: unknown })
     await producer.start()

@@ -11,7 +11,7 @@ import {
   ScriptFilters,
 } from '../../../src/client/index.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
-import { type Cluster, startCluster } from '../../../src/index.ts'
+import type { Cluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { decodeRecords } from '../../../src/message/record.ts'
@@ -24,6 +24,7 @@ import { until } from '../../support/until.ts'
 import { withRemoting } from '../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../support/cluster-state.ts'
 import { Api, consoleOf } from '../http-api/harness.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const PATIENT = { timeout: 80_000, interval: 50 }
 const LARGE = "(m) => m.topic === 'orders' && JSON.parse(m.body).amount >= 100"

@@ -5,11 +5,11 @@ import { succeeded } from '../../../src/client/core/broker-client.ts'
 import { ClientCore } from '../../../src/client/core/client-core.ts'
 import { resolveClientOptions } from '../../../src/client/core/options.ts'
 import { Admin, Producer, PullConsumer, type ReceivedMessage } from '../../../src/client/index.ts'
-import { startCluster } from '../../../src/index.ts'
 import { decodeOffsetMessageId } from '../../../src/message/message-id.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 async function site() {
   const cluster = opened(await startCluster({ nodes: 1, properties: { messageDelayLevel: '1s' } }))
@@ -36,7 +36,7 @@ async function site() {
 const at = (message: ReceivedMessage, offset: number): ReceivedMessage =>
   Object.defineProperty(message, 'offset', { value: offset, configurable: true })
 
-test('retries and dead-letters the failed message, whatever its offset now holds', { timeout: 60_000 }, async () => {
+test('retries and dead-letters the failed message, whatever its offset now holds', async () => {
   const { producer, core, read } = await site()
   const body = 'failed '.repeat(2_000)
   const bystander = await producer.send({ topic: 'T', body: 'bystander' })
@@ -61,7 +61,7 @@ test('retries and dead-letters the failed message, whatever its offset now holds
   ])
 })
 
-test('does not end another transaction that has the same offsets', { timeout: 60_000 }, async () => {
+test('does not end another transaction that has the same offsets', async () => {
   const { cluster, producer, core } = await site()
   const half = await producer.send({ topic: 'T', body: 'half', properties: { TRAN_MSG: 'true', PGROUP: 'P' } })
   const end = async (msgId: string): Promise<unknown> => {

@@ -2,22 +2,20 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, vi } from 'vitest'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { register as backupCommand } from '../../../src/cli/commands/recovery/backup.ts'
 import { PushConsumer } from '../../../src/client/index.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { ClusterSecret } from '../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import { startBroker } from '../../../src/server/main.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith } from '../../support/terminal.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 type Properties = Readonly<Record<string, string>>
 
@@ -59,7 +57,7 @@ export async function newGroup(more: Properties) {
 }
 
 export async function startNode(properties: Properties) {
-  const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine())
+  const configuration = nodeConfiguration(properties)
   return opened(
     await startBroker(configuration, {
       log: silentLog,

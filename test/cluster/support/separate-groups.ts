@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { expect, onTestFinished } from 'vitest'
 import { callAsync } from '../../../src/broker/foundation/api/broker-api.ts'
 import { ForwardedSession } from '../../../src/broker/foundation/api/context.ts'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { register as acl } from '../../../src/cli/commands/access/acl.ts'
 import { register as audit } from '../../../src/cli/commands/access/audit.ts'
 import { register as clean } from '../../../src/cli/commands/cluster/clean.ts'
@@ -22,7 +21,6 @@ import { Admin, AdminConnection } from '../../../src/client/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import {
   ensureLocalSecret,
   localNamesrvOptions,
@@ -32,7 +30,6 @@ import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import type { Namesrv } from '../../../src/namesrv/namesrv.ts'
 import { loadClusterSecret } from '../../../src/process/cluster-secret-file.ts'
 import { environmentCredentials } from '../../../src/process/environment-credentials.ts'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { startBroker } from '../../../src/server/main.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
@@ -44,6 +41,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type Outcome, runWith, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
 import { copyTree } from '../../../testkit/copy-tree.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 export const root = { accessKey: 'root', secretKey: 'secret' }
 const commands = runWith([
@@ -223,6 +221,6 @@ export class SeparateGroups {
       initAuthenticationUser: JSON.stringify({ username: root.accessKey, password: root.secretKey }),
       ...overrides,
     }
-    return readBrokerOptions(propertiesOf(properties, name), thisMachine())
+    return nodeConfiguration(properties)
   }
 }

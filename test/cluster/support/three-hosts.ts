@@ -1,19 +1,17 @@
 /** Broker groups in this process, on three loopback addresses that stand for three hosts. */
 import { join } from 'node:path'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import { startBroker } from '../../../src/server/main.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 export const HOSTS = ['127.0.0.2', '127.0.0.3', '127.0.0.4']
 /** Other systems configure only 127.0.0.1. */
@@ -51,7 +49,7 @@ export async function openGroup(
         storePathRootDir: join(dir, id),
         ...settings,
       }
-      const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine())
+      const configuration = nodeConfiguration(properties)
       return { id, host, address: `${host}:${listenPort}`, broker: opened(await startBroker(configuration, parts)) }
     }),
   )

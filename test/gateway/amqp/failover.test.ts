@@ -5,9 +5,7 @@ import { opened } from '../../support/open.ts'
 import { amqpCluster, Client, portOf } from './harness.ts'
 import { body, RawClient } from './raw-client.ts'
 
-test('a leader kill keeps transactions whole, and frees the messages of its clients', {
-  timeout: 240_000,
-}, async () => {
+test('a leader kill keeps transactions whole, and frees the messages of its clients', async () => {
   const cluster = opened(await amqpCluster({ flush: 'sync' }))
   const leader = present(cluster.leader(), 'the group has a leader')
   const at = cluster.nodes.indexOf(leader)

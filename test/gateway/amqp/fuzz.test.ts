@@ -69,7 +69,7 @@ test('closes the connection that holds too much memory, and no other', async () 
 const transfer = (handle: number, id: number, payload: Buffer, state?: ReturnType<typeof composite>) =>
   frame(composite('transfer', handle, id, Buffer.of(id), 0, false, false, undefined, state), payload)
 
-test('survives mutations of a valid conversation without an internal error', { timeout: 240_000 }, async () => {
+test('survives mutations of a valid conversation without an internal error', async () => {
   const random = seededRandom(40)
   const transaction = Buffer.from('1')
   const filter = symbolMap([['s', types.described(symbol('apache.org:selector-filter:string'), types.wrap('n > 0'))]])

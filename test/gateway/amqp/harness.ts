@@ -11,10 +11,11 @@ import rhea, {
   type Sender,
   type SenderOptions,
 } from 'rhea'
-import { type Cluster, startCluster, type StartClusterOptions } from '../../../src/local-cluster/in-process-cluster.ts'
+import type { Cluster, StartClusterOptions } from '../../../src/local-cluster/in-process-cluster.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 export const amqpCluster = (options: StartClusterOptions): Promise<Cluster> =>
   startCluster({ amqp: true, flush: 'async', ...options })

@@ -15,7 +15,7 @@ import { attach, body, control, outcomeOf, RawClient } from './raw-client.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
-  cluster = await amqpCluster({ nodes: 1, brokers: 2, properties: { brokerFastFailureEnable: 'false' } })
+  cluster = await amqpCluster({ nodes: 1, brokers: 2 })
 })
 afterAll(() => cluster.close())
 

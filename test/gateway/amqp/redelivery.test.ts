@@ -12,7 +12,7 @@ import { RawClient } from './raw-client.ts'
 
 let cluster: Cluster
 beforeAll(async () => {
-  cluster = await amqpCluster({ nodes: 1, properties: { brokerFastFailureEnable: 'false' } })
+  cluster = await amqpCluster({ nodes: 1 })
 })
 afterAll(() => cluster.close())
 

@@ -1,6 +1,6 @@
 /** What every protocol does before and at authentication. */
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/local-cluster/in-process-cluster.ts'
+import type { Cluster } from '../../../src/local-cluster/in-process-cluster.ts'
 import { Inbound } from '../../../src/net/inbound.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
@@ -10,6 +10,7 @@ import { GrpcClient, type GrpcClientOptions, message, methodNamed } from '../../
 import { opened } from '../../support/open.ts'
 import { Client as AmqpClient } from '../amqp/harness.ts'
 import { addressesOf, Clients } from '../mqtt/harness.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 const user = { username: 'root', password: 'secret' }
 const login = { username: user.username, password: Buffer.from(user.password) }

@@ -3,7 +3,6 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
@@ -23,11 +22,10 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { startBroker } from '../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import { type StoredMessage, decodeRecord } from '../../../src/message/record.ts'
 import { decodeOffsetMessageId } from '../../../src/message/message-id.ts'
 import { topicConfig } from '../../../src/broker/foundation/metadata/topics.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 const MAX_MESSAGE_BYTES = 4_096
 let directory: string
@@ -82,7 +80,7 @@ async function startGroup(list: readonly AnyFeature[]): Promise<void> {
         authorizationEnabled: true,
         initAuthenticationUser: JSON.stringify({ username: 'root', password: PASSWORD }),
       }
-      return startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), {
+      return startBroker(nodeConfiguration(properties), {
         ...parts,
         features: list,
       })

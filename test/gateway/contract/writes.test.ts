@@ -4,17 +4,14 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { Admin } from '../../../src/client/index.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import type { RunningConsole } from '../../../src/http-api/index.ts'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { ClusterSecret } from '../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../src/lib/properties.ts'
 import { decodeOffsetMessageId } from '../../../src/message/message-id.ts'
 import { MQTT_TOPIC } from '../../../src/message/topic-name.ts'
 import type { Namesrv } from '../../../src/namesrv/namesrv.ts'
@@ -25,6 +22,7 @@ import { consoleOf } from '../../cluster/http-api/harness.ts'
 import { until } from '../../support/until.ts'
 import { apiDriver, BROKER_NAME } from './drivers.ts'
 import { type Endpoints, mqttClient, TOPIC, writeDrivers } from './write-drivers.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 /** Below the size at which clients compress. */
 const MAX_MESSAGE_BYTES = 2_048
@@ -55,7 +53,7 @@ async function startNode(brokerId: number, more: Readonly<Record<string, string 
   }
   const clusterSecret = new ClusterSecret('0123456789abcdef0123456789abcdef', 'the test')
   const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, clusterSecret }
-  const node = await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts)
+  const node = await startBroker(nodeConfiguration(properties), parts)
   nodes.push(node)
   return node
 }

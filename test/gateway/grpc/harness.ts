@@ -1,11 +1,12 @@
 /** An in-process cluster with gRPC ports, and the administration that the tests need. */
 import { Admin } from '../../../src/client/admin/admin.ts'
 import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
-import { type Cluster, startCluster, type StartClusterOptions } from '../../../src/local-cluster/in-process-cluster.ts'
+import type { Cluster, StartClusterOptions } from '../../../src/local-cluster/in-process-cluster.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { type Delivered, GrpcClient, type GrpcClientOptions } from '../../../testkit/grpc-client.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 export interface GrpcCluster {
   readonly cluster: Cluster
@@ -27,7 +28,6 @@ export async function grpcCluster(
 ): Promise<GrpcCluster> {
   const properties = {
     grpcClientConsumerMinLongPollingTimeoutMillis: '0',
-    brokerFastFailureEnable: 'false',
     ...options.properties,
   }
   const cluster = await startCluster({ ...options, grpc: true, flush: 'async', properties })

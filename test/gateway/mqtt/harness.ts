@@ -6,9 +6,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Cluster, type ClusterNode, startCluster, type StartClusterOptions } from '../../../src/index.ts'
+import type { Cluster, ClusterNode, StartClusterOptions } from '../../../src/index.ts'
 import { type ConnectOptions, RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { freePorts } from '../../../testkit/ports.ts'
+import { startCluster } from '../../support/cluster.ts'
 
 export const eventually = { timeout: 60_000 }
 

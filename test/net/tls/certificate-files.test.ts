@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connect, type TLSSocket } from 'node:tls'
 import { once } from 'node:events'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { nodeSockets, type StreamSocket } from '../../../src/net/sockets.ts'
 import { CertificateFiles, type CertificatePaths } from '../../../src/net/tls/certificate-files.ts'
 import { clientCheck } from '../../../src/net/tls/checks.ts'
@@ -12,6 +12,7 @@ import { tlsListener } from '../../../src/net/tls/listener.ts'
 import { certificatePath, nodePaths, pem } from '../../support/certificates.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { FrozenClock } from '../../support/frozen-clock.ts'
+import { untilPasses } from '../../support/until.ts'
 
 function temporaryDirectory(): string {
   const dir = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
@@ -145,7 +146,7 @@ describe('reloading', () => {
     expect(await nameNow()).toBe('renewed')
     expect(log.warnings).toHaveLength(1)
 
-    await vi.waitFor(() => expect(accepted).toHaveLength(3))
+    await untilPasses(() => expect(accepted).toHaveLength(3))
     accepted[0]?.write('still here')
     expect(String(await once(first, 'data'))).toBe('still here')
     for (const socket of accepted) socket.destroy()

@@ -306,7 +306,7 @@ describe('a repair', () => {
       return blockedWrite.promise
     }
     const repair = log.repairEntries({ first: 4, last: 4, bytes: [target] })
-    await vi.waitUntil(() => disk.before === undefined, { interval: 1 })
+    await vi.waitUntil(() => disk.before === undefined, { interval: 1, timeout: 60_000 })
     // A new leader overwrites the log from entry 3.
     log.truncateAfter(2)
     log.append({ index: 3, term: 9 }, draftOf(3, 1000))
@@ -362,7 +362,7 @@ describe('truncation in a corrupt segment', () => {
       for (let tries = 0; !node.log.truncateAfter(index); tries++) {
         expect(node.log.end.index).toBe(ENTRIES)
         expect(tries, `entry ${index}`).toBeLessThan(20)
-        await vi.waitUntil(() => node.log.corruptRanges().length > 0, { interval: 1 })
+        await vi.waitUntil(() => node.log.corruptRanges().length > 0, { interval: 1, timeout: 60_000 })
         const range = node.log.corruptRanges()[0] ?? { first: 0, last: 0 }
         const last = Math.min(range.last, leader.length)
         await node.log.repairEntries({ first: range.first, last, bytes: leader.slice(range.first - 1, last) })

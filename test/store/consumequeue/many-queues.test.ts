@@ -42,7 +42,7 @@ describe('40,000 queues', () => {
       }
       expect((await harness.store.pull(at)).count).toBe(2)
     }
-  }, 120_000)
+  })
 })
 
 describe('a checkpoint', () => {

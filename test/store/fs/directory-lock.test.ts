@@ -22,7 +22,7 @@ async function lockInChild(directory: string): Promise<{ child: ChildProcess; ou
   return { child, outcome: String(output[0]).trim() }
 }
 
-test('excludes another process whatever PID is recorded, until the holder is killed', { timeout: 60_000 }, async () => {
+test('excludes another process whatever PID is recorded, until the holder is killed', async () => {
   const directory = temporaryDirectory()
   const { child, outcome } = await lockInChild(directory)
   expect(outcome).toBe('locked')
@@ -34,7 +34,7 @@ test('excludes another process whatever PID is recorded, until the holder is kil
   await (await nodeFileSystem.lock(directory)).release()
 })
 
-test('rejects a second attempt by the same process under any path, and stays held', { timeout: 60_000 }, async () => {
+test('rejects a second attempt by the same process under any path, and stays held', async () => {
   const [directory, link] = [temporaryDirectory(), join(temporaryDirectory(), 'link')]
   symlinkSync(directory, link)
   const lock = await nodeFileSystem.lock(directory)

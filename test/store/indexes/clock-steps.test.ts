@@ -99,7 +99,6 @@ test.prop([fc.array(burst, { minLength: 1, maxLength: 10 })], { numRuns: 25 })(
       expect(stamps[found] ?? time).toBeGreaterThanOrEqual(time)
     }
   },
-  60_000,
 )
 
 test('a flapping clock leaves a bounded history that keeps the largest steps', () => {

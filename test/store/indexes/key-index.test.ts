@@ -81,7 +81,7 @@ describe('the key index', () => {
     }
     expect(found).toEqual([3, 2, 1, 0].map((block) => block * BLOCK_ENTRIES + 1))
     expect(await offsets(index, 'wanted')).toEqual(found)
-  }, 60_000)
+  })
 
   test('drops blocks below the log start and deletes files that become empty', async () => {
     const disk = new FaultyFileSystem()
@@ -97,7 +97,7 @@ describe('the key index', () => {
     await save(index, [], true)
     expect(disk.paths().filter((path) => path.startsWith('/keys/'))).toEqual(['/keys/00000001.keys'])
     expect(index.blockCount).toBeLessThan(5)
-  }, 60_000)
+  })
 
   test("limits a result to the clients' frame size", async () => {
     const index = await open(new FaultyFileSystem())

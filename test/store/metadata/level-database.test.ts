@@ -122,7 +122,7 @@ test('a repair is refused if any byte of a table file is corrupt', async () => {
   }
 })
 
-test('a flipped bit anywhere in a table file is detected', { timeout: 120_000 }, async () => {
+test('a flipped bit anywhere in a table file is detected', async () => {
   const [original, copy] = [temporaryDirectory(), temporaryDirectory()]
   await write(original, [put('a', '1'), put('gone', 'x')], [put('b', 'two'), { type: 'del', key: 'gone' }])
   // Reopening turns LevelDB's log into a table file.
@@ -260,7 +260,7 @@ describe('lazy verification of a large timer index', () => {
     await expect(open()).rejects.toMatchObject({ cause: { code: 'LEVEL_CORRUPTION' } })
   })
 
-  test('a read that LevelDB itself fails makes the next open detect the corruption', { timeout: 120_000 }, async () => {
+  test('a read that LevelDB itself fails makes the next open detect the corruption', async () => {
     const { directory, open, failures } = await create()
     const many = Array.from({ length: 600 }, (_, at) => ({ dueMs: (6 + at) * 60_000, offset: 1 + at, keyHash: at }))
     const index = await open()

@@ -1,11 +1,11 @@
 /** Drives the chaos endpoints of a real `raftmq up`. */
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { ChaosState } from '../../../src/http-api/api/chaos.ts'
-import { raftmqUp } from '../../../testkit/raftmq-up.ts'
 import { buildPackage } from '../../support/package-processes.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { raftmqUp } from '../../support/cluster.ts'
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 const WAIT = { timeout: 120_000, interval: 100 }
 
@@ -93,4 +93,4 @@ test('the default mode survives every fault, and async replication loses message
   await succeed('POST', '/chaos/faults', { fault: faults.at(-1), durationMs: 60_000 })
   await cluster.stop()
   expect(cluster.stderr()).not.toContain('killing the nodes')
-}, 300_000)
+})

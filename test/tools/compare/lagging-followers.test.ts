@@ -8,7 +8,7 @@ import { distDir } from '../../../testkit/paths.ts'
 import { buildPackage } from '../../support/package-processes.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 const { signal } = new AbortController()
 const RTT_MS = 20
@@ -27,11 +27,11 @@ test('async replication loses messages, and reports it, when the leader dies whi
   // Two attempts, because an unplanned election on a busy machine can spoil one.
   const { outcomes } = await injectFaults({ ...deps, parameters: { ...deps.parameters, kills: 2 }, fault: 'lag' })
   expect(outcomes.some(({ lost, declared }) => lost > 0 && declared.length > 0)).toBe(true)
-}, 180_000)
+})
 
 test('sync replication pays the injected round trip, and loses nothing in the same fault', async () => {
   const deps = await start('sync')
   expect(await injectFaults({ ...deps, fault: 'lag' })).toMatchObject({ outcomes: [{ lost: 0 }], violations: [] })
   // A lower bound holds at any machine speed. Each direction can be one timer tick early.
   for (const { p50Ms } of (await measureSpeed(deps)).paced) expect(p50Ms).toBeGreaterThan(RTT_MS - 2)
-}, 180_000)
+})

@@ -4,16 +4,14 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect } from 'vitest'
-import { readBrokerOptions } from '../../../src/broker/foundation/config/options.ts'
 import { register } from '../../../src/cli/commands/recovery/migrate.ts'
 import { type Clock, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
-import { formatProperties, propertiesOf } from '../../../src/lib/properties.ts'
+import { formatProperties } from '../../../src/lib/properties.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { decodeRecords, type StoredMessage } from '../../../src/message/record.ts'
-import { thisMachine } from '../../../src/process/machine.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { startBroker } from '../../../src/server/main.ts'
@@ -25,7 +23,7 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type Outcome, runWith, type Terminal, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
-import { TOLERATE_STALLS } from '../../support/tolerate-stalls.ts'
+import { nodeConfiguration } from '../../support/cluster.ts'
 
 export const HOUR_MS = 3_600_000
 
@@ -97,7 +95,6 @@ export class Node {
       messageDelayLevel: '1s 2s 1h 2h',
       recallMessageEnable: 'true',
       cleanFileForciblyEnable: 'false',
-      ...TOLERATE_STALLS,
       ...settings,
     }
     writeFileSync(this.configFile, formatProperties(Object.entries(this.settings)))
@@ -122,7 +119,7 @@ export class Node {
   /** Starts or restarts it with its wall clock at `nowMs`, and waits until it is ready. */
   async start(nowMs: number): Promise<void> {
     await this.broker?.close()
-    const configuration = readBrokerOptions(propertiesOf(this.settings, 'a test'), thisMachine())
+    const configuration = nodeConfiguration(this.settings)
     const parts = { log: silentLog, clock: clockAt(nowMs), random: systemRandom, pid: process.pid }
     const broker = (this.broker = opened(await startBroker(configuration, parts)))
     await until('a ready node', () => broker.status.isReady)

@@ -2,7 +2,6 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
 import { register as topicCommand } from '../../../../src/cli/commands/messages/topic.ts'
 import { Usage } from '../../../../src/client/admin/access/usage.ts'
@@ -18,14 +17,12 @@ import {
   PushConsumer,
   TransactionProducer,
 } from '../../../../src/client/index.ts'
-import { type Cluster, type ClusterNode, startCluster } from '../../../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import { commandsOf } from '../../../docs/pages.ts'
@@ -36,6 +33,7 @@ import { until } from '../../../support/until.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../../support/cluster-state.ts'
 import { GroupOffsets } from '../../../../src/client/admin/consumer-groups/group-offsets.ts'
+import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 const SEGMENT_BYTES = 65_536
@@ -409,7 +407,7 @@ describe('a compacted topic', () => {
         .join(''),
     )
     expect(await raftmq(['backup', 'restore', backup, '-c', configFile])).toMatchObject({ error: undefined })
-    const configuration = readBrokerOptions(propertiesOf(restored, 'a test'), thisMachine())
+    const configuration = nodeConfiguration(restored)
     opened(
       await startBroker(configuration, { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }),
     )

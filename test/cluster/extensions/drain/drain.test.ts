@@ -5,7 +5,7 @@ import { register as dlqCommands } from '../../../../src/cli/commands/messages/d
 import { OrderedTopics } from '../../../../src/client/admin/topics/ordered-topics.ts'
 import { pendingMessages } from '../../../../src/client/admin/messages/pending-messages.ts'
 import { Admin, AdminConnection, Producer, PushConsumer } from '../../../../src/client/index.ts'
-import { type Cluster, startCluster, type StartClusterOptions } from '../../../../src/index.ts'
+import type { Cluster, StartClusterOptions } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { GrpcClient, message } from '../../../../testkit/grpc-client.ts'
@@ -14,6 +14,7 @@ import { codeBlocks } from '../../../docs/pages.ts'
 import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const [A, B, C] = ['broker-a', 'broker-b', 'broker-c'] as const
 const commands = runWith([clusterCommands, configCommands, dlqCommands])
@@ -55,7 +56,7 @@ const documented = codeBlocks('docs/operations/scaling.md', 'sh')
   .flatMap((block) => block.trim().split('\n'))
   .map((line) => line.replace(/^ *raftmq | *#.*/g, ''))
 
-test('retires a group as documented, through leader failures on both sides', { timeout: 240_000 }, async () => {
+test('retires a group as documented, through leader failures on both sides', async () => {
   const { cluster, namesrv, connection, admin, producer, untilWritable, run, succeed, refuse, inA } = await fixture({
     brokers: 2,
   })
@@ -120,7 +121,7 @@ test('retires a group as documented, through leader failures on both sides', { t
   )
 })
 
-test('keeps draining through a restart, is undrained, and is removed by force', { timeout: 120_000 }, async () => {
+test('keeps draining through a restart, is undrained, and is removed by force', async () => {
   const { cluster, connection, admin, producer, untilWritable, run, succeed, inA } = await fixture({
     brokers: 3,
     nodes: 1,

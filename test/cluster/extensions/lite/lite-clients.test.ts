@@ -27,7 +27,7 @@ const eventually = { timeout: PATIENT_MS }
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
 
 async function start(options: StartClusterOptions) {
-  const cluster = await securedCluster({ flush: 'async', ...options, properties: { brokerFastFailureEnable: 'false' } })
+  const cluster = await securedCluster({ flush: 'async', ...options })
   const { namesrv } = cluster
   const run = (line: string) =>
     runWith([topicCommand, groupCommand, dlqCommand, produceCommand])([...line.split(' '), '-n', namesrv], terminal())

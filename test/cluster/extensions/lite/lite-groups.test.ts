@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import {
   type SubscriptionGroup,
   subscriptionGroup,
@@ -15,16 +14,14 @@ import { type Clock, systemClock } from '../../../../src/lib/clock.ts'
 import { ClusterSecret } from '../../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../../testkit/operations.ts'
 import { freePorts } from '../../../../testkit/ports.ts'
 import { until } from '../../../support/until.ts'
-import { TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 const HOUR_MS = 3_600_000
 const IDS = [0, 1, 2]
@@ -51,9 +48,8 @@ function start(id: number): Promise<RunningBroker> {
     enableScriptFilter: true,
     scriptFilterTimeoutMs: 5_000,
     liteTtlCheckInterval: 1_000,
-    ...TOLERATE_STALLS,
   }
-  return startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), {
+  return startBroker(nodeConfiguration(properties), {
     log: silentLog,
     clock,
     random: systemRandom,

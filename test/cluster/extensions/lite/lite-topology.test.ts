@@ -6,7 +6,7 @@ import { register as groupCommand } from '../../../../src/cli/commands/messages/
 import { register as topicCommand } from '../../../../src/cli/commands/messages/topic.ts'
 import { MirrorAdmin } from '../../../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, LiteConsumer, Producer } from '../../../../src/client/index.ts'
-import { startCluster, type StartClusterOptions } from '../../../../src/index.ts'
+import type { StartClusterOptions } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
@@ -16,6 +16,7 @@ import { sendRaw } from '../../../../testkit/raw-request.ts'
 import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const [topic, B] = ['Orders', 'broker-b']
 const eventually = { timeout: 25_000 }

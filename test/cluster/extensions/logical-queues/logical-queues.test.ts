@@ -2,15 +2,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
 import { MirrorAdmin } from '../../../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection } from '../../../../src/client/index.ts'
-import { type Cluster, startCluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { DEDUPLICATION_WINDOW } from '../../../../src/lib/topic-flags.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
@@ -18,7 +16,6 @@ import { liteQueueName } from '../../../../src/message/logical-queues.ts'
 import { encodeProperties } from '../../../../src/message/properties.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { SysFlag } from '../../../../src/message/sys-flag.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import { sendRaw } from '../../../../testkit/raw-request.ts'
@@ -27,6 +24,7 @@ import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { deleteOldSegments, leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
 
 type Fields = Parameters<typeof sendRaw>[2]
 type Properties = Readonly<Record<string, string>>
@@ -267,7 +265,7 @@ describe('logical queues of a new group', () => {
         .join(''),
     )
     expect(await raftmq(['backup', 'restore', backup, '-c', configFile])).toMatchObject({ error: undefined })
-    const configuration = readBrokerOptions(propertiesOf(restored, 'a test'), thisMachine())
+    const configuration = nodeConfiguration(restored)
     opened(
       await startBroker(configuration, { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }),
     )

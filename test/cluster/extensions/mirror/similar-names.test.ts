@@ -1,7 +1,6 @@
 /** Group `g` on topic `eu_orders` and group `g_eu` on topic `orders` have the same name for their POP retries. */
 import { expect, test } from 'vitest'
 import { Admin, AdminConnection, PopConsumer, Producer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { register as mirrorCommands } from '../../../../src/cli/commands/recovery/mirror.ts'
 import { popRetryTopic } from '../../../../src/message/pop-retries.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
@@ -9,6 +8,7 @@ import { sendRaw } from '../../../../testkit/raw-request.ts'
 import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const staying = { topic: 'eu_orders', group: 'g' }
 const leaving = { topic: 'orders', group: 'g_eu' }
@@ -61,17 +61,13 @@ const bodiesOf = ({ topic }: Reader): string[] => [0, 1, 2].map((at) => `${topic
 test.each([
   [staying, leaving],
   [leaving, staying],
-])(
-  'a promotion takes only the POP retries of its own topics (with %j first)',
-  { timeout: 120_000 },
-  async (...readers) => {
-    const [source, standby] = [await site(), await site()]
-    for (const reader of readers) await source.fail(reader, reader !== readers[0])
-    const run = (line: string) => runWith([mirrorCommands])([...line.split(' '), '-n', standby.namesrv])
-    expect((await run(`mirror create dr --from ${source.namesrv} -t orders`)).error).toBeUndefined()
-    expect((await run('mirror promote dr --yes')).out).toContain(' 3 waiting for a retry')
-    await until('the retirement', async () => (await source.lagOf(leaving.group)) === 0)
-    expect(await standby.receive(leaving)).toEqual(bodiesOf(leaving))
-    expect(await source.receive(staying)).toEqual(bodiesOf(staying))
-  },
-)
+])('a promotion takes only the POP retries of its own topics (with %j first)', async (...readers) => {
+  const [source, standby] = [await site(), await site()]
+  for (const reader of readers) await source.fail(reader, reader !== readers[0])
+  const run = (line: string) => runWith([mirrorCommands])([...line.split(' '), '-n', standby.namesrv])
+  expect((await run(`mirror create dr --from ${source.namesrv} -t orders`)).error).toBeUndefined()
+  expect((await run('mirror promote dr --yes')).out).toContain(' 3 waiting for a retry')
+  await until('the retirement', async () => (await source.lagOf(leaving.group)) === 0)
+  expect(await standby.receive(leaving)).toEqual(bodiesOf(leaving))
+  expect(await source.receive(staying)).toEqual(bodiesOf(staying))
+})

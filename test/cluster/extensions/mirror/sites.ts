@@ -6,7 +6,7 @@ import { register as groupCommands } from '../../../../src/cli/commands/messages
 import { register as topicCommands } from '../../../../src/cli/commands/messages/topic.ts'
 import { MirrorAdmin } from '../../../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, Producer } from '../../../../src/client/index.ts'
-import { type Cluster, startCluster, type StartClusterOptions } from '../../../../src/index.ts'
+import type { Cluster, StartClusterOptions } from '../../../../src/index.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { Link } from '../../../../testkit/link.ts'
@@ -14,6 +14,7 @@ import { sendRaw } from '../../../../testkit/raw-request.ts'
 import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 export const [A, B] = ['broker-a', 'broker-b'] as const
 const commands = runWith([mirrorCommands, topicCommands, groupCommands, doctorCommand])

@@ -4,7 +4,7 @@ import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import { register as clusterCommand } from '../../../../src/cli/commands/cluster/cluster.ts'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
-import { type Cluster, startCluster, type StartClusterOptions } from '../../../../src/index.ts'
+import type { Cluster, StartClusterOptions } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { composite } from '../../../../src/gateway/amqp/codec.ts'
@@ -18,6 +18,7 @@ import type { ConnectOptions } from '../../../../testkit/mqtt-client.ts'
 import { SeparateGroups } from '../../support/separate-groups.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 const POLL = { timeout: 60_000 }

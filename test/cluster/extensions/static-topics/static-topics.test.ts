@@ -15,13 +15,14 @@ import {
   TransactionProducer,
 } from '../../../../src/client/index.ts'
 import { fromMs } from '../../../../src/gateway/grpc/protocol.ts'
-import { type Cluster, startCluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
 import { GrpcClient, message } from '../../../../testkit/grpc-client.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 let cluster: Cluster
@@ -29,7 +30,7 @@ let names = 0
 
 beforeAll(async () => {
   cluster = await startCluster({ brokers: 2, nodes: 3, grpc: true })
-}, 120_000)
+})
 afterAll(() => cluster.close())
 
 async function fixture(queueCount: number, settings: Parameters<Admin['createStaticTopic']>[1] = {}) {
@@ -94,7 +95,7 @@ async function collect(consumer: PushConsumer | PopConsumer, topic: string): Pro
   return bodies
 }
 
-describe('a static queue that moves', { timeout: 180_000 }, () => {
+describe('a static queue that moves', () => {
   test('keeps the order of pipelined sends for running push and POP consumers, there and back', async () => {
     const { namesrv, topic, group, producer, moveAll } = await fixture(3)
     const pushed = await collect(new PushConsumer({ namesrv, group, from: 'first', ordered: true }), topic)
@@ -296,7 +297,7 @@ describe('a static queue that moves', { timeout: 180_000 }, () => {
   })
 })
 
-describe('a static topic', { timeout: 120_000 }, () => {
+describe('a static topic', () => {
   test('is made from a topic of one group, with its messages and offsets, but not from one of two', async () => {
     const { namesrv, topic, group, admin, producer, moveAll } = await fixture(0)
     await admin.createTopic({ topic, broker: B, queues: 2 })

@@ -7,7 +7,6 @@ import { register as backupCommand } from '../../../../src/cli/commands/recovery
 import { register as statusCommand } from '../../../../src/cli/commands/cluster/status.ts'
 import { register as tierCommand } from '../../../../src/cli/commands/cluster/tier.ts'
 import { Access, Admin, AdminConnection, Messages, Producer, PushConsumer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
 import { takeBackup } from '../../../../src/tools/backup/take-backup.ts'
@@ -21,6 +20,7 @@ import { startRestored } from '../../support/restored-groups.ts'
 import { bodies, Client } from '../../../gateway/amqp/harness.ts'
 import { GrpcClient } from '../../../../testkit/grpc-client.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const raftmq = runWith([backupCommand, statusCommand, tierCommand])
 const limits = { maxAgeMs: 365 * 24 * 3_600_000 }
@@ -81,7 +81,6 @@ async function clientsOf(namesrv: string) {
 
 test.skipIf(tierStoreSkipReason() !== undefined)(
   'with S3, nothing is lost through an outage and a leader kill during an upload',
-  { timeout: 240_000 },
   async () => {
     const store = await startTierStore()
     onTestFinished(() => store.stop())

@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { Access, Admin, Producer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { commandsOf } from '../../../docs/pages.ts'
 import { FakeCluster } from '../../../support/fake-broker.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { SeparateGroups } from '../../support/separate-groups.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const [A, B, C] = ['broker-a', 'broker-b', 'broker-c']
 const UNAVAILABLE = { code: 'BROKER_METADATA_UNAVAILABLE' }

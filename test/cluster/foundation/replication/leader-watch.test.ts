@@ -3,13 +3,13 @@ import { ClientCore } from '../../../../src/client/core/client-core.ts'
 import { maxOffset } from '../../../../src/client/core/broker-client.ts'
 import { resolveClientOptions } from '../../../../src/client/core/options.ts'
 import { Admin } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { nodeSockets, type Sockets, type StreamSocket } from '../../../../src/net/sockets.ts'
 import { RaftmqCode } from '../../../../src/remoting/codes.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 /** A timeout that no test reaches. */
 const LONG_MS = 600_000

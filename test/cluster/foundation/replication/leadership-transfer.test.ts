@@ -1,16 +1,14 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { channels } from '../../../../src/client/core/diagnostics.ts'
 import { Admin, Producer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
-test('the new leader has an offset committed just before a leadership transfer', {
-  timeout: 60_000,
-}, async () => {
+test('the new leader has an offset committed just before a leadership transfer', async () => {
   const cluster = opened(await startCluster())
   const old = leaderOf(cluster)
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
@@ -41,9 +39,7 @@ test('the new leader has an offset committed just before a leadership transfer',
   })
 })
 
-test('a producer refreshes its route as soon as its sends are forwarded', {
-  timeout: 60_000,
-}, async () => {
+test('a producer refreshes its route as soon as its sends are forwarded', async () => {
   const cluster = opened(await startCluster())
   const old = leaderOf(cluster)
   // Create the topic explicitly: an auto-created topic's provisional route is refreshed after a second anyway.

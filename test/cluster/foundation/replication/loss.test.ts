@@ -1,12 +1,13 @@
 /** Async replication on real nodes: messages lost in a failover are saved, counted and reported. */
 import { expect, test } from 'vitest'
-import { startCluster, type Cluster, type ClusterNode } from '../../../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../../../src/index.ts'
 import { Producer } from '../../../../src/client/index.ts'
 import { LostMessages } from '../../../../src/store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../../../src/store/fs/node-file-system.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { converged, runtimeInfo, nextLeader } from '../../support/cluster-state.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 /** A leader without followers stops acknowledging after an election timeout, which must outlast a stall. */
 const properties = { raftElectionTimeoutMinMs: '3000', raftElectionTimeoutMaxMs: '3500' }
@@ -25,9 +26,7 @@ async function lossOfNext(
   return { next, losses }
 }
 
-test('a former leader saves the acknowledged messages that it truncates and reports their size', {
-  timeout: 90_000,
-}, async () => {
+test('a former leader saves the acknowledged messages that it truncates and reports their size', async () => {
   const cluster = opened(await startCluster({ replication: 'async', properties }))
   const leader = await until('a leader is elected', () => cluster.leader())
   await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
@@ -67,7 +66,7 @@ test('a former leader saves the acknowledged messages that it truncates and repo
   ])
 })
 
-test('declares no loss if the former leader acknowledged nothing', { timeout: 60_000 }, async () => {
+test('declares no loss if the former leader acknowledged nothing', async () => {
   const cluster = opened(await startCluster({ replication: 'async' }))
   const leader = await until('a leader is elected', () => cluster.leader())
   await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
@@ -81,7 +80,7 @@ test('declares no loss if the former leader acknowledged nothing', { timeout: 60
   expect((await runtimeInfo(next)).get('raftmq.losses')).toBe('[]')
 })
 
-test('a leader that shuts down cleanly reports zero loss', { timeout: 60_000 }, async () => {
+test('a leader that shuts down cleanly reports zero loss', async () => {
   const cluster = opened(await startCluster({ replication: 'async' }))
   const leader = await until('a leader is elected', () => cluster.leader())
   await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
@@ -100,9 +99,7 @@ test('a leader that shuts down cleanly reports zero loss', { timeout: 60_000 }, 
   expect(losses).toMatchObject([{ found: { messages: 0, bytes: 0, reports: [{ node: leader.id }] } }])
 })
 
-test('declares a possible loss of WAIT=false messages in sync replication, even if the leader never returns', {
-  timeout: 90_000,
-}, async () => {
+test('declares a possible loss of WAIT=false messages in sync replication, even if the leader never returns', async () => {
   const cluster = opened(await startCluster({ properties }))
   const leader = await until('a leader is elected', () => cluster.leader())
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })

@@ -14,7 +14,7 @@ let dir = ''
 let cluster: ProcessCluster | undefined
 let producer: Producer | undefined
 
-beforeAll(buildPackage, 120_000)
+beforeAll(buildPackage)
 
 beforeEach(() => {
   dir = temporaryDirectory()
@@ -119,7 +119,7 @@ test('messages lost in an async failover are listed, resent and marked individua
   )
   const consumed = await output(group, 'consume', '-t', 'demo', '-g', 'g', '--from', 'first', '--count', '3')
   expect(consumed.trim().split('\n').toSorted()).toEqual(['kept', 'lost', 'waiting'])
-}, 300_000)
+})
 
 test('`recover` lets two nodes with untrusted logs elect a leader without the third', async () => {
   const group = await startGroup({ flush: 'async', replication: 'sync', disk: 'write-back' })
@@ -162,4 +162,4 @@ test('`recover` lets two nodes with untrusted logs elect a leader without the th
   // A node that returns later adopts the group's log.
   gone?.start()
   await waitForLeader(group, 'flush async, replication sync', 3)
-}, 300_000)
+})

@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
-import { startCluster, type Cluster, type StartClusterOptions } from '../../../../src/index.ts'
+import type { Cluster, StartClusterOptions } from '../../../../src/index.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { converged, leaderOf } from '../../support/cluster-state.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 let admin: Admin | undefined
 
@@ -66,7 +67,7 @@ async function rolesOf(broker = 'broker-a'): Promise<Readonly<Record<string, str
 }
 
 describe('membership changes under traffic, without failed requests', () => {
-  test('grows from three nodes to five and shrinks back, removing the leader', { timeout: 90_000 }, async () => {
+  test('grows from three nodes to five and shrinks back, removing the leader', async () => {
     const cluster = await start()
     const traffic = await Traffic.start(cluster.namesrv)
     await cluster.addNode()
@@ -83,7 +84,7 @@ describe('membership changes under traffic, without failed requests', () => {
     await until('the replicas converge', () => converged(cluster))
   })
 
-  test('replaces a dead node and never reuses its id', { timeout: 90_000 }, async () => {
+  test('replaces a dead node and never reuses its id', async () => {
     const cluster = await start()
     const traffic = await Traffic.start(cluster.namesrv)
     const dead = cluster.nodes.find(({ id }) => id !== cluster.leader()?.id) ?? leaderOf(cluster)
@@ -99,9 +100,7 @@ describe('membership changes under traffic, without failed requests', () => {
     await until('the replicas converge', () => converged(cluster))
   })
 
-  test('keeps serving after all original members are replaced, also after a restart', {
-    timeout: 120_000,
-  }, async () => {
+  test('keeps serving after all original members are replaced, also after a restart', async () => {
     const cluster = await start()
     const traffic = await Traffic.start(cluster.namesrv)
     for (const old of cluster.nodes) {
@@ -119,7 +118,7 @@ describe('membership changes under traffic, without failed requests', () => {
 })
 
 describe('rolling restart', () => {
-  test('fails no request and loses no message', { timeout: 120_000 }, async () => {
+  test('fails no request and loses no message', async () => {
     const cluster = await start()
     const traffic = await Traffic.start(cluster.namesrv)
     const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'meanwhile', from: 'first' }).subscribe(
@@ -145,7 +144,7 @@ describe('rolling restart', () => {
 })
 
 describe('rejected membership changes', () => {
-  test('fail with a specific error code', { timeout: 60_000 }, async () => {
+  test('fail with a specific error code', async () => {
     const cluster = await start()
     const change = admin?.changeMembers.bind(admin)
     if (change === undefined) throw new Error('no admin')

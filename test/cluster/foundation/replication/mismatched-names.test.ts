@@ -1,24 +1,21 @@
 import { expect, test } from 'vitest'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import { findProblems } from '../../../../src/cli/commands/cluster/status.ts'
 import { Admin } from '../../../../src/client/index.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { localSecretFile } from '../../../../src/local-cluster/cluster-directory.ts'
 import { loadClusterSecret } from '../../../../src/process/cluster-secret-file.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import { machine } from '../../../support/machine.ts'
 import { opened } from '../../../support/open.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
 
 test.each(['brokerName', 'brokerClusterName'])(
   'nodes of one group that differ in %s say so in their logs and in status',
-  { timeout: 60_000 },
   async (key) => {
     const dir = temporaryDirectory()
     const { namesrv } = opened(await startCluster({ nodes: 1, dir }))
@@ -39,7 +36,7 @@ test.each(['brokerName', 'brokerClusterName'])(
         dLegerSelfId: `n${at}`,
         dLegerPeers: `n0-127.0.0.1:${ports[2]};n1-127.0.0.1:${ports[3]}`,
       }
-      const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), machine)
+      const configuration = nodeConfiguration(properties, machine)
       const clusterSecret = loadClusterSecret(configuration.options)
       const parts = { log, clock: systemClock, random: systemRandom, pid: process.pid, clusterSecret }
       opened(await startBroker(configuration, parts))

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { register as config } from '../../../../src/cli/commands/cluster/config.ts'
-import { startCluster, type Cluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { Admin, groupModes, Producer, setGroupMode } from '../../../../src/client/index.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { opened } from '../../../support/open.ts'
@@ -8,6 +8,7 @@ import { type Outcome, runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { runtime, withRemoting } from '../../support/admin-calls.ts'
 import { leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 type Modes = readonly (readonly [flush: string | undefined, replication: string | undefined])[]
 
@@ -23,9 +24,7 @@ async function modes(cluster: Cluster): Promise<Modes> {
 }
 
 describe('mode of a running group', () => {
-  test('changes on all nodes, overrides the files and survives a failover', {
-    timeout: 60_000,
-  }, async () => {
+  test('changes on all nodes, overrides the files and survives a failover', async () => {
     const cluster = opened(await startCluster({ flush: 'async' }))
     await until('all nodes have the mode', async () => (await modes(cluster)).every(([flush]) => flush === 'async'))
     const admin = new Admin({ namesrv: cluster.namesrv })
@@ -54,9 +53,7 @@ describe('mode of a running group', () => {
     }
   })
 
-  test('UPDATE_BROKER_CONFIG on any node changes it, and GET_BROKER_CONFIG shows it', {
-    timeout: 60_000,
-  }, async () => {
+  test('UPDATE_BROKER_CONFIG on any node changes it, and GET_BROKER_CONFIG shows it', async () => {
     const cluster = opened(await startCluster())
     const follower = cluster.nodes.find(({ status }) => status?.role === 'follower')
     await withRemoting(async (client) => {
@@ -76,9 +73,7 @@ describe('mode of a running group', () => {
   })
 })
 
-test('a runtime configuration change reaches every node', {
-  timeout: 60_000,
-}, async () => {
+test('a runtime configuration change reaches every node', async () => {
   const cluster = opened(await startCluster())
   const admin = new Admin({ namesrv: cluster.namesrv })
   try {
@@ -99,7 +94,7 @@ test('a runtime configuration change reaches every node', {
   }
 })
 
-test('enabling autoCreateTopicEnable takes effect without a restart', { timeout: 60_000 }, async () => {
+test('enabling autoCreateTopicEnable takes effect without a restart', async () => {
   const cluster = opened(await startCluster({ nodes: 1, properties: { autoCreateTopicEnable: 'false' } }))
   const { namesrv } = cluster
   using admin = new Admin({ namesrv })
@@ -120,9 +115,7 @@ test('enabling autoCreateTopicEnable takes effect without a restart', { timeout:
   }
 })
 
-test('`config set` names the nodes that were down and missed the change', {
-  timeout: 60_000,
-}, async () => {
+test('`config set` names the nodes that were down and missed the change', async () => {
   const cluster = opened(await startCluster())
   using admin = new Admin({ namesrv: cluster.namesrv })
   const known = (count: number) => async () => (await admin.brokers())[0]?.addresses.size === count

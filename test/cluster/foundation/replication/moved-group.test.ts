@@ -2,17 +2,15 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 const ids = ['n0', 'n1', 'n2']
 
@@ -34,7 +32,7 @@ async function startAll(dir: string): Promise<readonly RunningBroker[]> {
       dLegerPeers: peers,
       storePathRootDir: join(dir, id),
     }
-    return opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
+    return opened(await startBroker(nodeConfiguration(properties), parts))
   })
   return Promise.all(starting)
 }
@@ -42,9 +40,7 @@ async function startAll(dir: string): Promise<readonly RunningBroker[]> {
 const leader = (nodes: readonly RunningBroker[]): RunningBroker | undefined =>
   nodes.find(({ status }) => status.role === 'leader')
 
-test('a group restarted on new addresses uses the peers from its configuration files', {
-  timeout: 60_000,
-}, async () => {
+test('a group restarted on new addresses uses the peers from its configuration files', async () => {
   const dir = temporaryDirectory()
   const before = await startAll(dir)
   await until('a leader is elected', () => leader(before))

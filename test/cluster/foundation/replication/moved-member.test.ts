@@ -3,23 +3,18 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { localSecretFile } from '../../../../src/local-cluster/cluster-directory.ts'
 import { loadClusterSecret } from '../../../../src/process/cluster-secret-file.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { Admin } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
 
-test('a member rejoins at a new address after a move, without restarting the others', {
-  timeout: 60_000,
-}, async () => {
+test('a member rejoins at a new address after a move, without restarting the others', async () => {
   const cluster = opened(await startCluster())
   const admin = opened(new Admin({ namesrv: cluster.namesrv }))
   const { members } = await admin.members('broker-a')
@@ -47,7 +42,7 @@ test('a member rejoins at a new address after a move, without restarting the oth
   }
   const clusterSecret = loadClusterSecret({ clusterSecretFile: localSecretFile(join(dir, '..', '..')) })
   const parts = { clusterSecret, log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
-  const node = opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
+  const node = opened(await startBroker(nodeConfiguration(properties), parts))
   expect(node.status.leader).toBeNull()
   await admin.changeMembers('broker-a', { change: 'move', id, peerAddress })
   await until('it follows the leader', () => node.status.leader === cluster.leader()?.id)

@@ -2,12 +2,13 @@ import { readFile, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { describe, expect, test } from 'vitest'
-import { startCluster, type Cluster, type ClusterNode, type StartClusterOptions } from '../../../../src/index.ts'
+import type { Cluster, ClusterNode, StartClusterOptions } from '../../../../src/index.ts'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { converged, runtimeInfo, leaderOf } from '../../support/cluster-state.ts'
 import { unpadded } from '../../../../sim/node/unpadded.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
 
@@ -47,9 +48,7 @@ async function logBytes(node: ClusterNode): Promise<Buffer> {
 }
 
 describe('three-node group', () => {
-  test('loses no acknowledged message, topic or offset when the leader is killed', {
-    timeout: 60_000,
-  }, async () => {
+  test('loses no acknowledged message, topic or offset when the leader is killed', async () => {
     const cluster = await start()
     const earlier = numbered(200)
     const later = numbered(100, 'later')
@@ -68,7 +67,7 @@ describe('three-node group', () => {
     expect(logs.every((log) => log.subarray(0, shared).equals((logs[0] ?? log).subarray(0, shared)))).toBe(true)
   })
 
-  test('resynchronizes a wiped node before counting it towards a quorum', { timeout: 60_000 }, async () => {
+  test('resynchronizes a wiped node before counting it towards a quorum', async () => {
     const cluster = await start()
     await produce(cluster.namesrv, 'kept', numbered(300))
     const wiped = cluster.nodes.find((node) => node !== cluster.leader())
@@ -86,7 +85,7 @@ describe('three-node group', () => {
     expect(await consume(cluster.namesrv, 'kept', 'readers', [...numbered(300), ...later])).toHaveLength(310)
   })
 
-  test('repairs corrupt entries from a peer, byte for byte', { timeout: 60_000 }, async () => {
+  test('repairs corrupt entries from a peer, byte for byte', async () => {
     const cluster = await start()
     await produce(cluster.namesrv, 'sound', numbered(300))
     const corrupt = cluster.nodes.find((node) => node !== cluster.leader())
@@ -110,7 +109,7 @@ describe('three-node group', () => {
     expect(mine.subarray(0, bytes.length).equals(theirs.subarray(0, bytes.length))).toBe(true)
   })
 
-  test('rebuilds corrupt tables and timers from the log', { timeout: 60_000 }, async () => {
+  test('rebuilds corrupt tables and timers from the log', async () => {
     const cluster = await start()
     await produce(cluster.namesrv, 'kept', numbered(30))
     await until('the replicas converge', () => converged(cluster))
@@ -129,7 +128,7 @@ describe('three-node group', () => {
     )
   })
 
-  test('fails to start if its tables are missing and cannot be rebuilt from the log', { timeout: 60_000 }, async () => {
+  test('fails to start if its tables are missing and cannot be rebuilt from the log', async () => {
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
     const cluster = await start({ nodes: 1, properties })
     await produce(cluster.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
@@ -143,9 +142,7 @@ describe('three-node group', () => {
     })
   })
 
-  test('is refilled from its leader if its tables are corrupt and its log is too short to rebuild them', {
-    timeout: 90_000,
-  }, async () => {
+  test('is refilled from its leader if its tables are corrupt and its log is too short to rebuild them', async () => {
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
     const cluster = await start({ properties })
     await produce(cluster.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
@@ -161,7 +158,7 @@ describe('three-node group', () => {
     expect(await readdir(join(node.dir, 'store', 'archive'))).toContain('tables.damaged')
   })
 
-  test('applies a runtime change of the retention time', { timeout: 60_000 }, async () => {
+  test('applies a runtime change of the retention time', async () => {
     const cluster = await start({ properties: { mappedFileSizeCommitLog: '65536' } })
     await produce(cluster.namesrv, 'aging', numbered(300, 'x'.repeat(1000)))
     const admin = new Admin({ namesrv: cluster.namesrv })
@@ -173,7 +170,7 @@ describe('three-node group', () => {
     }
   })
 
-  test('sends a snapshot to a follower that needs entries deleted by retention', { timeout: 90_000 }, async () => {
+  test('sends a snapshot to a follower that needs entries deleted by retention', async () => {
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
     const cluster = await start({ properties })
     await produce(cluster.namesrv, 'dropped', numbered(50))

@@ -1,6 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { thisMachine } from '../../../../src/process/machine.ts'
@@ -8,13 +7,13 @@ import { machineDisk } from '../../../../src/local-cluster/faults/machine-disk.t
 import { type Clock, systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import type { RemotingClient } from '../../../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../../../src/remoting/command.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
 import { runtime, withRemoting } from '../../support/admin-calls.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 let dir = ''
 let address = ''
@@ -47,7 +46,7 @@ async function start(clock: Clock = systemClock): Promise<RunningBroker> {
     storePathRootDir: dir,
   }
   const started = (running = await startBroker(
-    readBrokerOptions(propertiesOf(properties, 'a test'), { ...thisMachine(), namesrvAddr: undefined }),
+    nodeConfiguration(properties, { ...thisMachine(), namesrvAddr: undefined }),
     { log: silentLog, clock, random: systemRandom, pid: process.pid, fileSystem: disk },
   ))
   await until('the broker is the leader', () => started.status.isReady)
@@ -74,9 +73,7 @@ const isInFlight = (client: RemotingClient): Promise<unknown> =>
     return Number(info.get('raftmq.inFlightBytes')) > 0
   })
 
-test('a single broker completes in-flight sends before it stops', {
-  timeout: 60_000,
-}, async () => {
+test('a single broker completes in-flight sends before it stops', async () => {
   const broker = await start()
   await withRemoting(async (client) => {
     expect((await send(client)).code).toBe(ResponseCode.SUCCESS)
@@ -88,9 +85,7 @@ test('a single broker completes in-flight sends before it stops', {
   })
 })
 
-test('a broker with a full disk stops on request and keeps its acknowledged messages', {
-  timeout: 60_000,
-}, async () => {
+test('a broker with a full disk stops on request and keeps its acknowledged messages', async () => {
   const broker = await start()
   await withRemoting(async (client) => {
     expect((await send(client)).code).toBe(ResponseCode.SUCCESS)

@@ -7,25 +7,23 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { register } from '../../../../src/cli/commands/recovery/recover.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { startNamesrv } from '../../../../src/process/start-namesrv.ts'
 import { localNamesrvOptions } from '../../../../src/local-cluster/cluster-directory.ts'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
-import { startCluster, type Cluster, type ClusterNode } from '../../../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog, type Log } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { converged, deleteOldSegments, runtimeInfo } from '../../support/cluster-state.ts'
+import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
 
 type Properties = Readonly<Record<string, string>>
 
@@ -112,9 +110,7 @@ test.each([
   expect(await consume(cluster.namesrv, 'readers', count)).toEqual(expect.arrayContaining(numbered('kept', 20)))
 })
 
-test('one surviving node recovers all acknowledged messages, and the group grows again', {
-  timeout: 120_000,
-}, async () => {
+test('one surviving node recovers all acknowledged messages, and the group grows again', async () => {
   const errors: string[] = []
   const log: Log = { ...silentLog, error: (_fields, message) => errors.push(message) }
   const cluster = opened(await startCluster({ log }))
@@ -163,9 +159,7 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   expect(await rolesIn(cluster)).toEqual({ n0: 'voter', n3: 'voter' })
 })
 
-test('a returning former majority does not override the recovered node', {
-  timeout: 90_000,
-}, async () => {
+test('a returning former majority does not override the recovered node', async () => {
   const cluster = opened(await startCluster())
   await send(cluster.namesrv, numbered('before', 20))
   await until('the replicas converge', () => converged(cluster))
@@ -193,10 +187,10 @@ test('a returning former majority does not override the recovered node', {
 
 async function start(properties: Properties): Promise<RunningBroker> {
   const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
-  return opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
+  return opened(await startBroker(nodeConfiguration(properties), parts))
 }
 
-test('a slave whose master is lost recovers as a single-node group', { timeout: 90_000 }, async () => {
+test('a slave whose master is lost recovers as a single-node group', async () => {
   const dir = temporaryDirectory()
   const namesrv = opened(await startNamesrv(localNamesrvOptions(dir, 0), silentLog))
   const namesrvAddr = `127.0.0.1:${namesrv.port}`
@@ -250,7 +244,7 @@ test('a slave whose master is lost recovers as a single-node group', { timeout: 
   expect(await consume(namesrvAddr, 'readers', 40)).toEqual([...before, ...after])
 })
 
-test('a single node recovers by dropping corrupt entries that it had not applied', { timeout: 90_000 }, async () => {
+test('a single node recovers by dropping corrupt entries that it had not applied', async () => {
   const dir = temporaryDirectory()
   const namesrv = opened(await startNamesrv(localNamesrvOptions(dir, 0), silentLog))
   const namesrvAddr = `127.0.0.1:${namesrv.port}`

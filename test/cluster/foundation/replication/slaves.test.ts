@@ -2,9 +2,7 @@ import { cp, readFile, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { startNamesrv } from '../../../../src/process/start-namesrv.ts'
 import { localNamesrvOptions } from '../../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
@@ -25,7 +23,6 @@ import { deferred } from '../../../../src/lib/deferred.ts'
 import { ClusterSecret } from '../../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import type { Namesrv } from '../../../../src/namesrv/namesrv.ts'
@@ -36,6 +33,7 @@ import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { unpadded } from '../../../../sim/node/unpadded.ts'
 import { runtime, tablesState, withRemoting } from '../../support/admin-calls.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 /** RocketMQ's conf/2m-2s-sync example, without ports and directories. */
 function sample(role: 'SYNC_MASTER' | 'ASYNC_MASTER' | 'SLAVE'): Readonly<Record<string, string>> {
@@ -123,7 +121,7 @@ const portsOf = ({ properties: { listenPort = '', haListenPort = '' } }: Node): 
 
 async function run(node: Node): Promise<void> {
   const power = node.disk === undefined ? {} : { fileSystem: node.disk, bootId: () => systemRandom.next().toString() }
-  node.running = await startBroker(readBrokerOptions(propertiesOf(node.properties, 'a test'), thisMachine()), {
+  node.running = await startBroker(nodeConfiguration(node.properties), {
     log: silentLog,
     clock: systemClock,
     random: systemRandom,
@@ -237,9 +235,7 @@ async function foundMessages(): Promise<readonly string[]> {
 }
 
 describe('master and slave configured by RocketMQ files', () => {
-  test("send results report the slave's availability, and the logs match after it returns", {
-    timeout: 60_000,
-  }, async () => {
+  test("send results report the slave's availability, and the logs match after it returns", async () => {
     const master = await startNode('SYNC_MASTER')
     await until('the master is ready', () => master.running?.status.isReady === true)
     expect((await send('alone')).status).toBe('SLAVE_NOT_AVAILABLE')
@@ -269,9 +265,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(first?.includes('without 49')).toBe(true)
   })
 
-  test('a slave authenticates to its master with the inner client credentials', {
-    timeout: 60_000,
-  }, async () => {
+  test('a slave authenticates to its master with the inner client credentials', async () => {
     const access = { authenticationEnabled: 'true', authorizationEnabled: 'true' }
     const inner = (secretKey: string) => ({
       ...access,
@@ -284,15 +278,13 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(unauthenticated.running?.status.leader).toBeNull()
   })
 
-  test('an ASYNC_MASTER does not wait for a slave', { timeout: 60_000 }, async () => {
+  test('an ASYNC_MASTER does not wait for a slave', async () => {
     const master = await startNode('ASYNC_MASTER')
     await until('the master is ready', () => master.running?.status.isReady === true)
     expect((await send('alone')).status).toBe('SEND_OK')
   })
 
-  test('a slave serves reads while its master is down, also after a restart, and follows again later', {
-    timeout: 60_000,
-  }, async () => {
+  test('a slave serves reads while its master is down, also after a restart, and follows again later', async () => {
     const master = await startNode('ASYNC_MASTER')
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -322,9 +314,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(await bodies('all-readers', 4)).toEqual(['a', 'b', 'c', 'd'])
   })
 
-  test('reports come from the slave while the master is down, and are marked as stale', {
-    timeout: 60_000,
-  }, async () => {
+  test('reports come from the slave while the master is down, and are marked as stale', async () => {
     const master = await startNode('ASYNC_MASTER')
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -357,9 +347,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(await api.call('getGroup', { group: 'readers' })).toMatchObject({ stale: ['broker-a'] })
   })
 
-  test('a consumer continues on the slave while the master is down, and commits when it returns', {
-    timeout: 60_000,
-  }, async () => {
+  test('a consumer continues on the slave while the master is down, and commits when it returns', async () => {
     const master = await startNode('ASYNC_MASTER')
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -396,9 +384,7 @@ describe('master and slave configured by RocketMQ files', () => {
     }
   })
 
-  test('while the master is down, existing groups resume and new groups start on the slave', {
-    timeout: 60_000,
-  }, async () => {
+  test('while the master is down, existing groups resume and new groups start on the slave', async () => {
     const master = await startNode('ASYNC_MASTER')
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -413,16 +399,14 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(master.running).toBeUndefined()
   })
 
-  test('a slave that starts first waits for its master', { timeout: 60_000 }, async () => {
+  test('a slave that starts first waits for its master', async () => {
     const slave = await startNode('SLAVE')
     expect(slave.running?.status).toMatchObject({ leader: null, isReady: false })
     await startNode('ASYNC_MASTER')
     await untilFollowing('n1')
   })
 
-  test('a wiped slave rejoins under a new id, and its old id is removed', {
-    timeout: 60_000,
-  }, async () => {
+  test('a wiped slave rejoins under a new id, and its old id is removed', async () => {
     await startNode('ASYNC_MASTER')
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -434,7 +418,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect((await admin?.members('broker-a'))?.removed).toEqual(['n1'])
   })
 
-  test('master and slave reconnect after an address change', { timeout: 60_000 }, async () => {
+  test('master and slave reconnect after an address change', async () => {
     const [master, slave] = [await startNode('ASYNC_MASTER'), await startNode('SLAVE')]
     await untilFollowing('n1')
     for (const moved of [slave, master]) {
@@ -447,7 +431,7 @@ describe('master and slave configured by RocketMQ files', () => {
     }
   })
 
-  test('two slaves rejoin after swapping their addresses', { timeout: 60_000 }, async () => {
+  test('two slaves rejoin after swapping their addresses', async () => {
     await startNode('ASYNC_MASTER')
     const first = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -466,7 +450,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilCaughtUp()
   })
 
-  test('haMasterAddress overrides the address from the name server', { timeout: 60_000 }, async () => {
+  test('haMasterAddress overrides the address from the name server', async () => {
     // An unreachable documentation address (RFC 5737).
     const master = await startNode('ASYNC_MASTER', { brokerIP2: '192.0.2.1' })
     await startNode('SLAVE', { haMasterAddress: `127.0.0.1:${master.properties['haListenPort']}` })
@@ -475,9 +459,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(members[0]?.peerAddress).toBe(`192.0.2.1:${master.properties['haListenPort']}`)
   })
 
-  test('a slave keeps its log and does not follow a master that lost its disk', {
-    timeout: 60_000,
-  }, async () => {
+  test('a slave keeps its log and does not follow a master that lost its disk', async () => {
     const [master, slave] = [await startNode('ASYNC_MASTER'), await startNode('SLAVE')]
     await untilFollowing('n1')
     await send('kept')
@@ -499,7 +481,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(await followers()).toBe('n0 voter synced')
   })
 
-  test('a slave stops cleanly while it is looking for its master', { timeout: 60_000 }, async () => {
+  test('a slave stops cleanly while it is looking for its master', async () => {
     const slave = await startNode('SLAVE')
     await slave.running?.close()
     expect(await slave.running?.ended).toBeUndefined()
@@ -539,5 +521,5 @@ describe('master and slave configured by RocketMQ files', () => {
       (await tablesState(client, slave.address)).digest,
     ])
     expect(states[1]).toBe(states[0])
-  }, 60_000)
+  })
 })

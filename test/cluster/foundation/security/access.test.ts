@@ -5,11 +5,12 @@ import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { Access, Admin, AdminConnection, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { GroupSettings } from '../../../../src/client/admin/consumer-groups/group-settings.ts'
 import { topicSettings } from '../../../../src/client/admin/topics/topic-configs.ts'
-import { startCluster, type Cluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { sendHeader } from '../../../gateway/remoting/bindings/request-headers.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 const app = { accessKey: 'app', secretKey: 'app-secret' }
@@ -46,9 +47,7 @@ async function send(
   }
 }
 
-test('enforces user permissions before and after a failover', {
-  timeout: 90_000,
-}, async () => {
+test('enforces user permissions before and after a failover', async () => {
   const { namesrv } = await start(3)
   const admin = new Admin({ namesrv, ...root })
   await admin.createTopic({ topic: 'orders' })
@@ -90,9 +89,7 @@ test('enforces user permissions before and after a failover', {
   connection.close()
 })
 
-test('scopes send ids and reply addresses by user, also through a follower and a failover', {
-  timeout: 90_000,
-}, async () => {
+test('scopes send ids and reply addresses by user, also through a follower and a failover', async () => {
   const { namesrv } = await start(3)
   const [asRoot, asApp] = [new AdminConnection({ namesrv, ...root }), new AdminConnection({ namesrv, ...app })]
   const [requester, replier] = [
@@ -133,7 +130,7 @@ test('scopes send ids and reply addresses by user, also through a follower and a
   }
 })
 
-test('no response contains a password, and none can be enabled remotely', { timeout: 60_000 }, async () => {
+test('no response contains a password, and none can be enabled remotely', async () => {
   const { namesrv } = await start(1)
   const connection = new AdminConnection({ namesrv, ...root })
   const address = cluster.nodes[0]?.address ?? ''
@@ -148,9 +145,7 @@ test('no response contains a password, and none can be enabled remotely', { time
   connection.close()
 })
 
-test('every node enforces ACL 1.0, also on requests forwarded by a node that has it disabled', {
-  timeout: 90_000,
-}, async () => {
+test('every node enforces ACL 1.0, also on requests forwarded by a node that has it disabled', async () => {
   const aclFile = join(mkdtempSync(join(tmpdir(), 'raftmq-acl-')), 'plain_acl.yml')
   onTestFinished(() => rmSync(dirname(aclFile), { recursive: true }))
   const properties: Record<string, string> = { aclEnable: 'true', aclFile }
@@ -174,9 +169,7 @@ test('every node enforces ACL 1.0, also on requests forwarded by a node that has
   }
 })
 
-test('a follower authenticates requests itself, and the leader does not check them again', {
-  timeout: 60_000,
-}, async () => {
+test('a follower authenticates requests itself, and the leader does not check them again', async () => {
   const { namesrv } = await start(3)
   const follower = cluster.nodes.find((node) => node !== cluster.leader())?.address ?? ''
   const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'TBW102' } }
@@ -187,9 +180,7 @@ test('a follower authenticates requests itself, and the leader does not check th
   connection.close()
 })
 
-test('a rolling restart enables access control without interrupting sends', {
-  timeout: 120_000,
-}, async () => {
+test('a rolling restart enables access control without interrupting sends', async () => {
   const properties: Record<string, string> = {}
   cluster = await startCluster({ nodes: 3, properties })
   const { namesrv } = cluster
@@ -215,9 +206,7 @@ test('a rolling restart enables access control without interrupting sends', {
   expect(await send(namesrv, root, 'others')).toBe('stored')
 })
 
-test('the Create permission is enough to update a topic or a group', {
-  timeout: 60_000,
-}, async () => {
+test('the Create permission is enough to update a topic or a group', async () => {
   const { namesrv } = await start(1)
   const [rootConnection, connection] = [
     new AdminConnection({ namesrv, ...root }),

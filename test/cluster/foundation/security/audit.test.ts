@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { readAuditLog } from '../../../../src/client/admin/access/audit.ts'
 import { Admin, AdminConnection } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { SeparateGroups } from '../../support/separate-groups.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 test('keeps the entries of the leader and of followers through a transfer, a leader kill and a restart', async () => {
   const cluster = opened(await startCluster())

@@ -7,13 +7,11 @@ import { fillers } from '../../../../chaos/abuse/tables.ts'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
 import type { TableBudgetName } from '../../../../src/broker/features.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../../testkit/operations.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { register as usage } from '../../../../src/cli/commands/access/usage.ts'
 import { Producer } from '../../../../src/client/index.ts'
 import { localNamesrvOptions } from '../../../../src/local-cluster/cluster-directory.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { startNamesrv } from '../../../../src/process/start-namesrv.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
@@ -21,7 +19,6 @@ import { ClusterSecret } from '../../../../src/lib/cluster-secret.ts'
 import { errorCode } from '../../../../src/lib/errors.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import type { Namesrv } from '../../../../src/namesrv/namesrv.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
@@ -30,7 +27,7 @@ import { observe } from '../../../../src/tools/doctor/observe.ts'
 import { freePorts } from '../../../../testkit/ports.ts'
 import { runWith, terminal } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
-import { TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 const eventually = { timeout: 60_000 }
 const root = { accessKey: 'root', secretKey: 'root-secret' }
@@ -63,10 +60,9 @@ async function startGroup(): Promise<void> {
       enableScriptFilter: true,
       maxStateBytes: 4 << 20,
       mqttMaxRetainedBytes: 4 << 20,
-      ...TOLERATE_STALLS,
       mqttNodeTimeoutMs: 600_000,
     }
-    return startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), {
+    return startBroker(nodeConfiguration(properties), {
       log: silentLog,
       clock: systemClock,
       random: systemRandom,

@@ -1,11 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { maxConnectionsFor } from '../../../../src/remoting/server.ts'
 import { freePorts } from '../../../../testkit/ports.ts'
@@ -13,6 +10,7 @@ import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
 import { pullHeader } from '../../../gateway/remoting/bindings/request-headers.ts'
 import { runtime, withRemoting } from '../../support/admin-calls.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 /** Starts a node that listens for clients on `listenPort`. */
 async function start(
@@ -35,7 +33,7 @@ async function start(
     ...options,
   }
   const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, ...limits }
-  const node = await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts)
+  const node = await startBroker(nodeConfiguration(properties), parts)
   onTestFinished(async () => {
     node.kill()
     await node.ended

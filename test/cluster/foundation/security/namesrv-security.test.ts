@@ -8,7 +8,7 @@ import { register as status } from '../../../../src/cli/commands/cluster/status.
 import { register as topic } from '../../../../src/cli/commands/messages/topic.ts'
 import { register as user } from '../../../../src/cli/commands/access/user.ts'
 import { Admin } from '../../../../src/client/admin/admin.ts'
-import { type Cluster, startCluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { ClusterSecret } from '../../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
@@ -19,6 +19,7 @@ import { ProvingClient } from '../../../../src/remoting/node-proof.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith, terminal } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const SECRET = '0123456789abcdef'
 const commands = runWith([acl, config, status, topic, user])
@@ -51,13 +52,13 @@ function impostor(cluster: Cluster, header: HeaderRecord, stateVersion: number) 
   return new ProvingClient(client, secret).invoke(cluster.namesrv, request, 10_000)
 }
 
-test('without access control, name server administration needs no credentials', { timeout: 60_000 }, async () => {
+test('without access control, name server administration needs no credentials', async () => {
   const { run } = await start()
   for (const line of ['config kv set n k v', 'config set orderMessageEnable=true'])
     expect((await run(line)).error).toBeUndefined()
 })
 
-test('with access control, the name server has the brokers verify administrators', { timeout: 60_000 }, async () => {
+test('with access control, the name server has the brokers verify administrators', async () => {
   const { run } = await start({
     authenticationEnabled: 'true',
     authorizationEnabled: 'true',
@@ -77,7 +78,7 @@ test('with access control, the name server has the brokers verify administrators
   expect((await run('topic list')).out).not.toMatch(/^T$/m)
 })
 
-test('a rejected leader reports it and regains its route from a silent impostor', { timeout: 120_000 }, async () => {
+test('a rejected leader reports it and regains its route from a silent impostor', async () => {
   const { cluster, run } = await start()
   using admin = new Admin({ namesrv: cluster.namesrv })
   await admin.createTopic({ topic: 'T' })
@@ -95,7 +96,7 @@ test('a rejected leader reports it and regains its route from a silent impostor'
   expect((await run('status')).error).toBeUndefined()
 })
 
-test('a second master with its own log is rejected and reported', { timeout: 60_000 }, async () => {
+test('a second master with its own log is rejected and reported', async () => {
   const { cluster, run } = await start()
   const response = await impostor(cluster, { raftmqLogId: 'another log', raftmqComplete: true }, 7)
   expect(response.remark).toContain('is also a live master of broker-a')

@@ -19,7 +19,7 @@ import {
 } from '../../../../src/broker/foundation/peers/peer-wire.ts'
 import { FEATURE_LEVEL } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
-import { type Cluster, startCluster } from '../../../../src/local-cluster/in-process-cluster.ts'
+import type { Cluster } from '../../../../src/local-cluster/in-process-cluster.ts'
 import { thisMachine } from '../../../../src/process/machine.ts'
 import { Admin, Producer } from '../../../../src/client/index.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
@@ -29,6 +29,7 @@ import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 
@@ -113,9 +114,7 @@ test.each(['authenticationEnabled', 'authorizationEnabled'])(
   },
 )
 
-test('rejects peers without the secret, bounds their buffers and still admits new members', {
-  timeout: 90_000,
-}, async () => {
+test('rejects peers without the secret, bounds their buffers and still admits new members', async () => {
   const { cluster, ports } = await start({
     authenticationEnabled: 'true',
     authorizationEnabled: 'true',
@@ -149,7 +148,7 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
   await expectWorking(cluster)
 })
 
-test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, async () => {
+test('an admitted peer cannot crash or poison a group', async () => {
   const { cluster, ports } = await start({ raftPeerSecretRequired: 'false' })
   const commands = [
     ['topics', 'explode', []],

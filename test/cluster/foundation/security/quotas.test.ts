@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { register as quotaCommand } from '../../../../src/cli/commands/access/quota.ts'
 import { Access, Admin, AdminConnection, Producer } from '../../../../src/client/index.ts'
 import { Usage } from '../../../../src/client/admin/access/usage.ts'
-import { type Cluster, startCluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { MQTT_TOPIC } from '../../../../src/message/topic-name.ts'
@@ -20,6 +20,7 @@ import { until } from '../../../support/until.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../../support/cluster-state.ts'
 import { Api, consoleOf } from '../../http-api/harness.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const upTo = (count: number): string[] => Array.from({ length: count }, (_, at) => String(at))
 
@@ -35,7 +36,7 @@ const pull = (address: string) =>
     return client.invoke(address, { code: RequestCode.PULL_MESSAGE, header }, 60_000)
   })
 
-describe('with three nodes', { timeout: 120_000 }, () => {
+describe('with three nodes', () => {
   let cluster: Cluster
   let admin: Admin
 
@@ -125,9 +126,7 @@ describe('with three nodes', { timeout: 120_000 }, () => {
   })
 })
 
-test('the CLI and the HTTP API change every broker group, and name one that is unreachable', {
-  timeout: 120_000,
-}, async () => {
+test('the CLI and the HTTP API change every broker group, and name one that is unreachable', async () => {
   const cluster = opened(await startCluster({ nodes: 1, brokers: 2 }))
   const quota = (...args: string[]) => runWith([quotaCommand])(['quota', ...args, '-n', cluster.namesrv])
   expect((await quota('set', 'user', '--default', '--bytes-per-second', '2MiB')).notes).toContain(
@@ -161,7 +160,7 @@ test('the CLI and the HTTP API change every broker group, and name one that is u
   expect(await api.call('deleteQuota', { type: 'group', name: 'g' })).toEqual({ pending: ['broker-b'] })
 })
 
-test('only administrators change quotas, and a user’s quota spares other users', { timeout: 120_000 }, async () => {
+test('only administrators change quotas, and a user’s quota spares other users', async () => {
   const initAuthenticationUser = '{"username":"root","password":"secret"}'
   const properties = { authenticationEnabled: 'true', authorizationEnabled: 'true', initAuthenticationUser }
   const cluster = opened(await startCluster({ nodes: 1, properties }))
@@ -186,7 +185,7 @@ test('only administrators change quotas, and a user’s quota spares other users
   await send('root', 60_000)
 })
 
-describe('with tenants', { timeout: 120_000 }, () => {
+describe('with tenants', () => {
   let cluster: Cluster
   let connection: AdminConnection
   let root: Admin

@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../../src/local-cluster/in-process-cluster.ts'
+import type { Cluster } from '../../../../src/local-cluster/in-process-cluster.ts'
 import { socketsByTls } from '../../../../src/client/core/client-tls.ts'
 import { Admin, type ClientTls, Producer, PullConsumer } from '../../../../src/client/index.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
@@ -15,6 +15,7 @@ import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { clientAs, tlsProperties } from '../../../support/certificates.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { until } from '../../../support/until.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const T = 'Secrets'
 
@@ -92,7 +93,7 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
     code: 'CLIENT_NO_NAMESRV',
     message: expect.stringContaining('it may require TLS'),
   })
-}, 60_000)
+})
 
 test('a rolling restart enables TLS without interrupting sends', async () => {
   const properties: Record<string, string> = {}
@@ -115,4 +116,4 @@ test('a rolling restart enables TLS without interrupting sends', async () => {
     }
   }
   expect(await bodiesOf(cluster, sent, clientAs())).toHaveLength(sent)
-}, 120_000)
+})

@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { pendingMessages } from '../../../../src/client/admin/messages/pending-messages.ts'
 import { Access, Admin, AdminConnection, Producer, TransactionProducer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { arrayOf, isCount, isString, shape } from '../../../../src/lib/guards.ts'
@@ -28,6 +27,7 @@ import {
   startNode,
   startRestored,
 } from '../../support/restored-groups.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const SLOW = { timeout: 240_000 }
 /** Segments expire at once, but are deleted only on request. */
@@ -87,7 +87,7 @@ async function source(options: Parameters<typeof startCluster>[0] = {}) {
 /** A time after everything that was stored so far, and before everything that will be. */
 async function moment(): Promise<string> {
   const timeMs = Date.now()
-  await vi.waitFor(() => expect(Date.now()).toBeGreaterThan(timeMs), { interval: 1 })
+  await vi.waitFor(() => expect(Date.now()).toBeGreaterThan(timeMs), { interval: 1, timeout: 60_000 })
   return new Date(timeMs).toISOString()
 }
 

@@ -12,7 +12,6 @@ import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { verifyBackup } from '../../../../src/tools/backup/backup-file.ts'
 import { HEAD_BYTES, SEALED_BYTES } from '../../../../src/tools/backup/encryption.ts'
 import { takeBackup } from '../../../../src/tools/backup/take-backup.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { bodies as amqpBodies, Client } from '../../../gateway/amqp/harness.ts'
@@ -20,14 +19,13 @@ import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { consume, newGroup, PATIENT, raftmq, restore, startNode } from '../../support/restored-groups.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 const app = { accessKey: 'app', secretKey: 'app-secret' }
 const emptied = (file: Record<string, string>) => ({ ...file, storePathRootDir: temporaryDirectory() })
 
-test('a group restored at other addresses has the messages, offsets, timers, transactions and users', {
-  timeout: 240_000,
-}, async () => {
+test('a group restored at other addresses has the messages, offsets, timers, transactions and users', async () => {
   const security = { authenticationEnabled: 'true', authorizationEnabled: 'true' }
   const initAuthenticationUser = '{"username":"root","password":"root-secret"}'
   const cluster = opened(
@@ -120,7 +118,7 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   await producer.send({ topic: 'T', body: 'the old group is undisturbed' })
 })
 
-test('restores a log that retention has shortened, with its queue offsets', { timeout: 240_000 }, async () => {
+test('restores a log that retention has shortened, with its queue offsets', async () => {
   const properties = { mappedFileSizeCommitLog: String(1024 * 1024), fileReservedTime: '0' }
   const cluster = opened(await startCluster({ nodes: 1, properties }))
   const connection = opened(new AdminConnection({ namesrv: cluster.namesrv }))
@@ -157,9 +155,7 @@ test('restores a log that retention has shortened, with its queue offsets', { ti
   expect(await another.send(keyed)).toMatchObject({ messageId, wasDeduplicated: true })
 })
 
-test('a group that is restored in place has the members of its log, also after those entries have expired', {
-  timeout: 240_000,
-}, async () => {
+test('a group that is restored in place has the members of its log, also after those entries have expired', async () => {
   const settings = { mappedFileSizeCommitLog: String(1024 * 1024), fileReservedTime: '0' }
   const { namesrv, nodes } = await newGroup(settings)
   const [kept = {}, replaced = {}, added = {}]: Record<string, string>[] = nodes
@@ -208,9 +204,7 @@ test('a group that is restored in place has the members of its log, also after t
   await consume({ namesrv }, 'readers', (bodies) => bodies.includes('2'))
 })
 
-test('restores JMS queues and durable subscriptions, and redelivers what was unacknowledged', {
-  timeout: 240_000,
-}, async () => {
+test('restores JMS queues and durable subscriptions, and redelivers what was unacknowledged', async () => {
   const cluster = opened(await startCluster({ nodes: 1, amqp: true }))
   const identity = { container_id: 'billing' }
   const durable = [{ address: 'topic://news', durable: 2 }, { name: 'all' }] as const

@@ -1,7 +1,6 @@
 /** Nodes reuse request and log buffers (decision 21). A small cache and a slow reader would expose premature reuse. */
 import { expect, test } from 'vitest'
 import { Admin, Producer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { PullFlag, RequestCode, SerializeType } from '../../../../src/remoting/codes.ts'
@@ -10,6 +9,7 @@ import { FrameSplitter } from '../../../../src/net/frame.ts'
 import { encodeFrame } from '../../../../src/remoting/frame-writer.ts'
 import { nodeSockets } from '../../../../src/net/sockets.ts'
 import { opened } from '../../../support/open.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const TOPIC = 'used'
 /** Enough data to overflow the socket buffers of an unread connection. */
@@ -38,7 +38,7 @@ function pullFrame(queueOffset: number): Buffer {
   return encodeFrame({ ...head, opaque: queueOffset }, { header })
 }
 
-test('a slow consumer receives every message intact', { timeout: 60_000 }, async () => {
+test('a slow consumer receives every message intact', async () => {
   const cluster = opened(await startCluster({ properties: { tailCacheBytes: String(256 * 1024) } }))
   const admin = opened(new Admin({ namesrv: cluster.namesrv }))
   await admin.createTopic({ topic: TOPIC, queues: 1 })

@@ -3,22 +3,20 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { register } from '../../../../src/cli/commands/cluster/clean.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
-import { thisMachine } from '../../../../src/process/machine.ts'
 import { startNamesrv } from '../../../../src/process/start-namesrv.ts'
 import { localNamesrvOptions } from '../../../../src/local-cluster/cluster-directory.ts'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { type Clock, systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog, type Log } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 const cli = runWith([register])
 const warnings: string[] = []
@@ -33,7 +31,7 @@ const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicM
 
 async function start(properties: Readonly<Record<string, string>>): Promise<RunningBroker> {
   const parts = { log, clock, random: systemRandom, pid: process.pid }
-  return opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
+  return opened(await startBroker(nodeConfiguration(properties), parts))
 }
 
 interface GrowingGroup {
@@ -99,9 +97,7 @@ async function startCorrupt(corrupt: (segment: Buffer) => void): Promise<Growing
   }
 }
 
-test('a single node with a corrupt message grows to three, and the new nodes serve all other messages', {
-  timeout: 90_000,
-}, async () => {
+test('a single node with a corrupt message grows to three, and the new nodes serve all other messages', async () => {
   const group = await startCorrupt((bytes) => bytes.write('X', bytes.indexOf('9 of many') + 2))
   await group.add('n1')
   await until('the leader reports the unrecoverable entry', () =>
@@ -132,9 +128,7 @@ test('a single node with a corrupt message grows to three, and the new nodes ser
   expect(seen.toSorted((a, b) => a - b)).toEqual(all.filter((at) => at !== 9))
 })
 
-test('a corrupt topic creation blocks the initial sync until the operator deletes that segment', {
-  timeout: 90_000,
-}, async () => {
+test('a corrupt topic creation blocks the initial sync until the operator deletes that segment', async () => {
   const group = await startCorrupt((bytes) => bytes.write('X', bytes.indexOf('traffic')))
   await group.add('n1')
   await until('the leader reports the unrecoverable entry', () =>

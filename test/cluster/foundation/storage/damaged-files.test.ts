@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { Admin, Producer } from '../../../../src/client/index.ts'
-import { type Cluster, type ClusterNode, startCluster } from '../../../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { errorMessage } from '../../../../src/lib/errors.ts'
 import { type Log, silentLog } from '../../../../src/lib/log.ts'
@@ -25,6 +25,7 @@ import { until } from '../../../support/until.ts'
 import { runtime, tablesState, withRemoting } from '../../support/admin-calls.ts'
 import { converged, deleteOldSegments, leaderOf } from '../../support/cluster-state.ts'
 import { copyTree } from '../../../../testkit/copy-tree.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const levelDbKinds = (name: string): [string, RegExp][] => [
   [`${name}/CURRENT`, new RegExp(`^${name}/CURRENT$`)],

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { Producer } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { restrictDirectory } from '../../../../src/lib/private-files.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const posix = test.skipIf(process.platform === 'win32')
 const modeOf = (path: string): string => (statSync(path).mode & 0o7777).toString(8)

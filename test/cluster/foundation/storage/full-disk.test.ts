@@ -4,14 +4,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { startBroker } from '../../../../src/server/main.ts'
-import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import type { RunningBroker } from '../../../../src/server/running-broker.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { thisMachine } from '../../../../src/process/machine.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
-import { propertiesOf } from '../../../../src/lib/properties.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import type { RemotingClient } from '../../../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
@@ -22,6 +20,7 @@ import { ForwardedSession } from '../../../../src/broker/foundation/api/context.
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../../testkit/operations.ts'
+import { nodeConfiguration } from '../../../support/cluster.ts'
 
 let dir = ''
 let running: RunningBroker | undefined
@@ -80,17 +79,18 @@ async function start(
     cleanFileForciblyEnable: 'true',
     ...properties,
   }
-  running = await startBroker(
-    readBrokerOptions(propertiesOf(all, 'a test'), { ...thisMachine(), namesrvAddr: undefined }),
-    { log: silentLog, clock, random: systemRandom, pid: process.pid, fileSystem: disk },
-  )
+  running = await startBroker(nodeConfiguration(all, { ...thisMachine(), namesrvAddr: undefined }), {
+    log: silentLog,
+    clock,
+    random: systemRandom,
+    pid: process.pid,
+    fileSystem: disk,
+  })
   await until('the broker is the leader', () => running?.status.isReady)
   return `127.0.0.1:${port}`
 }
 
-test('deletes old segments and accepts sends again after another program fills the disk', {
-  timeout: 60_000,
-}, async () => {
+test('deletes old segments and accepts sends again after another program fills the disk', async () => {
   const disk = new FaultyFileSystem()
   const address = await start(disk)
   await withRemoting(async (client) => {
@@ -105,9 +105,7 @@ test('deletes old segments and accepts sends again after another program fills t
   })
 })
 
-test('scheduled messages survive a repeatedly full disk and do not block sends', {
-  timeout: 60_000,
-}, async () => {
+test('scheduled messages survive a repeatedly full disk and do not block sends', async () => {
   const disk = new FaultyFileSystem()
   disk.capacityBytes = 3_000_000
   const address = await start(disk, { messageDelayLevel: '8s' })
@@ -127,9 +125,7 @@ test('scheduled messages survive a repeatedly full disk and do not block sends',
   })
 })
 
-test('the keys of a compacted topic survive a repeatedly full disk, of which they get a bounded part', {
-  timeout: 60_000,
-}, async () => {
+test('the keys of a compacted topic survive a repeatedly full disk, of which they get a bounded part', async () => {
   const disk = new FaultyFileSystem()
   disk.capacityBytes = 3_000_000
   const address = await start(disk)
@@ -171,9 +167,7 @@ const limit = (topic: string, attributes: Record<string, string>) =>
   call('updateTopics', { topics: [topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1, attributes })] })
 const storageOf = async (topic: string) => present((await call('getTopicStorage', { topics: [topic] }))[0], topic)
 
-test('a busy topic evicts counted messages, but not those that a backlog limit protects', {
-  timeout: 60_000,
-}, async () => {
+test('a busy topic evicts counted messages, but not those that a backlog limit protects', async () => {
   const disk = new FaultyFileSystem()
   disk.capacityBytes = 3_000_000
   const address = await start(disk)
@@ -195,7 +189,7 @@ test('a busy topic evicts counted messages, but not those that a backlog limit p
   })
 })
 
-test('a clock that jumps expires no message early, and delays none for ever', { timeout: 60_000 }, async () => {
+test('a clock that jumps expires no message early, and delays none for ever', async () => {
   const DAY_MS = 86_400_000
   let shiftMs = 0
   const address = await start(

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { allGroupConfigs } from '../../../../src/client/admin/base/config-tables.ts'
 import { AdminConnection } from '../../../../src/client/index.ts'
-import { startCluster } from '../../../../src/index.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { opened } from '../../../support/open.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 test('the admin client reads a table of several pages', async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))

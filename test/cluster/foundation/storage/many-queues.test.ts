@@ -1,11 +1,12 @@
 /** SEND_TO_MANY_QUEUES against a real three-node group. */
 import { expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
-import { type Cluster, startCluster } from '../../../../src/index.ts'
+import type { Cluster } from '../../../../src/index.ts'
 import { decodePartResults, encodeSendParts, sendPartLength } from '../../../../src/message/send-parts.ts'
 import { RaftmqCode } from '../../../../src/remoting/codes.ts'
 import { opened } from '../../../support/open.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 const TOPICS = Array.from({ length: 20 }, (_, n) => `many-${n}`)
 
@@ -33,9 +34,7 @@ async function consume(namesrv: string, wanted: readonly string[]): Promise<Set<
   return bodies
 }
 
-test('a multi-topic producer loses no acknowledged message when the leader is killed', {
-  timeout: 60_000,
-}, async () => {
+test('a multi-topic producer loses no acknowledged message when the leader is killed', async () => {
   const cluster = await start()
   await using producer = new Producer({ namesrv: cluster.namesrv })
   await producer.start()
@@ -57,7 +56,7 @@ test('a multi-topic producer loses no acknowledged message when the leader is ki
   expect((await consume(cluster.namesrv, sent)).size).toBe(sent.length)
 })
 
-test('a follower forwards the request and returns one result per part', { timeout: 60_000 }, async () => {
+test('a follower forwards the request and returns one result per part', async () => {
   const cluster = await start()
   const parts = ['many-0', 'many-1', 'SCHEDULE_TOPIC_XXXX'].map((topic) => ({
     queue: { queueId: 0 },

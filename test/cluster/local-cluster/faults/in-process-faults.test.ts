@@ -1,8 +1,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Admin, Producer } from '../../../../src/client/index.ts'
-import { type Cluster, type ClusterNode, startCluster } from '../../../../src/index.ts'
+import type { Cluster, ClusterNode } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { opened } from '../../../support/open.ts'
+import { startCluster } from '../../../support/cluster.ts'
 
 async function start(nodes = 3): Promise<{ cluster: Cluster; leader: ClusterNode; send: () => Promise<unknown> }> {
   const cluster = await startCluster({ nodes })

@@ -1,0 +1,62 @@
+// Runs the tests with Node.js for Windows under Wine. That shows whether the code runs, not how fast or how durably.
+import { spawnSync } from 'node:child_process'
+import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { main, root } from './steps.mjs'
+
+const USAGE =
+  'npm run test:wine: runs npm test and the first steps of the last commit under Wine; needs micromamba, and root or the installed packages'
+const PACKAGES = ['wine', 'wine64', 'binutils-mingw-w64-x86-64']
+const TIMEOUT_MS = 60 * 60_000
+
+await main(() => {
+  const cwd = mkdtempSync(join(tmpdir(), 'raftmq-wine-'))
+  const env = {
+    // The variables of `npm run` have paths of Linux.
+    ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(npm_|NODE$|INIT_CWD$)/.test(name))),
+    DEBIAN_FRONTEND: 'noninteractive',
+    LANG: 'C.UTF-8',
+    WINEDEBUG: '-all',
+    WINEDLLOVERRIDES: 'mscoree,mshtml=',
+    WINEPATH: `Z:${cwd}/node`.replaceAll('/', '\\'),
+    WINEPREFIX: join(cwd, 'prefix'),
+  }
+  const run = (...command) => {
+    const { status, error } = spawnSync(command[0], command.slice(1), { cwd, env, stdio: ['ignore', 'ignore', 2] })
+    if (status !== 0) throw new Error(`${command.join(' ')} failed: ${error?.message ?? `exit code ${status}`}`)
+  }
+  try {
+    if (['wine', 'x86_64-w64-mingw32-ld'].some((program) => spawnSync(program, ['--version']).status !== 0)) {
+      run('apt-get', 'update')
+      run('apt-get', 'install', '-y', '--no-install-recommends', ...PACKAGES)
+    }
+    run('micromamba', 'create', '-y', '-p', join(cwd, 'node'), '-c', 'conda-forge', '--platform', 'win-64', 'nodejs=22')
+    run('wine', 'winecfg', '-v', 'win10')
+    // The build tools need one function that Wine 8 lacks.
+    const library = join(env.WINEPREFIX, 'drive_c/windows/system32/bcryptprimitives.dll')
+    if (!existsSync(library)) {
+      writeFileSync(
+        join(cwd, 'prng.def'),
+        'LIBRARY bcryptprimitives\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n',
+      )
+      run('x86_64-w64-mingw32-as', '-o', 'empty.o', '/dev/null')
+      run('x86_64-w64-mingw32-ld', '--shared', '-e', '0', '-o', library, 'empty.o', 'prng.def')
+    }
+    const clone = join(env.WINEPREFIX, 'drive_c/我的 项目/raftmq')
+    mkdirSync(clone, { recursive: true })
+    // This is the default of Git for Windows.
+    run('git', 'clone', '--quiet', '--config', 'core.autocrlf=true', root, clone)
+    // Node.js cannot write to a Linux pipe under Wine.
+    const log = openSync(join(cwd, 'test.log'), 'w')
+    const options = { cwd: clone, env, stdio: ['ignore', log, log], timeout: TIMEOUT_MS }
+    const { status } = spawnSync('wine', ['cmd', '/c', 'npm test -- --project=unit --project=first-steps'], options)
+    closeSync(log)
+    console.log(readFileSync(join(cwd, 'test.log'), 'utf8'))
+    return status ?? 1
+  } finally {
+    // This ends only the processes of WINEPREFIX.
+    spawnSync('wineserver', ['--kill'], { env })
+    rmSync(cwd, { recursive: true, force: true, maxRetries: 5 })
+  }
+}, USAGE)
