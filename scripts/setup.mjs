@@ -111,6 +111,8 @@ async function run(script, args, options) {
   if (code !== 0) throw new Error(code === KILLED ? 'it was interrupted' : 'see the errors above', { cause: code })
 }
 
+const runNpm = (...args) => run(npm(), [...args, '--loglevel=error'], { env: { RAFTMQ_SKIP_BUILD: '1' } })
+
 async function withProgress(label, work) {
   console.error(label)
   let elapsedMs = 0
@@ -137,15 +139,14 @@ async function install(tools) {
   const wanted = all.filter(([name]) => tools.includes(name) || existsSync(inRoot('node_modules', name)))
   // npm cannot select among the development dependencies, but it can treat some as production dependencies for one run.
   const selection = ['--omit=dev', '--save-prod', ...wanted.map(([name, version]) => `${name}@${version}`)]
-  const runNpm = (...args) => run(npm(), [...args, '--loglevel=error'], { env: { RAFTMQ_SKIP_BUILD: '1' } })
   await mkdir(inRoot(INSTALLING), { recursive: true })
   try {
     await runNpm('install', ...(wanted.length < all.length ? selection : ['--include=dev']), '--no-save')
     // Only `npm ci` guarantees the packages of the lock file.
     if (!matchesLockFile(tools)) await runNpm('ci', '--include=dev')
   } catch (error) {
-    // npm has undone its changes, unless it was killed.
-    if (error.cause !== KILLED) await remove(INSTALLING)
+    // Without a network, npm undoes its changes, and the packages from before remain usable.
+    if (error.cause !== KILLED && matchesLockFile([])) await remove(INSTALLING)
     throw error
   }
   await remove(INSTALLING)

@@ -10,6 +10,8 @@ const USAGE =
 const PACKAGES = ['wine', 'wine64', 'binutils-mingw-w64-x86-64']
 const TIMEOUT_MS = 60 * 60_000
 
+const onDriveZ = (path) => `Z:${path.replaceAll('/', '\\')}`
+
 await main(() => {
   const cwd = mkdtempSync(join(tmpdir(), 'raftmq-wine-'))
   const env = {
@@ -19,7 +21,7 @@ await main(() => {
     LANG: 'C.UTF-8',
     WINEDEBUG: '-all',
     WINEDLLOVERRIDES: 'mscoree,mshtml=',
-    WINEPATH: `Z:${cwd}/node`.replaceAll('/', '\\'),
+    WINEPATH: onDriveZ(join(cwd, 'node')),
     WINEPREFIX: join(cwd, 'prefix'),
   }
   const run = (...command) => {
@@ -47,6 +49,10 @@ await main(() => {
     mkdirSync(clone, { recursive: true })
     // This is the default of Git for Windows.
     run('git', 'clone', '--quiet', '--config', 'core.autocrlf=true', root, clone)
+    // npm cannot connect to a registry under Wine 8, so it installs from a cache that is filled here.
+    run('npm', 'ci', '--prefix', clone, '--cache', join(cwd, 'cache'), '--os=win32', '--cpu=x64', '--ignore-scripts')
+    rmSync(join(clone, 'node_modules'), { recursive: true })
+    Object.assign(env, { npm_config_cache: onDriveZ(join(cwd, 'cache')), npm_config_offline: 'true' })
     // Node.js cannot write to a Linux pipe under Wine.
     const log = openSync(join(cwd, 'test.log'), 'w')
     const options = { cwd: clone, env, stdio: ['ignore', log, log], timeout: TIMEOUT_MS }

@@ -100,7 +100,7 @@ test('the stock Java client receives the earlier message and its own', { timeout
   await java.call('producer', { id: 'p', group: 'writers' })
   await java.send('p', { topic: 'demo', body: 'from-java' })
   await java.call('push', { id: 'c', group: 'readers', topic: 'demo' })
-  const bodies = (): ReadonlySet<string> => new Set(java.received('c').map(({ body }) => body))
+  const bodies = () => new Set(java.received('c').map(({ body }) => body))
   await until('both messages', () => bodies().size === 2, 120_000)
   expect(bodies()).toEqual(new Set(['hello', 'from-java']))
 })

@@ -225,6 +225,9 @@ class Member implements ClusterNode {
   }
 }
 
+/** Also closes a node that is starting or was killed, so that nothing writes to the directory after it is deleted. */
+const closeMember = async ({ latest }: Member): Promise<void> => (await latest?.catch(() => undefined))?.close()
+
 class InProcessCluster implements Cluster {
   readonly #dir: string
   readonly #options: StartClusterOptions
@@ -451,11 +454,9 @@ class InProcessCluster implements Cluster {
   }
 
   async #close(): Promise<void> {
-    // Also close nodes that are starting or were killed, so that nothing writes to the directory after it is deleted.
-    const close = async ({ latest }: Member): Promise<void> => (await latest?.catch(() => undefined))?.close()
     // Leaders stop last. They would otherwise spend an election timeout on handing over to a node that is stopping.
-    await Promise.all(this.#members.filter(({ status }) => status?.role !== 'leader').map(close))
-    await Promise.all(this.#members.map(close))
+    await Promise.all(this.#members.filter(({ status }) => status?.role !== 'leader').map(closeMember))
+    await Promise.all(this.#members.map(closeMember))
     await this.#namesrv?.close()
     if (this.#options.dir === undefined) await rm(this.#dir, { recursive: true, force: true })
   }
