@@ -16,6 +16,7 @@ import { opened } from './support/open.ts'
 import { type Run, watched } from './support/package-processes.ts'
 import { TOLERATE_STALLS_ENVIRONMENT } from './support/tolerate-stalls.ts'
 import { until } from './support/until.ts'
+import { allowFetch } from './support/system.ts'
 
 const home = temporaryDirectory('first-steps')
 const clone = join(home, '我的 项目', 'raftmq')
@@ -80,6 +81,7 @@ test('npm start runs a cluster that delivers a message and serves the console', 
   await cluster.waitForOutput('Cluster ready')
   await run(readme('Quick start', 'npx raftmq produce'))
   expect(await run(`${readme('Quick start', 'npx raftmq consume')} --count 1`)).toBe('hello\n')
+  allowFetch()
   expect(await (await fetch(`http://127.0.0.1:${port + 1}`)).text()).toContain('/assets/')
   await run(`node examples/batch.mjs ${namesrv}`)
   expect(['typescript', 'oxlint', 'vitest'].filter(isInstalled)).toEqual([])

@@ -35,6 +35,9 @@ export function readProcFile(name: string): string | undefined {
   }
 }
 
+/** A path in a form that can be compared with another. Windows accepts both separators, even within one path. */
+export const withSlashes = (path: string): string => (isWindows ? path.replaceAll('\\', '/') : path)
+
 /** Makes the creations, renames and removals in a directory durable. Rejects with the system's error. */
 export async function fsyncDirectory(path: string): Promise<void> {
   if (!platformHas.directorySync) return

@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { loadClusterSecret } from '../../src/process/cluster-secret-file.ts'
 import { ensureLocalSecret, localSecretFile } from '../../src/local-cluster/cluster-directory.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
+import { platformHas } from '../../src/lib/platform.ts'
 
 const OLD = 'old-0123456789abcdef'
 const NEW = 'new-0123456789abcdef'
@@ -60,5 +61,5 @@ test('a local cluster generates its secret once, readable by its owner only', ()
   const first = readFileSync(localSecretFile(dir), 'utf8')
   ensureLocalSecret(dir)
   expect(readFileSync(localSecretFile(dir), 'utf8')).toBe(first)
-  expect(statSync(localSecretFile(dir)).mode & 0o777).toBe(0o600)
+  if (platformHas.fileModes) expect(statSync(localSecretFile(dir)).mode & 0o777).toBe(0o600)
 })

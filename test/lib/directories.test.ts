@@ -5,20 +5,24 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { nodeTextFiles } from '../../src/namesrv/text-files.ts'
 import { nodeFileSystem } from '../../src/store/index.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { platformHas } from '../../src/lib/platform.ts'
 
-test('a file in new directories is durable together with every name that leads to it', () => {
-  const top = temporaryDirectory()
-  const synced = new Set<number>()
-  const spy = vi.spyOn(fs, 'fsyncSync').mockImplementation((file) => void synced.add(fs.fstatSync(file).ino))
-  syncBuiltinESMExports()
-  onTestFinished(() => {
-    spy.mockRestore()
+test.runIf(platformHas.directorySync)(
+  'a file in new directories is durable together with every name that leads to it',
+  () => {
+    const top = temporaryDirectory()
+    const synced = new Set<number>()
+    const spy = vi.spyOn(fs, 'fsyncSync').mockImplementation((file) => void synced.add(fs.fstatSync(file).ino))
     syncBuiltinESMExports()
-  })
-  nodeTextFiles.write(join(top, 'a/b/file'), 'text')
-  const unsynced = ['', 'a', 'a/b', 'a/b/file'].filter((name) => !synced.has(fs.statSync(join(top, name)).ino))
-  expect(unsynced).toEqual([])
-})
+    onTestFinished(() => {
+      spy.mockRestore()
+      syncBuiltinESMExports()
+    })
+    nodeTextFiles.write(join(top, 'a/b/file'), 'text')
+    const unsynced = ['', 'a', 'a/b', 'a/b/file'].filter((name) => !synced.has(fs.statSync(join(top, name)).ino))
+    expect(unsynced).toEqual([])
+  },
+)
 
 test('locking makes the name of a directory durable even if someone else created it', async () => {
   const top = fs.realpathSync(temporaryDirectory())

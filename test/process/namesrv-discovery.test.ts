@@ -8,6 +8,7 @@ import { deferred } from '../../src/lib/deferred.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { freePorts } from '../../testkit/ports.ts'
+import { allowFetch } from '../support/system.ts'
 
 /** `refresh` runs the next query and resolves with the name servers after it. */
 async function discover(settings: Record<string, string | boolean>, dns = new Map<string, string[]>()) {
@@ -30,6 +31,7 @@ async function discover(settings: Record<string, string | boolean>, dns = new Ma
 }
 
 test('follows the address server, and keeps its last valid list', async () => {
+  allowFetch()
   let response = { status: 200, text: 'a:1;b:2\r\nignored' }
   const server = createServer(({ url }, out) => {
     out.writeHead(url === '/rocketmq/eu' ? response.status : 404, { connection: 'close' }).end(response.text)

@@ -8,7 +8,7 @@ const nodeEnvironment = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv => nodeProce
 function memoryReducerWith(given: string[]): string | undefined {
   const { execArgv } = nodeProcessOptions({ env: {}, execArgv: given })
   const output = execFileSync(process.execPath, [...execArgv, '--v8-options'], { encoding: 'utf8' })
-  return /^ +--memory-reducer .*\n.*default: (\S+)/m.exec(output)?.[1]
+  return /^ +--memory-reducer .*\r?\n.*default: (\S+)/m.exec(output)?.[1]
 }
 
 describe('node environment', () => {

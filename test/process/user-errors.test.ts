@@ -6,6 +6,7 @@ import { makeDirectory } from '../../src/lib/directories.ts'
 import { changePropertiesFile, readPropertiesFile } from '../../src/process/properties-file.ts'
 import { describeError } from '../../src/process/user-errors.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { hasSymlinks } from '../support/system.ts'
 
 async function messageOf(work: () => unknown): Promise<string> {
   try {
@@ -85,7 +86,7 @@ test('rejects a file that is not a server configuration and names it', async () 
   expect(readPropertiesFile(file, isKnown).entries.map(({ key }) => key)).toEqual(['listenPort', `${'y'.repeat(60)}…`])
 })
 
-test('updating a properties file preserves comments, other lines and symbolic links', () => {
+test.runIf(hasSymlinks)('updating a properties file preserves comments, other lines and symbolic links', () => {
   const directory = temporaryDirectory()
   const [file, link] = [join(directory, 'broker.conf'), join(directory, 'link.conf')]
   writeFileSync(file, '# ours\nbrokerName = b\n\n# larger since May\nmaxMessageSize = 1024\n')

@@ -356,9 +356,9 @@ describe('limits', () => {
   test('does not deadlock when both ends have a large backlog', async () => {
     const { address } = await start({ limits: { outgoingBytesSoftMax: 65_536 } })
     const client = newClient()
-    const request = { ...echo('much'), body: Buffer.alloc(16_384) }
-    const responses = await Promise.all(Array.from({ length: 1_500 }, () => client.invoke(address, request, 10_000)))
-    expect(responses.every(({ code, body }) => code === 0 && body.length === 16_384)).toBe(true)
+    const request = { ...echo('much'), body: Buffer.alloc(65_536) }
+    const responses = await Promise.all(Array.from({ length: 400 }, () => client.invoke(address, request, 10_000)))
+    expect(responses.every(({ code, body }) => code === 0 && body.length === 65_536)).toBe(true)
   })
 
   test('rejects requests above outgoingBytesRequestMax', async () => {

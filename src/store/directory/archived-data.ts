@@ -7,6 +7,7 @@
  */
 import { errorCode } from '../../lib/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
+import { withSlashes } from '../../lib/platform.ts'
 
 const MARKER = 'archive-pending'
 const ARCHIVE_NAME = 'archive'
@@ -39,11 +40,12 @@ export async function archiveIfMarked(fileSystem: FileSystem, directories: reado
     for (const name of await fileSystem.readdir(directory)) {
       if (NOT_ARCHIVED.test(name)) continue
       const path = `${directory}/${name}`
+      const isListed = directories.map(withSlashes).includes(withSlashes(path))
       // Leave a symlink to a separate log disk in place.
-      if (directories.includes(path) && (await fileSystem.isLink(path))) continue
+      if (isListed && (await fileSystem.isLink(path))) continue
       await fileSystem.rename(path, `${directory}/${ARCHIVE_NAME}/${name}`).catch((error: unknown) => {
         // A mount point cannot be renamed. Its contents are archived inside it, as the next entry of `directories`.
-        if (errorCode(error) !== 'EBUSY' || !directories.includes(path)) throw error
+        if (errorCode(error) !== 'EBUSY' || !isListed) throw error
       })
     }
     await fileSystem.fsyncDirectory(`${directory}/${ARCHIVE_NAME}`)

@@ -20,6 +20,7 @@ import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
 import { segmentOffset } from '../segment/segment.ts'
 import { SlotFile } from '../fs/slot-file.ts'
+import { withSlashes } from '../../lib/platform.ts'
 
 /** Format 1 was that of development builds. Later changes belong to a feature level, which the identity records. */
 const DIRECTORY_FORMAT = 2
@@ -243,7 +244,8 @@ async function lockAll({ fileSystem, path, segmentDirectory }: DataDirectoryDeps
   }
 }
 
-const isWithin = (directory: string, path: string): boolean => path === directory || path.startsWith(`${directory}/`)
+const isWithin = (directory: string, path: string): boolean =>
+  withSlashes(`${path}/`).startsWith(withSlashes(`${directory}/`))
 
 function directoriesOf({ path, segmentDirectory }: DataDirectoryDeps): readonly string[] {
   return segmentDirectory === undefined ? [path] : [path, segmentDirectory]

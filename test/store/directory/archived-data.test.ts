@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { markForArchiving, archiveIfMarked } from '../../../src/store/directory/archived-data.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { hasSymlinks } from '../../support/system.ts'
 
 /** A data directory and a separate segment directory. */
 function directories(): readonly [own: string, log: string] {
@@ -52,7 +53,7 @@ test('archives a log on its own mount point inside that mount', async () => {
   const mounted = {
     ...nodeFileSystem,
     rename: (from: string, to: string) =>
-      from === log
+      join(from) === log
         ? Promise.reject(Object.assign(new Error('resource busy'), { code: 'EBUSY' }))
         : nodeFileSystem.rename(from, to),
   }
@@ -70,7 +71,7 @@ function linked(): { readonly dataDirectory: string; readonly log: string; reado
   return { dataDirectory, log, disk }
 }
 
-describe('a segment directory that is a symlink to another disk', () => {
+describe.runIf(hasSymlinks)('a segment directory that is a symlink to another disk', () => {
   test('is archived on that disk and stays linked', async () => {
     const { dataDirectory, log, disk } = linked()
     await markForArchiving(nodeFileSystem, [dataDirectory, log])

@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { hasSymlinks } from '../../support/system.ts'
 
 /** Takes the same operating-system lock as `lockDirectory`, without needing a build. */
 const PROGRAM = `
@@ -34,7 +35,7 @@ test('excludes another process whatever PID is recorded, until the holder is kil
   await (await nodeFileSystem.lock(directory)).release()
 })
 
-test('rejects a second attempt by the same process under any path, and stays held', async () => {
+test.runIf(hasSymlinks)('rejects a second attempt by the same process under any path, and stays held', async () => {
   const [directory, link] = [temporaryDirectory(), join(temporaryDirectory(), 'link')]
   symlinkSync(directory, link)
   const lock = await nodeFileSystem.lock(directory)

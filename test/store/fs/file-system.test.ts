@@ -8,6 +8,7 @@ import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { hasSymlinks } from '../../support/system.ts'
 
 fileSystemSuite('the real file system', async () => {
   const directory = temporaryDirectory()
@@ -156,7 +157,7 @@ describe('the fault-injecting file system', () => {
   })
 })
 
-test('isLink is true for a dangling symlink', async () => {
+test.runIf(hasSymlinks)('isLink is true for a dangling symlink', async () => {
   const directory = temporaryDirectory()
   fs.symlinkSync(join(directory, 'elsewhere'), join(directory, 'a'))
   fs.mkdirSync(join(directory, 'b'))

@@ -6,6 +6,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { DescriptorPool } from '../../../src/store/fs/descriptor-pool.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
+import { isWine } from '../../support/system.ts'
 
 const MIB = 1024 * 1024
 
@@ -21,7 +22,8 @@ function sparseFile(): { path: string; mebibytes: () => number } {
   return { path, mebibytes: () => fstatSync(fd).size / MIB }
 }
 
-test('unlink removes the name first, then frees the file in steps while it may', async () => {
+// Under Wine, an unlinked file keeps its name while it is open.
+test.skipIf(isWine)('unlink removes the name first, then frees the file in steps while it may', async () => {
   const { path, mebibytes } = sparseFile()
   const namedSizes = new Set<number>()
   await nodeFileSystem.unlink(path, () => {
@@ -32,7 +34,7 @@ test('unlink removes the name first, then frees the file in steps while it may',
   await nodeFileSystem.unlink(path, () => true)
 })
 
-test('unlink keeps the contents of a file that has another hard link', async () => {
+test.skipIf(isWine)('unlink keeps the contents of a file that has another hard link', async () => {
   const { path, mebibytes } = sparseFile()
   linkSync(path, `${path}.copy`)
   await nodeFileSystem.unlink(path, () => true)
