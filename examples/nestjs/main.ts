@@ -1,5 +1,5 @@
 // A NestJS microservice with a request handler, an event handler and an injected client.
-// npm start; npx tsc -p examples/nestjs && node examples/nestjs/dist/main.js [namesrv]
+// npm start; npm run build && npx tsc -p examples/nestjs && node examples/nestjs/dist/main.js [namesrv]
 import process from 'node:process'
 import { Controller, Injectable, Module } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
