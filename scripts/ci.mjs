@@ -46,7 +46,11 @@ const quick = [
   { name: 'check', minutes: 10, command: () => script('check') },
   { name: 'test', minutes: 20, command: () => script('test') },
   { name: 'sim-core', minutes: 15, command: () => script('sim', '--seeds', '1000') },
-  { name: 'sim-scopes', minutes: 15, command: () => script('sim', '--scope', 'all', '--seeds', `${QUICK_SEEDS}`) },
+  {
+    name: 'sim-scopes',
+    minutes: 15,
+    command: () => script('sim', '--scope', 'all', '--seeds', `${QUICK_SEEDS}`, '--self-test'),
+  },
   { name: 'first-steps', minutes: 20, command: () => script('test', '--project=first-steps') },
 ]
 

@@ -2,6 +2,7 @@
 import { scopes, type Scope } from './scopes.ts'
 import type { Mode, NodeCount, SeedReport } from './seed-run.ts'
 import { Counts, type CountsByName } from './runtime/counts.ts'
+import { twice } from './self-test.ts'
 
 /** Settings shared by all seeds of a campaign. */
 export interface RunSettings {
@@ -9,6 +10,7 @@ export interface RunSettings {
   readonly nodes?: NodeCount | undefined
   readonly flush?: Mode | undefined
   readonly replication?: Mode | undefined
+  readonly isSelfTest?: true | undefined
 }
 
 export interface Chunk {
@@ -35,10 +37,10 @@ export interface ChunkReport {
 export const emptyReport: ChunkReport = { seeds: 0, simulatedMs: 0, leaders: 0, commits: 0, faults: {}, failures: [] }
 
 export async function runChunk({ settings, from, count }: Chunk): Promise<ChunkReport> {
-  const { scope, ...rest } = settings
+  const { scope, isSelfTest, ...rest } = settings
+  const run = isSelfTest ? twice(scope, scopes[scope]) : scopes[scope]
   let sum = emptyReport
-  for (let seed = from; seed < from + count; seed++)
-    sum = addReports(sum, reportOf(await scopes[scope]({ ...rest, seed })))
+  for (let seed = from; seed < from + count; seed++) sum = addReports(sum, reportOf(await run({ ...rest, seed })))
   return sum
 }
 

@@ -12,6 +12,7 @@ import { Progress } from './progress.ts'
 import { scopes, type Scope } from './scopes.ts'
 import { shrink } from './shrink.ts'
 import { addToTally, readTally, tallyTables, writeTally } from './tally.ts'
+import { checkActivity, twice } from './self-test.ts'
 
 /** Resolves a path against the repository root; this module runs from `dist-dev/sim/`. */
 const inRoot = (path: string): string => fileURLToPath(new URL(`../../${path}`, import.meta.url))
@@ -25,7 +26,7 @@ const files = {
 /** Seeds per chunk, sized for one or two seconds of work. */
 const chunkSeeds: Readonly<Record<Scope, number>> = {
   core: 50,
-  node: 2,
+  node: 1,
   cluster: 1,
   mirror: 1,
   tier: 1,
@@ -72,10 +73,10 @@ async function main(args: readonly string[]): Promise<number> {
 
 /** Runs one seed in this process and shrinks it if it fails, unless it is traced. */
 async function runOne({ settings, without, showsTrace }: Options, seed: number): Promise<boolean> {
-  const { scope, ...rest } = settings
+  const { scope, isSelfTest, ...rest } = settings
   const trace = showsTrace ? (line: string) => console.log(line) : undefined
   const request = { ...rest, seed, without, trace }
-  const failed = await scopes[scope](request)
+  const failed = await (isSelfTest ? twice(scope, scopes[scope]) : scopes[scope])(request)
   const { violation, simulatedMs, commits, hash } = failed
   if (violation === undefined) {
     console.log(
@@ -85,7 +86,7 @@ async function runOne({ settings, without, showsTrace }: Options, seed: number):
   }
   console.log(`seed ${seed} violates ${violation.rule}: ${violation.message}`)
   // Shrinking takes minutes, and a traced seed has usually been shrunk already.
-  if (showsTrace) return false
+  if (showsTrace || violation.rule === 'determinism') return false
   const skipped = await shrink({ run: scopes[scope], request, failed, runsMax: shrinkRuns[scope] })
   const lines: string[] = []
   const replay = await scopes[scope]({ ...request, without: skipped, trace: (line) => lines.push(line) })
@@ -119,7 +120,9 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
       }
       for (const { seed, rule, message } of report.failures) {
         console.log(`✗ ${scope} seed ${seed} violates ${rule}: ${message.split('\n')[0]}`)
-        console.log(`    replay: npm run sim -- ${seedOptions(settings, seed)}`)
+        console.log(
+          `    replay: npm run sim -- ${seedOptions(settings, seed)}${settings.isSelfTest ? ' --self-test' : ''}`,
+        )
       }
       progress.show(sum.seeds, sum.failures.length)
       return sum.failures.length < FAILURES_SHOWN && performance.now() < endMs
@@ -136,6 +139,7 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
   console.log(
     `${scope}: ${sum.seeds} seeds from ${from}, ${hours} simulated hours, ${sum.leaders} leaders, ${sum.commits} entries`,
   )
+  if (settings.isSelfTest && sum.failures.length === 0) checkActivity(scope, sum)
   if (isCampaign) writePage()
   return sum
 }

@@ -39,6 +39,7 @@ type Flags = {
   readonly replication?: Mode
   readonly jobs?: number
   readonly campaign?: true
+  readonly selfTest?: true
 }
 
 /** Above the seeds of CI and of the recorded campaigns. */
@@ -66,6 +67,7 @@ export const command = (): Command =>
       'replication mode, node and cluster scopes only (default: drawn from the seed)',
       mode,
     )
+    .option('--self-test', 'run each seed twice, and require identical traces, entries and elections')
     .option('--jobs <n>', 'number of worker processes (default: one per CPU)', argument(integer(1)))
     .option('--campaign', 'resume after the last recorded seed; update sim/tally.json and docs/internals/testing.md')
 
@@ -83,7 +85,13 @@ export function readOptions(args: readonly string[]): Options | 'help' {
   if (seed !== undefined && scopes.length > 1) throw new TypeError(`--seed requires one scope, got ${scopes.join(',')}`)
   const scope = present(scopes[0], 'a scope')
   return {
-    settings: { scope, nodes: nodes && ({ 3: 3, 5: 5 } as const)[nodes], flush, replication },
+    settings: {
+      scope,
+      nodes: nodes && ({ 3: 3, 5: 5 } as const)[nodes],
+      flush,
+      replication,
+      isSelfTest: flags.selfTest,
+    },
     scopes,
     minutes,
     seed,
