@@ -150,7 +150,7 @@ export function isAddressInUse(error: unknown): boolean {
 }
 
 const areFree = async (ports: readonly number[]): Promise<boolean> =>
-  !(await Promise.all(ports.map(isFree))).includes(false)
+  !(await Promise.all([...new Set(ports)].map(isFree))).includes(false)
 
 /** A port that is out of range, and other errors, are left for the plan or the real listener to report. */
 async function isFree(port: number): Promise<boolean> {

@@ -15,8 +15,8 @@ test('rejects an old Node.js version and names the minimum', () => {
 
 test('npm start checks the Node.js version before installing or building', () => {
   const older = `Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '18.20.8' } })`
-  const start = fileURLToPath(new URL('../../scripts/start.mjs', import.meta.url))
-  const args = ['--import', `data:text/javascript,${encodeURIComponent(older)}`, start, '--help']
+  const start = fileURLToPath(new URL('../../bin/raftmq.js', import.meta.url))
+  const args = ['--import', `data:text/javascript,${encodeURIComponent(older)}`, start, 'up', '--help']
   const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   expect([status, stdout, stderr]).toEqual([1, '', 'Node.js 20.19.0 or later is required, found 18.20.8\n'])
 })

@@ -342,13 +342,13 @@ test.each([
 })
 
 test('npm start explains how to pass options', () => {
-  const start = join(main, '../../../scripts/start.mjs')
+  const start = join(main, '../../../bin/raftmq.js')
   const startedBy = (npm_lifecycle_event: string): string =>
-    spawnSync(process.execPath, [start, '--nodes', '9'], {
+    spawnSync(process.execPath, [start, 'up', '--nodes', '9'], {
       env: { ...process.env, npm_lifecycle_event },
       encoding: 'utf8',
     }).stderr
-  const hint = 'Pass options to npm start after "--": npm start -- --dir other --port 20911\n'
+  const hint = 'To pass options, run the command itself: npx raftmq up --help\n'
   expect(startedBy('start')).toMatch(new RegExp(`integer from 1 to 7.*${hint}$`, 's'))
   expect(startedBy('')).not.toContain(hint)
 })

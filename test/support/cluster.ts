@@ -14,7 +14,10 @@ export const startCluster = (options: raftmq.StartClusterOptions = {}): Promise<
   raftmq.startCluster({
     readyTimeoutMs: 120_000,
     ...options,
-    properties: { ...TOLERATE_STALLS, ...options.properties },
+    // A node reads these whenever it starts, so a test can change them before a restart.
+    get properties() {
+      return { ...TOLERATE_STALLS, ...options.properties }
+    },
   })
 
 /** A cluster of child processes. */

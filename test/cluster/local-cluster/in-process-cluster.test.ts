@@ -5,12 +5,14 @@ import { dirname, join } from 'node:path'
 import { setImmediate as turn } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { startCluster } from '../../support/cluster.ts'
+// oxlint-disable-next-line raftmq/tolerate-stalls -- One test is about how it reads its options.
+import { startCluster as startPlainCluster } from '../../../src/index.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { Producer, PushConsumer } from '../../../src/client/index.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
-import { startCluster } from '../../support/cluster.ts'
 
 test('an in-process cluster accepts messages, survives a leader kill and removes its data on close', async () => {
   const cluster = await startCluster()
@@ -51,7 +53,7 @@ test('retries with other ports if a chosen port is already in use', async () => 
       return String(ports.shift())
     },
   }
-  const cluster = await startCluster({ nodes: 1, properties })
+  const cluster = await startPlainCluster({ nodes: 1, properties })
   onTestFinished(() => cluster.close())
   expect([cluster.leader()?.id, ports]).toEqual(['n0', []])
 })

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { expect, test } from 'vitest'
 import { Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
@@ -233,7 +233,9 @@ test('uses TLS and credentials, and only an administrator controls either side',
   }
   expect((await create({ ...root, secretKey: 'wrong' })).error).toContain('NO_PERMISSION')
   expect((await create(tenant)).error).toContain('NO_PERMISSION')
-  expect((await create(root, `--source-ca ${certificatePath('stranger.pem')}`)).error).toMatch(/certificate/)
+  expect((await create(root, `--source-ca ${relative('.', certificatePath('stranger.pem'))}`)).error).toMatch(
+    /certificate/,
+  )
   expect((await create(root)).error).toBeUndefined()
   expect(JSON.stringify([await standby.run('mirror status --json'), standby.logged])).not.toContain(root.secretKey)
   const attempts = [

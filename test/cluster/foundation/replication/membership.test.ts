@@ -5,6 +5,7 @@ import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { converged, leaderOf } from '../../support/cluster-state.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
 
 let admin: Admin | undefined
 
@@ -166,7 +167,10 @@ describe('rejected membership changes', () => {
     cluster.kill(dead)
     await until('the leader has lost contact with the dead node', async () => {
       const members = (await admin?.members('broker-a'))?.members ?? []
-      return (members.find(({ id }) => id === dead.id)?.lastContactMs ?? 0) > 1_200
+      return (
+        (members.find(({ id }) => id === dead.id)?.lastContactMs ?? 0) >
+        2 * Number(TOLERATE_STALLS.raftElectionTimeoutMaxMs)
+      )
     })
     await expect(change('broker-a', { change: 'remove', id: alive.id })).rejects.toMatchObject({
       code: 'RAFT_WOULD_LOSE_QUORUM',
