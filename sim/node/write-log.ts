@@ -110,13 +110,20 @@ export class WriteLog {
     if (this.#bases.length === 0) this.#end = 0
   }
 
-  /** Records a power loss. Unsynced writes that survived on the disk become durable. */
+  /**
+   * Records a power loss. Unsynced writes that survived on the disk become durable, except for appends that follow a
+   * lost one: recovery ends the log at the first gap.
+   */
   powerLost({ names }: Disk): void {
-    for (const write of [...this.#unsynced, ...this.#overwrites]) {
+    const keepSurvivingPrefix = (write: Write): number => {
       const position = write.from - (baseOf(write.path) ?? 0)
       const kept = names.get(write.path)?.bytes.subarray(position, position + write.bytes.length)
-      if (kept !== undefined) this.#markDurable(write, commonPrefixLength(write.bytes, kept))
+      const keptBytes = kept === undefined ? 0 : commonPrefixLength(write.bytes, kept)
+      this.#markDurable(write, keptBytes)
+      return keptBytes
     }
+    for (const write of this.#unsynced) if (keepSurvivingPrefix(write) < write.bytes.length) break
+    for (const write of this.#overwrites) keepSurvivingPrefix(write)
     this.#drop(() => true)
     this.#bases = []
     this.#end = 0
@@ -145,7 +152,10 @@ export class WriteLog {
       if (write === undefined || write.from > offset || write.from + write.bytes.length <= offset) continue
       const end = endOfMessage(write, id, offset)
       if (end === undefined) continue
-      if (end <= write.durableBytes) durableMs = Math.min(durableMs, write.durableMs)
+      // Recovery discards a torn frame, even if the body of this message is intact.
+      const isTorn = end <= write.durableBytes && write.durableBytes < write.bytes.length
+      const neededBytes = isTorn ? (referenceFrameAt(write.bytes, offset - write.from)?.end ?? end) : end
+      if (neededBytes <= write.durableBytes) durableMs = Math.min(durableMs, write.durableMs)
       withinBoundsMs = Math.min(withinBoundsMs, write.withinBoundsMs)
     }
     return { durableMs, withinBoundsMs: Math.min(withinBoundsMs, durableMs) }

@@ -121,6 +121,19 @@ test('counts an unsynced write only if it fully survived the power loss', () => 
   expect(acknowledge()).not.toThrow()
 })
 
+test('does not count an unsynced write that survived the power loss behind a lost one', () => {
+  const { first, second, acknowledge } = group(syncFlush)
+  const disk = new Disk(seededRandom(1), new Counts())
+  const inode = new Inode()
+  disk.change({ kind: 'create', path: SEGMENT, inode })
+  write(second, BYTES).settle()
+  write(first, 0, 'm0x200')
+  write(first, BYTES)
+  inode.write(BYTES, Buffer.concat([HEAD, bodyOf(ID)]))
+  first.powerLost(disk)
+  expect(acknowledge({ offset: BYTES })).toThrow('found 1')
+})
+
 test('truncated writes do not count against the flush bounds', () => {
   const { first, second, advance, acknowledge } = group(asyncFlush)
   for (const log of [first, second]) write(log, 0, 'm0x200')
