@@ -107,7 +107,8 @@ export async function setUp(...names) {
 }
 
 async function run(script, args, options) {
-  const code = await runNode(script, args, { stdio: ['ignore', 2, 2], ...options })
+  // npm would finish its downloads before it obeys Ctrl-C. The next run discards whatever a killed tool has left.
+  const code = await runNode(script, args, { stdio: ['ignore', 2, 2], killOnSignal: true, ...options })
   if (code !== 0) throw new Error(code === KILLED ? 'it was interrupted' : 'see the errors above', { cause: code })
 }
 

@@ -16,6 +16,7 @@ export const KILLED = 128
  * - `capture` collects the output, which is also shown unless `quiet` is set.
  * - `rewriteErrors` transforms each chunk of standard error.
  * - Aborting `abortSignal` kills the program and its children.
+ * - `killOnSignal` kills the program on Ctrl-C or SIGTERM, instead of letting it decide when to exit.
  * - `lowPriority`, together with `abortSignal`, runs it at the lowest CPU priority.
  */
 export function runNode(
@@ -27,6 +28,7 @@ export function runNode(
     quiet = false,
     abortSignal,
     lowPriority,
+    killOnSignal = false,
     rewriteErrors,
     stdio = ['inherit', 'inherit', rewriteErrors ? 'pipe' : 'inherit'],
   } = {},
@@ -53,9 +55,9 @@ export function runNode(
   if (rewriteErrors !== undefined) {
     child.stderr.setEncoding('utf8').on('data', (text) => process.stderr.write(rewriteErrors(text)))
   }
-  const pass = (signal) => (isGroup ? killGroup(child.pid, signal) : child.kill(signal))
+  const pass = (signal) => (isGroup ? killGroup(child.pid, signal) : child.kill(killOnSignal ? 'SIGKILL' : signal))
   // The terminal sends Ctrl-C directly to a child in our process group. The child decides how to exit.
-  const interrupt = (signal) => isGroup && pass(signal)
+  const interrupt = (signal) => (isGroup || killOnSignal) && pass(signal)
   process.on('SIGTERM', pass).on('SIGINT', interrupt)
   const end = () => pass('SIGKILL')
   abortSignal?.addEventListener('abort', end)

@@ -77,10 +77,15 @@ export async function grpcPorts(
   request: number | true,
   port: number,
   topology: ClusterTopology,
+  print: (line: string) => void,
 ): Promise<{ readonly first: number; readonly stable: number }> {
   if (request !== true) return { first: request, stable: request + STABLE_GRPC_PORT_OFFSET }
-  const choose = async (standardPorts: readonly number[]): Promise<number> =>
-    port === 10_911 && (await areFree(standardPorts)) ? STANDARD_GRPC_PORT : port + 2
+  const choose = async (standardPorts: readonly number[]): Promise<number> => {
+    if (port !== 10_911) return port + 2
+    if (await areFree(standardPorts)) return STANDARD_GRPC_PORT
+    print(`gRPC port ${standardPorts.join(' or ')} is already in use; choosing another`)
+    return port + 2
+  }
   return {
     first: await choose(portOfEachNode(STANDARD_GRPC_PORT, topology)),
     stable: (await choose([STANDARD_GRPC_PORT + STABLE_GRPC_PORT_OFFSET])) + STABLE_GRPC_PORT_OFFSET,

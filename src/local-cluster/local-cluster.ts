@@ -89,7 +89,8 @@ export async function startLocalCluster(
   const dir = resolve(request.dir)
   await rejectRocketMqStore(nodeFileSystem, dir)
   const topology = chooseTopology(request, readTopology(dir), request.dir)
-  const grpc = request.grpcPort === undefined ? undefined : await grpcPorts(request.grpcPort, request.port, topology)
+  const grpc =
+    request.grpcPort === undefined ? undefined : await grpcPorts(request.grpcPort, request.port, topology, deps.print)
   const plans = planCluster({
     ...topology,
     dir,

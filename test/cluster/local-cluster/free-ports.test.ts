@@ -1,5 +1,5 @@
 import { createServer } from 'node:net'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { grpcPorts } from '../../../src/local-cluster/free-ports.ts'
 import { opened } from '../../support/open.ts'
 
@@ -8,5 +8,7 @@ test.each([8_081, 8_091, 8_201])('the default gRPC ports of two groups avoid por
   await new Promise((resolve) =>
     opened(createServer()).on('error', resolve).on('listening', resolve).listen(port, '127.0.0.1'),
   )
-  expect(await grpcPorts(true, 10_911, { nodes: 3, brokers: 2, removed: [] })).toMatchObject({ first: 10_913 })
+  const print = vi.fn()
+  expect(await grpcPorts(true, 10_911, { nodes: 3, brokers: 2, removed: [] }, print)).toMatchObject({ first: 10_913 })
+  expect(print).toHaveBeenCalledWith(expect.stringContaining(String(port)))
 })
