@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { main, root } from './steps.mjs'
+import { main, readJson, root } from './steps.mjs'
 
 const USAGE =
   'npm run test:wine: runs npm test and the first steps of the last commit under Wine; needs micromamba, and root or the installed packages'
@@ -51,6 +51,9 @@ await main(() => {
     run('git', 'clone', '--quiet', '--config', 'core.autocrlf=true', root, clone)
     // npm cannot connect to a registry under Wine 8, so it installs from a cache that is filled here.
     run('npm', 'ci', '--prefix', clone, '--cache', join(cwd, 'cache'), '--os=win32', '--cpu=x64', '--ignore-scripts')
+    // A partial installation names its packages, for which npm reads other metadata than for `npm ci`.
+    const tools = Object.entries(readJson(join(clone, 'package.json')).devDependencies)
+    run('npm', 'cache', 'add', '--cache', join(cwd, 'cache'), ...tools.map((tool) => tool.join('@')))
     rmSync(join(clone, 'node_modules'), { recursive: true })
     Object.assign(env, { npm_config_cache: onDriveZ(join(cwd, 'cache')), npm_config_offline: 'true' })
     // Node.js cannot write to a Linux pipe under Wine.

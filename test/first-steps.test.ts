@@ -16,7 +16,7 @@ import { opened } from './support/open.ts'
 import { type Run, watched } from './support/package-processes.ts'
 import { TOLERATE_STALLS_ENVIRONMENT } from './support/tolerate-stalls.ts'
 import { until } from './support/until.ts'
-import { allowFetch } from './support/system.ts'
+import { allowFetch, isWine } from './support/system.ts'
 
 const home = temporaryDirectory('first-steps')
 const clone = join(home, '我的 项目', 'raftmq')
@@ -42,7 +42,9 @@ function start(command: string): Run {
     .filter((directory) => !directory.startsWith(checkout))
     .join(delimiter)
   const env = { ...Object.fromEntries(inherited), ...TOLERATE_STALLS_ENVIRONMENT, PATH, NAMESRV_ADDR: namesrv }
-  return watched(spawn(command, { shell: true, cwd: clone, env, stdio: ['ignore', 'pipe', 'pipe'] }))
+  // npx links the clone into its cache, and Wine creates no links.
+  const line = isWine ? command.replace('npx raftmq', 'node bin/raftmq.js') : command
+  return watched(spawn(line, { shell: true, cwd: clone, env, stdio: ['ignore', 'pipe', 'pipe'] }))
 }
 
 async function run(command: string): Promise<string> {
@@ -70,7 +72,8 @@ test('any command works first, and installs only what it needs', { timeout: 900_
     run(readme('Deploy three-node groups', 'npx raftmq init')),
     run('node bin/raftmq.js --version'),
   ])
-  expect(output).toMatch(/^Wrote the configuration.*npx raftmq doctor/s)
+  expect(output).toMatch(/^Wrote the configuration/)
+  expect(output).toContain(isWine ? 'env.cmd' : 'npx raftmq doctor')
   expect(version).toMatch(/^\S+\n$/)
   expect(['level', 'react', 'typescript'].filter(isInstalled)).toEqual(['level'])
 })
