@@ -23,7 +23,7 @@ export const starvationMutants: readonly Mutant[] = [
   {
     name: 'a starved leader blames its disk',
     seed: 1,
-    file: 'broker/foundation/group/slow-disk-step-down',
+    file: 'lib/pause-detector',
     find: 'this.#latenessMs > LATENESS.limitMs',
     replace: 'false',
     scope: 'starvation',

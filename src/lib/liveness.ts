@@ -3,6 +3,7 @@
  * running: after a pause, their heartbeats may still be in the socket buffers.
  */
 import type { Clock, Timer } from './clock.ts'
+import { PauseDetector } from './pause-detector.ts'
 
 export interface LivenessDeps<Peer> {
   readonly clock: Clock
@@ -17,22 +18,20 @@ export interface LivenessDeps<Peer> {
 
 export class Liveness<Peer extends object> {
   readonly #deps: LivenessDeps<Peer>
-  /** When each peer was last heard from, on the clock of `#runningMs`, which excludes pauses of this process. */
+  /** When each peer was last heard from, on the clock of `runningMs`, which excludes pauses of this process. */
   #heardMs = new WeakMap<Peer, number>()
-  #runningMs = 0
-  #checkedMs: number
+  readonly #pauses: PauseDetector
   #timer: Timer | undefined
 
   constructor(deps: LivenessDeps<Peer>) {
     this.#deps = deps
-    this.#checkedMs = deps.clock.monotonicMs()
+    this.#pauses = new PauseDetector(deps.periodMs, deps.clock.monotonicMs())
   }
 
   /** Starts the checks, unless they are running. */
   start(): void {
     if (this.#timer !== undefined) return
-    this.#runningMs = this.runningMs
-    this.#checkedMs = this.#deps.clock.monotonicMs()
+    this.#pauses.check(this.#deps.clock.monotonicMs())
     this.#timer = this.#deps.clock.every(this.#deps.periodMs, () => this.#check())
   }
 
@@ -59,14 +58,13 @@ export class Liveness<Peer extends object> {
 
   /** A clock that excludes the pauses of this process. */
   get runningMs(): number {
-    const { clock, periodMs } = this.#deps
-    return this.#runningMs + Math.min(periodMs, clock.monotonicMs() - this.#checkedMs)
+    return this.#pauses.runningMs(this.#deps.clock.monotonicMs())
   }
 
   #check(): void {
     const { clock, peers, timeoutMs, checked } = this.#deps
-    const nowMs = (this.#runningMs = this.runningMs)
-    this.#checkedMs = clock.monotonicMs()
+    this.#pauses.check(clock.monotonicMs())
+    const nowMs = this.runningMs
     const expired: Peer[] = []
     for (const peer of peers()) {
       const heardMs = this.#heardMs.get(peer)

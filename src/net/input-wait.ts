@@ -12,9 +12,8 @@
  */
 import type { Clock } from '../lib/clock.ts'
 import { evictOldest } from '../lib/evict-oldest.ts'
+import { INPUT_WAIT_MAX_MS } from '../lib/wait-limits.ts'
 
-/** Leaves a stock client's timeout of 3 s enough time for a follower's and a leader's backlog, and for the log. */
-export const INPUT_WAIT_MAX_MS = 800
 /** The reason that is given for refusing an overdue send. */
 export const OVERDUE = 'the request waited too long to be read'
 

@@ -6,7 +6,7 @@ import { messageOptions } from '../broker/foundation/config/options-messages.ts'
 import { mqttGatewayOptions } from '../broker/foundation/config/options-mqtt.ts'
 import { metricsOptions } from '../net/metrics/options.ts'
 import { addresses } from '../broker/foundation/config/options-values.ts'
-import { HOLD_MS } from '../gateway/routing/cluster-client.ts'
+import { GATEWAY_HOLD_MS } from '../lib/wait-limits.ts'
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
 import { isObject } from '../lib/guards.ts'
@@ -79,7 +79,7 @@ export const proxyOptionTable = {
     doc: 'The cluster that MQTT and AMQP clients use. Other clients reach every cluster.',
   }),
   requestHoldMs: option(integer(100, 60_000), {
-    default: HOLD_MS,
+    default: GATEWAY_HOLD_MS,
     doc: "How long a request without a deadline waits for a leader. Keep it below the clients' timeout.",
   }),
   serverChannelMaxIdleTimeSeconds: option(integer(1, 86_400), {

@@ -6,6 +6,7 @@ import { liteOperations } from '../../broker/extensions/lite/operations.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { produceOperations } from '../../broker/messaging/produce/operations.ts'
 import { sleep } from '../../lib/clock.ts'
+import { CLIENT_TIMEOUT_MS } from '../../lib/wait-limits.ts'
 import { retryFlag } from '../../message/pop-retries.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
@@ -56,7 +57,7 @@ type PopOnce = (waitMs: number) => Promise<{ readonly outcome: PopResult['outcom
 export const BATCH_SIZE_MAX = 32
 const INVISIBLE_MAX_MS = 12 * 3_600_000
 /** Assumed for a client that has sent its settings to another gateway. */
-const REQUEST_TIMEOUT_MS = 3_000
+const REQUEST_TIMEOUT_MS = CLIENT_TIMEOUT_MS
 const RETRY_MS = 50
 const NO_MESSAGES = { code: Code.MESSAGE_NOT_FOUND, message: 'no new message' }
 const NO_MATCHES = { code: Code.MESSAGE_NOT_FOUND, message: 'no match message' }

@@ -10,6 +10,7 @@ import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { everyUnlessPaused } from '../../lib/pause-detector.ts'
 import type { Inbound } from '../../net/inbound.ts'
 import type { Port } from '../../net/listeners.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
@@ -110,12 +111,9 @@ export class MqttGateway implements ProtocolGateway {
     const { host, options, clock } = this.#deps
     await this.#port.listen({ host, port: options.mqttPort }, 'mqttPort')
     if (this.#isClosing) return
-    let sweptAtMs = clock.monotonicMs()
-    this.#sweeper = clock.every(SWEEP_MS, () => {
+    this.#sweeper = everyUnlessPaused(clock, SWEEP_MS, () => {
       const nowMs = clock.monotonicMs()
-      // Skip one sweep after a pause of this process, so that packets that arrived meanwhile are read before timeouts apply.
-      if (nowMs - sweptAtMs < 3 * SWEEP_MS) for (const connection of this.#connections.values()) connection.sweep(nowMs)
-      sweptAtMs = nowMs
+      for (const connection of this.#connections.values()) connection.sweep(nowMs)
     })
     void this.#poll()
   }

@@ -12,6 +12,8 @@
 import { busy } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import type { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
+import { PauseDetector } from '../../lib/pause-detector.ts'
+import { CLIENT_TIMEOUT_MS } from '../../lib/wait-limits.ts'
 import { sendPartsBornMs } from '../../message/send-parts.ts'
 import { OVERDUE } from '../../net/input-wait.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../remoting/codes.ts'
@@ -28,11 +30,7 @@ export interface StaleRequestFilterDeps {
 }
 
 const TICK_MS = 200
-/** Shorter pauses are ignored: no client times out sooner, and an election is unlikely. */
-const PAUSE_THRESHOLD_MS = 700
 const SOCKET_DRAIN_MS = 200
-/** The default send timeout of stock producers. Timeouts for metadata changes are at least as long. */
-const CLIENT_TIMEOUT_MS = 3_000
 
 const { UPDATE_CONSUMER_OFFSET } = RequestCode
 
@@ -102,8 +100,7 @@ const staleReply: Reply = {
 export class StaleRequestFilter {
   readonly #deps: StaleRequestFilterDeps
   readonly #timer: Timer
-  /** The last time the process was observed running. */
-  #lastTickMs: number
+  readonly #pauses: PauseDetector
   /** The duration of the most recent pause. */
   #pauseMs = 0
   /** Requests held after a pause. Undefined if there was no pause or the sockets have been drained since. */
@@ -111,19 +108,18 @@ export class StaleRequestFilter {
 
   constructor(deps: StaleRequestFilterDeps) {
     this.#deps = deps
-    this.#lastTickMs = deps.clock.monotonicMs()
+    this.#pauses = new PauseDetector(TICK_MS, deps.clock.monotonicMs())
     this.#timer = deps.clock.every(TICK_MS, () => {
       const nowMs = deps.clock.monotonicMs()
-      if (nowMs - this.#lastTickMs > PAUSE_THRESHOLD_MS) this.#startHolding()
-      this.#lastTickMs = nowMs
+      if (this.#pauses.wasPaused(nowMs)) this.#startHolding()
+      this.#pauses.check(nowMs)
     })
   }
 
   /** Returns true if the call is refused, or is held to be dispatched or rejected later. */
   intercept(call: Call): boolean {
     if (this.#refuseOverdue(call)) return true
-    // After a pause, sockets may be read before the timer fires.
-    if (this.#waiting === undefined && call.connection.lastReadMs - this.#lastTickMs <= PAUSE_THRESHOLD_MS) return false
+    if (this.#waiting === undefined && !this.#pauses.wasPaused(call.connection.lastReadMs)) return false
     // Clients never repeat one-way requests, except for consumer offset updates.
     if (neverStale.has(call.code) || (call.oneway && call.code !== UPDATE_CONSUMER_OFFSET)) return false
     // A held request uses memory, so it counts towards flow control even if it is one-way.
@@ -156,7 +152,7 @@ export class StaleRequestFilter {
 
   #startHolding(): Call[] {
     const { clock } = this.#deps
-    const pauseMs = clock.monotonicMs() - this.#lastTickMs
+    const pauseMs = clock.monotonicMs() - this.#pauses.checkedAtMs
     if (this.#waiting !== undefined) {
       // Another pause occurred before the sockets were drained.
       this.#pauseMs = Math.max(this.#pauseMs, pauseMs)

@@ -14,6 +14,7 @@ import { sessionOperations } from '../../broker/foundation/sessions/operations.t
 import { errorCode, toError } from '../../lib/errors.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Random } from '../../lib/prng.ts'
+import { GATEWAY_HOLD_MS } from '../../lib/wait-limits.ts'
 import type { BrokerData, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
@@ -56,8 +57,6 @@ interface Verification {
   readonly principal: Promise<Principal>
 }
 
-/** Below the 3 s timeout of stock clients, so that they learn whether a send was stored. */
-export const HOLD_MS = 2_800
 const HELD_MAX = { count: 65_536, bytes: 256 * 1024 * 1024 }
 /**
  * How long a verification is cached. This matters only for requests that reach no broker, such as route queries: groups verify
@@ -254,7 +253,7 @@ export class ClusterClient implements ClusterApi {
     const leaderTerm = (): number | undefined => this.#remotes.get(name)?.leaderTerm
     const retrier =
       this.#retriers.get(name) ??
-      new Retrier({ ...this.#deps, leaderTerm, holdMs: this.#deps.holdMs ?? HOLD_MS, limits: HELD_MAX })
+      new Retrier({ ...this.#deps, leaderTerm, holdMs: this.#deps.holdMs ?? GATEWAY_HOLD_MS, limits: HELD_MAX })
     this.#retriers.set(name, retrier)
     return retrier
   }

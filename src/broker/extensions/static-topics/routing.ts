@@ -9,6 +9,7 @@ import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { WorkShares } from '../../../lib/fair-shares.ts'
 import { isObject } from '../../../lib/guards.ts'
 import type { Random } from '../../../lib/prng.ts'
+import { RESPONSE_DEADLINE_MS } from '../../../lib/wait-limits.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import { decodeSendParts } from '../../../message/send-parts.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
@@ -81,8 +82,6 @@ interface RouteOptions<Request, Result> {
   readonly forOthers?: (request: Request) => Request
 }
 
-/** Below the 3 s timeout of stock clients, so that they learn that a send was not stored. */
-const HOLD_MS = 2_500
 const HELD_MAX = { count: 65_536, bytes: 128 * 1024 * 1024 }
 /** Bounds the requests that are being passed on, because all clients and this group's own calls share one connection to each group. */
 const PASSED_ON_MAX = { count: 16_384, bytes: 64 * 1024 * 1024 }
@@ -99,7 +98,7 @@ export class QueueRouter implements Lifecycle {
   constructor(deps: QueueRouterDeps) {
     this.#deps = deps
     this.#senders = new SenderTerms(deps.clock)
-    this.#retrier = new Retrier({ ...deps, holdMs: HOLD_MS, limits: HELD_MAX })
+    this.#retrier = new Retrier({ ...deps, holdMs: RESPONSE_DEADLINE_MS, limits: HELD_MAX })
     this.#retry = oncePerTurn(deps.clock, () => this.#retrier.retry())
     deps.cluster.watch(STATIC_TOPICS_TABLE, this.#retry)
   }

@@ -8,6 +8,7 @@ import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
+import { RESPONSE_DEADLINE_MS } from '../../../lib/wait-limits.ts'
 import {
   asInnerBatch,
   DECOMPRESSED_BYTES_PER_UNIT,
@@ -107,8 +108,8 @@ interface KeySearch {
   matches(record: Buffer): readonly Buffer[] | Promise<readonly Buffer[]>
 }
 
-/** Below the 3 s after which stock clients give up on an administrative request. */
-const WAIT_MS = 2_500
+/** The longest wait for the object store. */
+const WAIT_MS = RESPONSE_DEADLINE_MS
 /** While the store is stalled, reads wait only long enough to be served from the cache, so that a loop over many queues is not held up. */
 const STALLED_WAIT_MS = 20
 /** A report may ask for a time in every queue, so reports wait for the store only at the beginning of each period. */

@@ -13,6 +13,7 @@ import {
   isNumber,
   recordOf,
 } from '../../../lib/guards.ts'
+import { FORWARDED_POLL_MAX_MS } from '../../../lib/wait-limits.ts'
 import { brokerError } from '../common/errors.ts'
 import { bytes, OffsetTable, SendRequest } from './shapes.ts'
 
@@ -144,9 +145,6 @@ export type ClientReply = Guarded<typeof ClientReply>
 
 /** Longer than any stock client's poll, and shorter than the idle timeout of a connection. */
 const POLL_MAX_MS = 60_000
-/** Keeps a forwarded poll below the timeout of the forwarding node, which is 2.5 s by default. */
-const FORWARDED_POLL_MAX_MS = 1_500
-
 /** The monotonic deadline of a long poll that requested `waitMs`. */
 export function pollDeadline(
   { session, deadlineMs = Infinity }: RequestContext,

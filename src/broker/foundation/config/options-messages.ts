@@ -1,6 +1,7 @@
 /** Topic, consumer group and message options, included in `options-table.ts`. */
 import { option } from '../../../lib/options.ts'
 import { boolean, integer, oneOf, type TextType } from '../../../lib/value-types.ts'
+import { RESPONSE_DEADLINE_MS } from '../../../lib/wait-limits.ts'
 import { topicName } from './options-values.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 
@@ -47,7 +48,7 @@ export const messageOptions = {
     doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY, and so are those that have waited in socket buffers for longer than both this and 800 ms.',
   }),
   proposalTimeoutMs: option(integer(100, 60_000), {
-    default: 2500,
+    default: RESPONSE_DEADLINE_MS,
     doc: 'Time after which a send gets a response even if its outcome is unknown, and after which a follower stops waiting for the leader to answer a forwarded request. Keep it below the 3 s timeout of stock clients.',
   }),
   autoCreateTopicEnable: option(boolean, {

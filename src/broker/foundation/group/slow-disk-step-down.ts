@@ -11,6 +11,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
 import type { SlowDisk } from './slow-disk.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { PauseDetector } from '../../../lib/pause-detector.ts'
 
 export interface SlowDiskStepDownDeps extends StepDownDeps {
   readonly state: {
@@ -23,24 +24,18 @@ export interface SlowDiskStepDownDeps extends StepDownDeps {
 }
 
 const PERIOD_MS = 200
-/**
- * A process that is paused, or starved of CPU, learns late that an fsync has ended. It is recognized by the lateness of the checks, as
- * a decaying sum. One late check counts for so little that the next one is below the limit again.
- */
-const LATENESS = { limitMs: 250, perCheckMaxMs: 300, decay: 0.8 }
 
 export class SlowDiskStepDown {
   readonly #deps: SlowDiskStepDownDeps
   readonly #task: PeriodicTask
   readonly #stepDown: StepDown
+  readonly #pauses: PauseDetector
   #isUnhealthy = false
-  #checkedAtMs: number
-  #latenessMs = 0
 
   constructor(deps: SlowDiskStepDownDeps) {
     this.#deps = deps
     this.#stepDown = new StepDown(deps)
-    this.#checkedAtMs = deps.clock.monotonicMs()
+    this.#pauses = new PauseDetector(PERIOD_MS, deps.clock.monotonicMs())
     this.#task = deps.tasks.every({ name: 'slow-disk-check', periodMs: PERIOD_MS }, () => this.#check())
   }
 
@@ -48,10 +43,10 @@ export class SlowDiskStepDown {
   #check(): void {
     const { state, leadership, replica, clock } = this.#deps
     const nowMs = clock.monotonicMs()
-    const lateMs = Math.min(LATENESS.perCheckMaxMs, Math.max(0, nowMs - this.#checkedAtMs - PERIOD_MS))
-    this.#latenessMs = LATENESS.decay * this.#latenessMs + lateMs
-    if (this.#latenessMs > LATENESS.limitMs) state.slowDisk.processPaused(this.#checkedAtMs, nowMs)
-    this.#checkedAtMs = nowMs
+    const { checkedAtMs } = this.#pauses
+    this.#pauses.check(nowMs)
+    // A process that is paused, or starved of CPU, learns late that an fsync has ended.
+    if (this.#pauses.isStarved) state.slowDisk.processPaused(checkedAtMs, nowMs)
     const isFull = state.reserve.isReleased
     const isUnhealthy = state.slowDisk.isSlow(nowMs) || isFull
     if (isUnhealthy !== this.#isUnhealthy) replica.setHealth({ diskSlow: isUnhealthy })

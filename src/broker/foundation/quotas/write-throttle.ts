@@ -1,7 +1,7 @@
 /**
  * Enforces the quotas of users and topics on the leader (docs/operations/quotas.md).
  *
- * A write is charged on arrival, and waits until its meters have earned it, but at most `DELAY_MS_MAX`. It is rejected only
+ * A write is charged on arrival, and waits until its meters have earned it, but at most `QUOTA_DELAY_MAX_MS`. It is rejected only
  * if *earlier* writes take longer than that to pay off, so its own size never keeps it out. It waits before it is proposed,
  * so a rejection always means that nothing was stored.
  */
@@ -9,6 +9,7 @@ import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
+import { QUOTA_DELAY_MAX_MS } from '../../../lib/wait-limits.ts'
 import type { RequestContext } from '../api/context.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { busy } from '../replication/proposal-outcomes.ts'
@@ -72,8 +73,6 @@ interface Charge {
   readonly bytes: number
 }
 
-/** Leaves most of the 2.5 s of a forwarded request, and of the 3 s of a stock client, for storing the write. */
-const DELAY_MS_MAX = 1_000
 /** How long a line stays closed: longer than a round trip. The pause also lets other connections use the quota. */
 const CLOSED_MS = 250
 const PARKED_MS_MAX = 60_000
@@ -168,7 +167,7 @@ export class WriteThrottle {
     const lines = this.#lines.size === 0 ? [] : usage.flatMap((one) => this.#lines.get(lineKey(requester, one)) ?? [])
     const closed = lines.find(({ closedUntilMs }) => closedUntilMs > 0)
     if (closed?.cause !== undefined) return this.#refuse(held, closed.cause, nowMs)
-    const delayMsMax = Math.max(0, Math.min(DELAY_MS_MAX, ((requester.deadlineMs ?? Infinity) - nowMs) / 2))
+    const delayMsMax = Math.max(0, Math.min(QUOTA_DELAY_MAX_MS, ((requester.deadlineMs ?? Infinity) - nowMs) / 2))
     let cause: Meter | undefined
     let delayMs = 0
     for (const { meter, messages, bytes } of charges) {

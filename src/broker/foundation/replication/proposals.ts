@@ -21,6 +21,7 @@ import { type Clock, type Timer, oncePerTurn } from '../../../lib/clock.ts'
 import { FairShares, SOLE_SHARE } from '../../../lib/fair-shares.ts'
 import { Histogram } from '../../../lib/histogram.ts'
 import { TransitMap } from '../../../lib/transit-map.ts'
+import { everyUnlessPaused } from '../../../lib/pause-detector.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../../message/batch-draft.ts'
 import type { ProposalRejection } from '../../../raft/core/core.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
@@ -277,7 +278,7 @@ export class LocalProposals implements Proposals {
     this.#queue.push(item)
     this.#shares.add(owner, bytes)
     this.#backlog.queued(bytes, nowMs)
-    this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
+    this.#sweep ??= everyUnlessPaused(clock, SWEEP_PERIOD_MS, () => this.#expire())
     this.#schedule()
   }
 
@@ -637,22 +638,4 @@ export class ExclusiveChanges {
     const closing = new Set(this.#deletions.values())
     return records.find(({ topic }) => closing.has(topic))
   }
-}
-
-/** A gap of this many periods between ticks means that the process was paused. */
-const STALL_PERIODS = 3
-
-/**
- * Like `clock.every`, but skips the first tick after a pause, so that I/O completed in the meantime is processed before
- * anything times out. Two late ticks in a row indicate a busy process, so the second one runs.
- */
-export function everyUnlessStalled(clock: Clock, periodMs: number, run: () => void): Timer {
-  let lastMs = clock.monotonicMs()
-  let wasStalled = false
-  return clock.every(periodMs, () => {
-    const nowMs = clock.monotonicMs()
-    wasStalled = nowMs - lastMs > STALL_PERIODS * periodMs && !wasStalled
-    lastMs = nowMs
-    if (!wasStalled) run()
-  })
 }
