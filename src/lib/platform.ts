@@ -14,6 +14,8 @@ const isWindows = platform === 'win32'
 
 /** What the operating system offers. */
 export const platformHas = {
+  /** Whether `net.connect` looks up only the address families that this host has. */
+  addressFamilyHint: !isWindows,
   /** Permission bits for the owner, the group and others. */
   fileModes: !isWindows,
   /** SIGSTOP and SIGCONT, and a SIGTERM that a process can handle. */

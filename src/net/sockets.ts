@@ -6,6 +6,7 @@ import { connect, createServer, type OnReadOpts, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import type { Lease } from '../lib/buffer-pool.ts'
 import type { ConnectionLimiter } from './connection-limiter.ts'
+import { hostResolver } from './host-resolver.ts'
 
 /** A connected socket. The buffer of a `data` event is valid only during that event; copy it to retain it. */
 export type StreamSocket = Duplex &
@@ -92,6 +93,7 @@ export const nodeSockets: Sockets = {
   connect(endpoint, connected) {
     const socket: Socket = connect({
       ...endpoint,
+      lookup: hostResolver.lookup,
       noDelay: true,
       keepAlive: true,
       onread: sharedBufferReads(() => socket),

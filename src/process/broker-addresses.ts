@@ -2,13 +2,13 @@
  * Startup checks of broker addresses that require DNS or the network interfaces. Addresses that cannot work are
  * rejected. Addresses that work only with NAT or port mapping cause a warning, because the node cannot detect either.
  */
-import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { BrokerConfiguration, BrokerOptions } from '../broker/foundation/config/options.ts'
 import { canonicalIp, isDialable, isLoopback, isWildcard } from '../lib/hosts.ts'
 import { invalidOptions } from '../lib/options.ts'
+import { hostResolver } from '../net/host-resolver.ts'
 
 export interface AddressDeps {
   /** Resolves a host name, IPv4 first as in Java. Empty if resolution fails. */
@@ -19,10 +19,12 @@ export interface AddressDeps {
 }
 
 export const systemAddresses: AddressDeps = {
-  async resolve(name) {
-    const found = await lookup(name, { all: true }).catch(() => [])
-    return found.toSorted((a, b) => a.family - b.family).map(({ address }) => address)
-  },
+  resolve: (name) =>
+    new Promise((resolve) => {
+      hostResolver.resolve(name, (found) => {
+        resolve('message' in found ? [] : found.toSorted((a, b) => a.family - b.family).map(({ address }) => address))
+      })
+    }),
   interfaces: () => Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address)),
   sleep: (ms) => sleep(ms),
 }

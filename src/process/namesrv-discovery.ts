@@ -1,10 +1,13 @@
 /** Finds name servers through DNS or an HTTP address server (RocketMQ BrokerOuterAPI, DefaultTopAddressing). */
+import type { IncomingMessage } from 'node:http'
+import { getBuiltinModule } from 'node:process'
 import { type Address, formatAddress, parseAddresses } from '../broker/foundation/config/options-values.ts'
 import type { discoveryOptions } from '../broker/foundation/config/options-discovery.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import type { OptionValues } from '../lib/options.ts'
+import { hostResolver } from '../net/host-resolver.ts'
 import type { AddressDeps } from './broker-addresses.ts'
 
 export type DiscoveryOptions = OptionValues<typeof discoveryOptions> & { readonly namesrvAddr: readonly Address[] }
@@ -17,6 +20,7 @@ export interface DiscoveryDeps {
 
 const ADDRESS_SERVER_PORT = 8080
 const REQUEST_TIMEOUT_MS = 3_000
+const REDIRECTS_MAX = 5
 const RESPONSE_BYTES_MAX = 4_096
 
 /**
@@ -78,10 +82,25 @@ function urlOf({ rmqAddressServerDomain: server, rmqAddressServerSubGroup: subgr
   return `http://${formatAddress({ host: server.host, port: server.port ?? ADDRESS_SERVER_PORT })}/rocketmq/${subgroup}`
 }
 
+/** Unlike `fetch`, this uses the last known address, and its timeout does not include the lookup. */
+async function get(url: URL, redirectsMax = REDIRECTS_MAX): Promise<IncomingMessage> {
+  await new Promise((resolve) => hostResolver.resolve(url.hostname.replaceAll(/[[\]]/g, ''), resolve))
+  const client = url.protocol === 'https:' ? getBuiltinModule('node:https') : getBuiltinModule('node:http')
+  const options = { agent: false, lookup: hostResolver.lookup, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) }
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    client.get(url, options, resolve).on('error', reject)
+  })
+  const { location } = response.headers
+  if (response.statusCode === 200 || location === undefined || redirectsMax === 0) return response
+  response.destroy()
+  return get(new URL(location, url), redirectsMax - 1)
+}
+
 async function fetchNamesrvs(options: DiscoveryOptions): Promise<readonly Address[]> {
-  const { status, body } = await fetch(urlOf(options), { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })
+  const body = await get(new URL(urlOf(options)))
+  const status = body.statusCode
   let text = ''
-  for await (const chunk of body ?? []) {
+  for await (const chunk of body) {
     text += Buffer.from(chunk).toString('latin1')
     if (text.length > RESPONSE_BYTES_MAX) throw new Error(`the response exceeds ${RESPONSE_BYTES_MAX} bytes`)
   }

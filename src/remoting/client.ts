@@ -13,6 +13,7 @@ import { type ConnectionLimits, defaultConnectionLimits, SWEEP_MS } from './limi
 import { SharedLoad } from './requests-in-flight.ts'
 import { Router } from './route.ts'
 import { requestSigner } from './signature.ts'
+import { hostResolver } from '../net/host-resolver.ts'
 import { type HostPort, nodeSockets, type Sockets, type StreamSocket } from '../net/sockets.ts'
 import { Sweeper } from './sweeper.ts'
 import type { Credentials } from '../net/signing-key.ts'
@@ -43,10 +44,11 @@ interface PendingConnect {
   waiting: Waiter[]
   /** Fires at the earliest deadline in `waiting`. */
   readonly overdue: Alarm
+  readonly host: string
   abort(reason: string): void
 }
 
-type OnConnected = (error: Error | undefined, connection: Connection | undefined) => void
+type OnConnected = (error: Error | undefined, connection: Connection | undefined, deadlineMs?: number) => void
 
 const CONNECT_TIMEOUT_MS = 3000
 /** A firewall may drop packets silently, and the fallback must still connect within a request's timeout. */
@@ -110,7 +112,7 @@ export class RemotingClient {
     })
   }
 
-  /** Like `Connection.invoke`. `timeoutMs` includes the time to connect. */
+  /** Like `Connection.invoke`. `timeoutMs` includes the time to connect, but not to look up the host name. */
   invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> {
     return new Promise((resolve, reject) => {
       this.invokeCallback(address, request, timeoutMs, (error, response) => {
@@ -125,14 +127,13 @@ export class RemotingClient {
     const open = this.existing(address)
     if (open !== undefined) return open.invokeCallback(request, timeoutMs, done)
     const { clock } = this.#deps
-    const deadlineMs = clock.monotonicMs() + timeoutMs
-    const connected: OnConnected = (error, connection) => {
+    const connected: OnConnected = (error, connection, deadlineMs = Number.POSITIVE_INFINITY) => {
       if (connection === undefined) return done(error, undefined)
-      const remainingMs = deadlineMs - clock.monotonicMs()
+      const remainingMs = Math.min(timeoutMs, deadlineMs - clock.monotonicMs())
       if (remainingMs <= 0) return done(connectTimeoutError(address), undefined)
       connection.invokeCallback(request, remainingMs, done)
     }
-    this.#connected(address, connected, deadlineMs)
+    this.#connected(address, connected, timeoutMs)
   }
 
   /** Connects if necessary and sends a one-way request. Rejects if it cannot be sent. */
@@ -172,7 +173,7 @@ export class RemotingClient {
     for (const connection of this.#open.values()) connection.close('the client is closing')
   }
 
-  #connected(address: string, done: OnConnected, deadlineMs = Number.POSITIVE_INFINITY): void {
+  #connected(address: string, done: OnConnected, timeoutMs = Number.POSITIVE_INFINITY): void {
     if (this.#closed) return done(this.#closedError(), undefined)
     const open = this.existing(address)
     if (open !== undefined) return done(undefined, open)
@@ -182,8 +183,13 @@ export class RemotingClient {
       const message = `too many requests are waiting for the connection to ${address}`
       return done(remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', message), undefined)
     }
-    pendingConnect.waiting.push({ done, deadlineMs })
-    pendingConnect.overdue.fireBy(deadlineMs)
+    const waiter = { done, deadlineMs: Number.POSITIVE_INFINITY }
+    pendingConnect.waiting.push(waiter)
+    // Otherwise a short-lived client, such as a command, would never get a request through while DNS is slow.
+    hostResolver.afterLookup(pendingConnect.host, () => {
+      waiter.deadlineMs = this.#deps.clock.monotonicMs() + timeoutMs
+      if (this.#pendingConnects.get(address) === pendingConnect) pendingConnect.overdue.fireBy(waiter.deadlineMs)
+    })
   }
 
   /** Returns undefined if `address` is invalid. */
@@ -212,6 +218,7 @@ export class RemotingClient {
       finish(outcome)
     })
     const pendingConnect: PendingConnect = {
+      host: endpoint.host,
       waiting: [],
       overdue: new Alarm(clock, () => this.#expireWaiters(address)),
       abort(reason) {
@@ -242,7 +249,9 @@ export class RemotingClient {
       socket.destroy()
       done(error)
     }
-    const timeout = clock.after(timeoutMs, () => end(new Error(`timed out after ${timeoutMs} ms`)))
+    const timeout = hostResolver.connectTimeout(endpoint.host, () =>
+      clock.after(timeoutMs, () => end(new Error(`timed out after ${timeoutMs} ms`))),
+    )
     socket.once('error', end)
     return end
   }
@@ -284,7 +293,7 @@ export class RemotingClient {
       this.#sweeper.opened()
       this.#deps.onConnection?.(connection, address)
     }
-    for (const { done } of pendingConnect?.waiting ?? []) done(error, connection)
+    for (const { done, deadlineMs } of pendingConnect?.waiting ?? []) done(error, connection, deadlineMs)
   }
 
   #closedError(): Error {

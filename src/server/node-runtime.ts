@@ -31,6 +31,7 @@ export interface NodeRuntimeDeps {
   readonly bootTimestampMs: number
   readonly namesrvRejections: () => NamesrvRejections
   readonly peerRejections: PeerRejections
+  readonly dialFailures: PeerRejections
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
   readonly declared: Pick<Declared, 'runtimeInfo'>
@@ -128,6 +129,7 @@ function raftRows(
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
     fullBudgets: JSON.stringify({ budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
     peerRejections: JSON.stringify(deps.peerRejections),
+    dialFailures: JSON.stringify(deps.dialFailures),
     overriddenSettings: JSON.stringify(deps.groupSettings.overridden),
     failingTasks: JSON.stringify(deps.tasks.failing()),
     // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.

@@ -115,7 +115,15 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
       listedMaster: () => listedMaster(namesrvs, options.brokerName),
     }),
     nodeRuntime: () =>
-      nodeRuntime({ ...deps, ...services.provided, state, bootTimestampMs, tables, peerRejections: peers.rejections }),
+      nodeRuntime({
+        ...deps,
+        ...services.provided,
+        state,
+        bootTimestampMs,
+        tables,
+        peerRejections: peers.rejections,
+        dialFailures: peers.dialFailures,
+      }),
     metadataDigest: () => replicated.digest(),
   }
   const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)

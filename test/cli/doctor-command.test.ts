@@ -77,6 +77,15 @@ function statusWith(...ids: string[]): string | undefined {
 }
 
 describe('checks', () => {
+  test('blames name resolution, not closed ports, if a node cannot resolve its peers', () => {
+    const dialFailures = JSON.stringify([{ peer: 'n2', reason: 'getaddrinfo EAI_AGAIN mq3' }])
+    const nodes = [node(1, { rows: { leader: '', dialFailures } })]
+    const results = diagnose({ nowMs: 0, problems: [], moves: [], namesrvs: [], nodes })
+    const text = JSON.stringify(results.find(({ check }) => check === 'replication'))
+    expect(text).toContain('a n1 cannot resolve the name of peer n2')
+    expect(text).not.toContain('ports')
+  })
+
   test.each<[string, Change, Record<string, string>]>([
     ['a healthy cluster', {}, {}],
     ['a loopback address', { address: '127.0.0.1:10911' }, { 'advertised addresses': 'error' }],

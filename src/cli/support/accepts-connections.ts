@@ -1,6 +1,7 @@
 import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
 import { formatAddress } from '../../broker/foundation/config/options-values.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { hostResolver } from '../../net/host-resolver.ts'
 import { type HostPort, nodeSockets } from '../../net/sockets.ts'
 
 /** A running host accepts connections quickly; an unreachable one may never respond. */
@@ -24,7 +25,7 @@ export function acceptsConnections({ host, port }: HostPort, clock: Clock): Prom
       resolve(isReachable)
     }
     const socket = nodeSockets.connect({ host, port }, () => end(true))
-    const timeout = clock.after(CONNECT_TIMEOUT_MS, () => end(false))
+    const timeout = hostResolver.connectTimeout(host, () => clock.after(CONNECT_TIMEOUT_MS, () => end(false)))
     socket.once('error', () => end(false))
   })
 }

@@ -6,6 +6,7 @@ import {
   type SecureContext,
   type SecureContextOptions,
 } from 'node:tls'
+import { hostResolver } from '../host-resolver.ts'
 import type { Sockets } from '../sockets.ts'
 
 export interface TlsDialerOptions {
@@ -16,7 +17,7 @@ export interface TlsDialerOptions {
 
 export function createTlsDialer({ context, tlsOptions }: TlsDialerOptions): Sockets['connect'] {
   return ({ host, port }, connected) => {
-    const socket = connect({ host, port, secureContext: context(), ...tlsOptions })
+    const socket = connect({ host, port, lookup: hostResolver.lookup, secureContext: context(), ...tlsOptions })
     socket.once('secureConnect', () => {
       socket.setNoDelay(true)
       socket.setKeepAlive(true)

@@ -50,6 +50,6 @@ export type NamesrvReport = Of<typeof NamesrvReport>
 export const NamesrvRejections = bodyOf(listOf(objectOf({ namesrv: required(text), reason: required(text) })))
 export type NamesrvRejections = ReturnType<typeof NamesrvRejections.decode>
 
-/** The row `raftmq.peerRejections`: members of its group with which a broker's handshake fails. */
+/** The rows `raftmq.peerRejections` and `raftmq.dialFailures`: members with which a handshake or a connection fails. */
 export const PeerRejections = bodyOf(listOf(objectOf({ peer: required(text), reason: required(text) })))
 export type PeerRejections = ReturnType<typeof PeerRejections.decode>

@@ -89,6 +89,14 @@ const setting = ({ config }: Pick<ObservedNode, 'config'>, key: string): string 
 const nameOf = (node: ObservedNode): string => `${node.brokerName} ${row(node, 'nodeId') || node.address}`
 const responding = ({ nodes }: Observation): ObservedNode[] => nodes.filter(({ runtime }) => runtime !== undefined)
 
+/** Matches the system's errors, and the client's descriptions of them. */
+const isLookupFailure = (reason = ''): boolean => /ENOTFOUND|EAI_|host not found|DNS failure/.test(reason)
+const LOOKUP_FIX = 'Repair name resolution on that host: check its DNS servers, and that the name has a record.'
+const LOCAL_LOOKUP_FIX = LOOKUP_FIX.replace('that host', 'this host')
+
+const unresolvedPeers = (node: ObservedNode): PeerRejections =>
+  PeerRejections.decode(Buffer.from(row(node, 'dialFailures') || '[]')).filter(({ reason }) => isLookupFailure(reason))
+
 function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
   const groups = new Map<string, T[]>()
   for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item])
@@ -108,7 +116,9 @@ function* nameServers({ namesrvs, nodes, problems }: Observation): Iterable<Find
     if (reason !== undefined) {
       yield error(
         `name server ${address} is unreachable: ${reason}`,
-        'Start it and open its port. If it requires TLS, set RAFTMQ_TLS_CA for this command.',
+        isLookupFailure(reason)
+          ? LOCAL_LOOKUP_FIX
+          : 'Start it and open its port. If it requires TLS, set RAFTMQ_TLS_CA for this command.',
       )
       continue
     }
@@ -232,7 +242,9 @@ function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Findin
     } else if (node.runtime === undefined) {
       yield error(
         `${brokerName} advertises ${address}, which is unreachable from this host: ${node.error}`,
-        'Start the node and open its port. Behind NAT or a port mapping, set brokerIP1 and raftAdvertisedPort.',
+        isLookupFailure(node.error)
+          ? LOCAL_LOOKUP_FIX
+          : 'Start the node and open its port. Behind NAT or a port mapping, set brokerIP1 and raftAdvertisedPort.',
       )
     } else if (answersAs !== '' && answersAs !== brokerName) {
       yield error(
@@ -245,7 +257,14 @@ function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Findin
 
 function* replication(observation: Observation): Iterable<Finding> {
   for (const [group, members] of groupBy(responding(observation), ({ brokerName }) => brokerName)) {
+    const hasUnresolved = members.some((node) => unresolvedPeers(node).length > 0)
     for (const node of members) {
+      for (const { peer, reason } of unresolvedPeers(node)) {
+        yield error(
+          `${nameOf(node)} cannot resolve the name of peer ${peer}: ${reason}`,
+          `${LOOKUP_FIX} A stopped container has none.`,
+        )
+      }
       for (const { peer, reason } of PeerRejections.decode(Buffer.from(row(node, 'peerRejections') || '[]'))) {
         yield error(
           `${nameOf(node)} failed the handshake with peer ${peer}: ${reason}`,
@@ -261,7 +280,10 @@ function* replication(observation: Observation): Iterable<Finding> {
     // Stock brokers report no role.
     const leader = members.find((node) => (row(node, 'role') || (node.brokerId === 0 && 'leader')) === 'leader')
     if (leader === undefined) {
-      yield error(`${group} has no leader`, 'Start a majority of its nodes and open the peer ports between them.')
+      yield error(
+        `${group} has no leader`,
+        `Start a majority of its nodes and ${hasUnresolved ? 'repair name resolution' : 'open the peer ports'} between them.`,
+      )
       continue
     }
     if (row(leader, 'mode.returnsTo') !== '') {
@@ -281,7 +303,9 @@ function* replication(observation: Observation): Iterable<Finding> {
     for (const node of members.filter((member) => row(member, 'role') !== '' && row(member, 'leader') === '')) {
       yield error(
         `${nameOf(node)} has no contact with the leader`,
-        'Open the peer ports in dLegerPeers to all members.',
+        hasUnresolved
+          ? 'Repair name resolution between the members.'
+          : 'Open the peer ports in dLegerPeers to all members.',
       )
     }
     if (voters.length === 1 || voters.length === 2) {

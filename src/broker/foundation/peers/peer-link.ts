@@ -7,6 +7,7 @@ import { assert } from '../../../lib/assert.ts'
 import type { Lease } from '../../../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../../../lib/clock.ts'
 import { isObject } from '../../../lib/guards.ts'
+import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { TransitMap } from '../../../lib/transit-map.ts'
 import { newNonce, NONCE_BYTES, type PeerAuth, PeerProofs } from './peer-auth.ts'
@@ -74,6 +75,12 @@ export interface PeerLinkOptions {
   readonly maxInFlight: number
 }
 
+export interface DialFailure {
+  /** A system error code, such as `ECONNREFUSED`, `ETIMEDOUT`, `EMFILE`, `ENOTFOUND` or, for an overdue lookup too, `EAI_AGAIN`. */
+  readonly code: string
+  readonly message: string
+}
+
 interface PendingRequest {
   readonly deadlineMs: number
   readonly done: OnServiceResponse
@@ -105,6 +112,7 @@ export class PeerLink {
   #silentChecks = 0
   #nextRequest = 1
   #lastRejection = ''
+  #dialError: unknown
   /** The hello and nonce sent on this connection, kept until the challenge arrives. */
   #offer: { readonly hello: Hello; readonly nonce: Buffer } | undefined
   #proofs: PeerProofs | undefined
@@ -123,6 +131,14 @@ export class PeerLink {
   /** Why the latest handshake failed; undefined once one has succeeded. */
   get rejection(): string | undefined {
     return this.#lastRejection === '' ? undefined : this.#lastRejection
+  }
+
+  /** Undefined while connected. A failed lookup comes first, because the address that was tried may be outdated. */
+  get dialFailure(): DialFailure | undefined {
+    if (this.#socket !== undefined) return undefined
+    const { network, address } = this.#deps
+    const error = network.lookupFailureOf?.(address.host) ?? this.#dialError
+    return error === undefined ? undefined : { code: errorCode(error) ?? 'UNKNOWN', message: errorMessage(error) }
   }
 
   start(): void {
@@ -212,7 +228,9 @@ export class PeerLink {
     let socket: PeerSocket
     try {
       socket = await network.dial(host, port, options.dialTimeoutMs)
-    } catch {
+      this.#dialError = undefined
+    } catch (error) {
+      this.#dialError = error
       this.#failedAttempts++
       return this.#scheduleRedial()
     }

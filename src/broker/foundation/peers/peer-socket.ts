@@ -3,6 +3,7 @@ import { nextTick } from 'node:process'
 import { BufferPool, type Lease } from '../../../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
 import { toError } from '../../../lib/errors.ts'
+import { hostResolver } from '../../../net/host-resolver.ts'
 import type { Inbound } from '../../../net/inbound.ts'
 import type { InputWait } from '../../../net/input-wait.ts'
 import type { Listeners } from '../../../net/listeners.ts'
@@ -39,7 +40,10 @@ export interface PeerListener {
 }
 
 export interface PeerNetwork {
+  /** Rejects with a system error. `timeoutMs` does not include the lookup of `host`. */
   dial(host: string, port: number, timeoutMs: number): Promise<PeerSocket>
+  /** See `HostResolver.failureOf`. */
+  lookupFailureOf?(host: string): Error | undefined
   listen(host: string, port: number, accept: (socket: PeerSocket) => void): Promise<PeerListener>
 }
 
@@ -69,6 +73,7 @@ const PORT_LIMITS = { connectionsMax: 512, unauthenticatedMax: 64, authenticateW
 export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
   const blocks = new BufferPool(POOL_BYTES)
   return {
+    lookupFailureOf: (host) => hostResolver.failureOf(host),
     dial(host, port, timeoutMs) {
       return new Promise((resolve, reject) => {
         const socket = sockets.connect({ host, port }, () => {
@@ -76,7 +81,11 @@ export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNet
           socket.off('error', reject)
           resolve(wrap(socket, { limits, blocks, clock }))
         })
-        const timeout = clock.after(timeoutMs, () => socket.destroy(new Error(`no connection to ${host}:${port}`)))
+        const expire = (): void => {
+          const message = `no connection to ${host}:${port} within ${timeoutMs} ms`
+          socket.destroy(Object.assign(new Error(message), { code: 'ETIMEDOUT' }))
+        }
+        const timeout = hostResolver.connectTimeout(host, () => clock.after(timeoutMs, expire))
         socket.once('error', reject)
         socket.once('close', () => timeout.cancel())
       })

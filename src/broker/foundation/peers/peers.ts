@@ -13,6 +13,7 @@ import type { PeerAuth } from './peer-auth.ts'
 import type { Hello, Identity, KnownMembers, LinkKind } from './peer-handshake.ts'
 import { parseAddress } from '../config/options-values.ts'
 import {
+  type DialFailure,
   PeerLink,
   type OnServiceResponse,
   type PeerAddress,
@@ -132,6 +133,19 @@ export class Peers {
     return this.ids.flatMap((peer) => {
       const reason = this.#links.raft(peer)?.rejection
       return reason === undefined ? [] : [{ peer, reason }]
+    })
+  }
+
+  /** Why the latest attempt to connect to `peer` failed, or has not got beyond the lookup. Undefined once it is connected. */
+  dialFailureOf(peer: string): DialFailure | undefined {
+    return this.#links.raft(peer)?.dialFailure ?? this.#links.service(peer)?.dialFailure
+  }
+
+  /** The peers that have a `dialFailureOf`. */
+  get dialFailures(): { readonly peer: string; readonly reason: string }[] {
+    return this.ids.flatMap((peer) => {
+      const failure = this.dialFailureOf(peer)
+      return failure === undefined ? [] : [{ peer, reason: failure.message }]
     })
   }
 
