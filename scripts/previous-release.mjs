@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url'
 import { cached } from './deploy-downloads.mjs'
 import { main, root } from './steps.mjs'
 
-/** The commit of 0.1.0. */
-const RELEASE = '80f0905f84396f2fe17fd092aec6fc8940e6c553'
+/** The commit of 0.2.0. */
+const RELEASE = '0fdf34a91d9177bb73eba021de2193700ce3cac7'
 
 /** Returns the directory of a built checkout of `revision`. */
 export function buildRevision(revision) {

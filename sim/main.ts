@@ -34,6 +34,7 @@ const chunkSeeds: Readonly<Record<Scope, number>> = {
   mqtt: 1,
   deletion: 1,
   starvation: 1,
+  liveness: 1,
   backup: 1,
   slaves: 1,
 }
@@ -47,6 +48,7 @@ const shrinkRuns: Readonly<Record<Scope, number>> = {
   mqtt: 30,
   deletion: 30,
   starvation: 1,
+  liveness: 1,
   backup: 30,
   slaves: 30,
 }

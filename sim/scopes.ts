@@ -10,6 +10,7 @@ import { runBackupSeed } from './recovery/backup-seed.ts'
 import { runSlavesSeed } from './recovery/slaves-seed.ts'
 import type { RunSeed } from './seed-run.ts'
 import { runStarvationSeed } from './starvation/run-seed.ts'
+import { runLivenessSeed } from './liveness/run-seed.ts'
 import { runTierSeed } from './tier/run-seed.ts'
 
 export const scopes = {
@@ -22,6 +23,7 @@ export const scopes = {
   mqtt: runMqttSeed,
   deletion: runDeletionSeed,
   starvation: runStarvationSeed,
+  liveness: runLivenessSeed,
   backup: runBackupSeed,
   slaves: runSlavesSeed,
 } satisfies Record<string, RunSeed>

@@ -89,6 +89,7 @@ function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
     mqtt: emptyTally,
     deletion: emptyTally,
     starvation: emptyTally,
+    liveness: emptyTally,
     backup: emptyTally,
     slaves: emptyTally,
     ...tally,

@@ -284,6 +284,13 @@ groups:
           summary: "A JMS queue of {{ $labels.node_id }} delivers no new messages"
           description: The leader's log names it. Too many messages are unacknowledged or match no selector.
           runbook_url: docs/operations/runbook.md#raftmqjmsqueuefull
+      - alert: RaftmqMemberUnfit
+        expr: max by (cluster, node_id, member, cause) (raftmq_member_unfit{cause!="catching-up"}) > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.node_id }} is unfit ({{ $labels.cause }})"
+          description: Run "raftmq doctor" to see the details and the remedy.
+          runbook_url: docs/operations/runbook.md#raftmqmemberunfit
       - alert: RaftmqTaskFailing
         expr: max by (cluster, node_id, task) (raftmq_task_failing) > 0
         for: 2m

@@ -7,6 +7,7 @@ import type { Mutant } from './mutant.ts'
 import { nodeMutants } from './node-mutants.ts'
 import { recoveryMutants } from './recovery-mutants.ts'
 import { starvationMutants } from './starvation-mutants.ts'
+import { livenessMutants } from './liveness-mutants.ts'
 import { tierMutants } from './tier-mutants.ts'
 
 export const mutants: readonly Mutant[] = [
@@ -17,6 +18,7 @@ export const mutants: readonly Mutant[] = [
   ...limitsMutants,
   ...deletionMutants,
   ...starvationMutants,
+  ...livenessMutants,
   ...recoveryMutants,
 ]
 
@@ -31,6 +33,7 @@ export const seedsMax: Readonly<Record<Scope, number>> = {
   mqtt: 100,
   deletion: 100,
   starvation: 20,
+  liveness: 20,
   backup: 30,
   slaves: 30,
 }

@@ -33,6 +33,7 @@ const READ_MS = 0.02
 const WRITE_MS = 0.03
 /** The share of writes that complete synchronously, as small writes do in production. */
 const SYNCHRONOUS_WRITE_RATE = 0.5
+const HANG_POLL_MS = 100
 /** The free space that a nearly full disk reports. */
 const LOW_SPACE_BYTES = 1024
 /** The size of a volume that other files share. */
@@ -78,7 +79,8 @@ export class DiskView extends MemoryFileSystem {
 
   protected override scheduleWrite(path: string, write: () => void): Promise<void> | undefined {
     const { random, faults } = this.#disk
-    if (faults.isReadOnly || random.next() >= SYNCHRONOUS_WRITE_RATE) return super.scheduleWrite(path, write)
+    if (faults.isReadOnly || faults.hangs === 'everything' || random.next() >= SYNCHRONOUS_WRITE_RATE)
+      return super.scheduleWrite(path, write)
     if (this.#deps.injectCrash()) return hang()
     try {
       write()
@@ -132,6 +134,7 @@ export class DiskView extends MemoryFileSystem {
     const isSlow = random.next() < faults.slowSyncRate
     if (isSlow) counts.add('slow sync')
     await this.#after(random.next() * (isSlow ? faults.slowSyncMs : faults.maxSyncMs))
+    while (this.#disk.faults.hangs !== undefined) await this.#after(HANG_POLL_MS)
     if (faults.failingSyncs <= 0) return
     faults.failingSyncs--
     counts.add('failed sync')
@@ -142,7 +145,11 @@ export class DiskView extends MemoryFileSystem {
   #after(delayMs: number): Promise<void> {
     const { scheduler, clock } = this.#deps
     return new Promise((resolve) => {
-      scheduler.after(delayMs, () => clock.input(resolve))
+      const complete = (): void => {
+        if (this.#disk.faults.hangs === 'everything') scheduler.after(HANG_POLL_MS, complete)
+        else clock.input(resolve)
+      }
+      scheduler.after(delayMs, complete)
     })
   }
 }

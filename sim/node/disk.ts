@@ -15,6 +15,8 @@ export interface DiskFaults {
   /** The share of a large volume that other files use; 0 for a volume of its own. */
   foreignRatio: number
   isReadOnly: boolean
+  /** These operations do not complete until the fault ends. */
+  hangs?: 'syncs' | 'everything'
   /** The number of upcoming syncs that fail with `EIO`. */
   failingSyncs: number
 }

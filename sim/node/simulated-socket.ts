@@ -19,6 +19,8 @@ export interface SimulatedSocketDeps {
 
 /** Unread bytes at which the sender sees backpressure. */
 const WINDOW_BYTES = 256 * 1024
+/** What arrives at a time over a link of limited speed. */
+const SLOW_READ_BYTES = 16_384
 /** What a starved process pays for producing output. It makes a replicated send much dearer than a refused one. */
 const BYTE_CPU_MS = 0.000_2
 
@@ -152,7 +154,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     const bytes = Buffer.concat(chunks)
     this.endpoint.clock.cpu.spend(bytes.length * BYTE_CPU_MS)
     this.#network.wrote(bytes)
-    for (const chunk of this.#slices(bytes)) this.#network.transmit(this, () => peer.#receive(chunk))
+    for (const chunk of this.#slices(bytes)) this.#network.transmit(this, () => peer.#receive(chunk), chunk.length)
     peer.#unreadBytes += bytes.length
     this.#network.unread(this.link, peer.#unreadBytes)
     if (peer.#unreadBytes < WINDOW_BYTES) return done()
@@ -165,7 +167,9 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
   }
 
   #slices(bytes: Buffer): readonly Buffer[] {
-    const { random, sliceRate } = this.#network
+    const { random, sliceRate, bytesPerMs } = this.#network
+    if (bytesPerMs.has(this.link.from) && bytes.length > SLOW_READ_BYTES)
+      return [bytes.subarray(0, SLOW_READ_BYTES), ...this.#slices(bytes.subarray(SLOW_READ_BYTES))]
     if (bytes.length < 2 || sliceRate === 0 || random.next() >= sliceRate) return [bytes]
     const at = random.integer(1, bytes.length - 1)
     return [bytes.subarray(0, at), bytes.subarray(at)]

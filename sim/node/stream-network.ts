@@ -69,6 +69,8 @@ export class StreamNetwork {
   #blocked: Delivery[] = []
   #nextPort = 40_000
   faults = noStreamFaults
+  /** By host: the speed of each connection on which it sends. Unlimited by default. */
+  readonly bytesPerMs = new Map<string, number>()
 
   constructor(deps: StreamNetworkDeps) {
     this.#deps = deps
@@ -112,12 +114,16 @@ export class StreamNetwork {
   }
 
   unread(link: Link, bytes: number): void {
-    this.#deps.onUnread(link, bytes)
+    // Slow links are for entries that are larger than the window.
+    if (!this.bytesPerMs.has(link.from)) this.#deps.onUnread(link, bytes)
   }
 
   /** Sends a chunk or end-of-stream from `socket` to its peer. */
-  transmit(socket: SimulatedSocket, arrive: () => void): void {
+  transmit(socket: SimulatedSocket, arrive: () => void, bytes = 0): void {
     const { flow, link } = socket
+    const bytesPerMs = this.bytesPerMs.get(link.from)
+    if (bytesPerMs !== undefined)
+      this.#lastMs.set(flow, Math.max(this.#deps.scheduler.nowMs, this.#lastMs.get(flow) ?? 0) + bytes / bytesPerMs)
     const inFlight = this.#inFlight.get(flow) ?? []
     inFlight.push(arrive)
     this.#inFlight.set(flow, inFlight)

@@ -211,7 +211,9 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly openSource: OpenSource
   readonly nameServers: () => readonly string[]
   readonly nameServerStates: HealthDeps['nameServerStates']
-  readonly probeNameServers: GroupServicesDeps['probeNameServers']
+  readonly probeNameServer: GroupServicesDeps['probeNameServer']
+  readonly hardStateSaves: GroupServicesDeps['hardStateSaves']
+  readonly canOpenFile: GroupServicesDeps['canOpenFile']
   readonly listGroups: ClusterMembershipDeps['listGroups']
   readonly lookUpRoute: TopicQueuesDeps['lookUpRoute']
   readonly brokersOf: OffsetInheritanceDeps['brokersOf']

@@ -20,8 +20,8 @@ export interface AuthThrottleDeps {
 }
 
 export interface AuthAttempt {
-  /** Compared by identity. */
-  readonly connection: { readonly remoteHost: string }
+  /** Compared by identity. `isChecked`: another node has accepted the signature, which is therefore no guess. */
+  readonly connection: { readonly remoteHost: string; readonly isChecked?: boolean }
 }
 
 export interface RejectedAttempt extends AuthAttempt {
@@ -74,7 +74,7 @@ export class AuthThrottle {
   verify(attempt: AuthAttempt, username: string, isValid: () => boolean): 'ok' | 'failed' | 'throttled' {
     const { connection } = attempt
     const users = this.#authenticated.get(connection)
-    const isExempt = users?.has(username) === true
+    const isExempt = connection.isChecked === true || users?.has(username) === true
     if (isExempt && isValid()) return 'ok'
     const nowMs = this.#clock.monotonicMs()
     const source = sourceOf(connection.remoteHost)

@@ -56,6 +56,8 @@ export interface PortDeps {
   readonly bufferBytesMax: number
   /** The protocols to offer in a TLS handshake. */
   readonly alpnProtocols?: string[]
+  /** The port closes and refuses all connections while its server sheds clients (`Listeners.setShedding`). */
+  readonly isSheddable?: boolean | undefined
   readonly accept: (inbound: Inbound) => void
   /** A connection was rejected, or closed to make room for another. */
   readonly onRejected?: () => void
@@ -77,10 +79,12 @@ interface Shared extends ListenersDeps {
   readonly inputWaits: InputWaits
   /** By user name. */
   readonly users: ConnectionLimiter<Inbound>
+  isShedding: boolean
 }
 
 /** The ports of one server. */
 export class Listeners {
+  readonly #sheddable: Port[] = []
   readonly #shared: Shared
 
   constructor(deps: ListenersDeps) {
@@ -99,6 +103,7 @@ export class Listeners {
       work: new PendingWork(),
       inputWaits: new InputWaits(clock, deps.inputWaitMaxMs),
       users: new ConnectionLimiter(),
+      isShedding: false,
     }
   }
 
@@ -113,7 +118,19 @@ export class Listeners {
 
   /** Creates a port. It accepts connections after `listen`. */
   port(deps: PortDeps): Port {
-    return new Port(deps, this.#shared)
+    const port = new Port(deps, this.#shared)
+    if (deps.isSheddable === true) this.#sheddable.push(port)
+    return port
+  }
+
+  get isShedding(): boolean {
+    return this.#shared.isShedding
+  }
+
+  /** A client of any protocol takes a closed connection as the signal to try its next address, or its balancer again. */
+  setShedding(isShedding: boolean): void {
+    this.#shared.isShedding = isShedding
+    if (isShedding) for (const port of this.#sheddable) port.disconnectAll()
   }
 }
 
@@ -224,8 +241,12 @@ export class Port {
   /** Stops listening and closes all connections. */
   close(): Promise<void> {
     const stopped = this.stopListening()
-    for (const inbound of this.#connections) this.#disconnect(inbound)
+    this.disconnectAll()
     return stopped
+  }
+
+  disconnectAll(): void {
+    for (const inbound of this.#connections) this.#disconnect(inbound)
   }
 
   /**
@@ -257,10 +278,10 @@ export class Port {
     const peer = plainHost(socket.remoteAddress)
     this.#shared.scheduler.accepted()
     this.#shared.unauthenticated?.scheduler.accepted()
-    if (this.#closing === undefined && this.#makeRoom(peer, pending)) return true
+    const isOpen = this.#closing === undefined && !(this.#shared.isShedding && this.#deps.isSheddable === true)
+    if (isOpen && this.#makeRoom(peer, pending)) return true
     const [connections, ofPeer] = [this.#connections.size, this.#connections.countFrom(peer)]
-    if (this.#closing === undefined)
-      this.#warn({ peer, ofPeer, connections }, 'connection rejected: too many connections')
+    if (isOpen) this.#warn({ peer, ofPeer, connections }, 'connection rejected: too many connections')
     socket.on('error', ignore).destroy()
     return false
   }

@@ -1,4 +1,6 @@
 /** Runs a broker node as a process: startup, status reports to the supervisor, and shutdown. */
+import { closeSync, openSync } from 'node:fs'
+import { devNull } from 'node:os'
 import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
 import { startBroker } from '../server/main.ts'
@@ -89,6 +91,7 @@ async function run(
       pid: process.pid,
       version,
       openFilesMax: openFilesMax(),
+      canOpenFile,
       cpuPressure: watchCpuPressure(systemClock),
       saveSettings(changes) {
         if (configFile === undefined) throw new Error('the broker was started without a configuration file (-c)')
@@ -138,4 +141,14 @@ function fail(error: unknown, log: Log, supervisor: SupervisorChannel | undefine
   supervisor.send({ type: 'failed', message })
   supervisor.close()
   process.exit(1)
+}
+
+/** Node.js drops the connections that it cannot accept without reporting it, so the only way to know is to try. */
+function canOpenFile(): boolean {
+  try {
+    closeSync(openSync(devNull, 'r'))
+    return true
+  } catch (error) {
+    return errorCode(error) !== 'EMFILE' && errorCode(error) !== 'ENFILE'
+  }
 }

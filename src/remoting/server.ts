@@ -35,6 +35,8 @@ export interface ServerDeps {
   readonly listeners?: Listeners
   /** Some requests need no credentials, so that connections have no deadline to authenticate. */
   readonly servesAnonymous?: boolean
+  /** See `PortDeps.isSheddable`. */
+  readonly isSheddable?: boolean
   readonly onConnection?: (connection: Connection) => void
 }
 
@@ -66,6 +68,7 @@ export class RemotingServer {
     const deadlineMs = deps.servesAnonymous === true ? Infinity : AUTHENTICATE_WITHIN_MS
     this.#port = listeners.port({
       protocol: 'remoting',
+      isSheddable: deps.isSheddable,
       sockets: deps.sockets ?? nodeSockets,
       connectionsMax: deps.connectionsMax ?? CONNECTIONS_MAX,
       authenticateWithinMs: listeners.authenticates ? deadlineMs : undefined,

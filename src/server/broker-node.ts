@@ -132,8 +132,8 @@ export class BrokerNode implements RunningBroker {
       operations,
       leadership: this.#leadership,
       isDiskFull: () => this.status.isDiskFull,
-      hasData: () => this.#core?.replica.status().isSynced === true,
-      accessCheck: () => this.#accessCheck,
+      isInService: () => this.isHealthy,
+      accessCheck: () => this.#currentAccessCheck,
     })
     this.#clusterAccess = new ClusterAccess({
       connectionLimitOf,
@@ -143,7 +143,7 @@ export class BrokerNode implements RunningBroker {
       network: this.#network,
       operations,
       leadership: this.#leadership,
-      accessCheck: () => this.#accessCheck,
+      accessCheck: () => this.#currentAccessCheck,
     })
   }
 
@@ -171,6 +171,11 @@ export class BrokerNode implements RunningBroker {
     return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }
   }
 
+  /** Undefined on a stale node, which may not know that a password has been replaced. */
+  get #currentAccessCheck(): AccessCheck | undefined {
+    return this.#leadership.isStale ? undefined : this.#accessCheck
+  }
+
   get #isInitialized(): boolean {
     return this.#metadataInit?.isDone === true && this.#services?.provided.cluster.isServing === true
   }
@@ -180,7 +185,7 @@ export class BrokerNode implements RunningBroker {
   }
 
   get isHealthy(): boolean {
-    return this.#network.health.isHealthy
+    return this.#services?.provided.group.fitness.isInService === true
   }
 
   get ended(): Promise<Error | undefined> {

@@ -24,11 +24,11 @@ export interface ClusterAccessDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly budgets: RegistryBudgets
-  readonly network: Pick<NodeNetwork, 'forwarder' | 'retrier'>
+  readonly network: Pick<NodeNetwork, 'forwarder' | 'retrier' | 'peers' | 'listeners'>
   readonly operations: ReadonlyMap<string, Operation>
   readonly leadership: Leadership
   readonly connectionLimitOf: (username: string) => number
-  /** Undefined until the node is open, or if access control is disabled. */
+  /** Undefined until the node is open, while it is stale, or if access control is disabled. */
   readonly accessCheck: () => Pick<AccessCheck, 'verify'> | undefined
 }
 
@@ -73,9 +73,18 @@ export class ClusterAccess {
 
   /** The routes that serve other nodes' proxies. `local` executes operations on this node, without forwarding them. */
   relayRoutes(local: BrokerApi, authThrottle: AuthThrottle, refusalOf: RefusalOf): readonly Route<unknown>[] {
-    const { options, parts, leadership } = this.#deps
+    const { options, parts, leadership, network } = this.#deps
     return new RelayServer({
       broker: this.#verifying(local),
+      forwarding: {
+        broker: this.#verifying(network.forwarder),
+        term() {
+          const { leader, term } = leadership.view
+          return leader !== null && network.peers.isReachable(leader) && !network.listeners.isShedding
+            ? term
+            : undefined
+        },
+      },
       operations: this.#deps.operations,
       connectionLimitOf: this.#deps.connectionLimitOf,
       brokerName: options.brokerName,
@@ -104,7 +113,7 @@ export class ClusterAccess {
       clock: parts.clock,
       verify(context, isFinal) {
         const access = accessCheck()
-        if (access === undefined) throw brokerError('BROKER_NOT_LEADER', 'this node is starting')
+        if (access === undefined) throw brokerError('BROKER_NOT_LEADER', 'this node is starting or catching up')
         return access.verify(context, isFinal)
       },
     })

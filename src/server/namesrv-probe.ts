@@ -5,36 +5,29 @@
 import { SystemTopic } from '../message/topic-name.ts'
 import { type ClientDeps, RemotingClient } from '../remoting/client.ts'
 import { RequestCode } from '../remoting/codes.ts'
-
-export interface NamesrvProbeDeps extends Pick<ClientDeps, 'clock' | 'log' | 'sockets'> {
-  readonly namesrvs: () => readonly string[]
-}
+import { isLoopback } from '../lib/hosts.ts'
 
 const TIMEOUT_MS = 3_000
 /** Every name server answers this without credentials. Any response will do. */
 const REQUEST = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic: SystemTopic.autoCreate } }
 
 export class NamesrvProbe {
-  readonly #namesrvs: NamesrvProbeDeps['namesrvs']
   readonly #client: RemotingClient
 
-  constructor({ namesrvs, ...deps }: NamesrvProbeDeps) {
-    this.#namesrvs = namesrvs
+  constructor(deps: Pick<ClientDeps, 'clock' | 'log' | 'sockets'>) {
     this.#client = new RemotingClient(deps)
   }
 
-  /** Resolves with whether any name server responds, or true if there are none. Never rejects. */
-  readonly probe = (): Promise<boolean> => {
-    const responses = this.#namesrvs().map((address) =>
-      this.#client.invoke(address, REQUEST, TIMEOUT_MS).catch((error: unknown) => {
-        this.#client.closeIfUnresponsive(address, TIMEOUT_MS)
-        throw error
-      }),
-    )
-    return Promise.any(responses).then(
-      () => true,
-      () => responses.length === 0,
-    )
+  /** Resolves with whether the name server is on this host, or with undefined if it does not respond. */
+  readonly probe = async (address: string): Promise<{ address: string; isLocal: boolean } | undefined> => {
+    try {
+      await this.#client.invoke(address, REQUEST, TIMEOUT_MS)
+    } catch {
+      this.#client.closeIfUnresponsive(address, TIMEOUT_MS)
+      return undefined
+    }
+    const { remoteHost = '', localAddress = '' } = this.#client.existing(address) ?? {}
+    return { address, isLocal: isLoopback(remoteHost) || localAddress.startsWith(`${remoteHost}:`) }
   }
 
   close(): void {

@@ -74,6 +74,7 @@ export class NodeCore {
   readonly members: Members
   /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
+  readonly hardStateSaves = { started: 0, completed: 0 }
   readonly #local: LocalProposals
   readonly #earlyGate: EarlyGate
   readonly #deps: NodeCoreDeps
@@ -183,7 +184,14 @@ export class NodeCore {
         open: () => state.openSnapshot(),
         apply: (meta, chunks) => this.#installSnapshot(meta, chunks),
       }),
-      stableStore: state.stableStore,
+      stableStore: {
+        load: () => state.stableStore.load(),
+        save: async (hardState) => {
+          this.hardStateSaves.started++
+          await state.stableStore.save(hardState)
+          this.hardStateSaves.completed++
+        },
+      },
       transport: network.peers,
       clock: parts.clock,
       random: parts.random,

@@ -13,7 +13,7 @@ import { oncePerTurn } from '../lib/clock.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
 import { NamesrvProbe } from './namesrv-probe.ts'
-import { type BrokerParts, namesrvsOf } from './running-broker.ts'
+import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { INPUT_WAIT_MAX_MS } from '../lib/wait-limits.ts'
 import { RemotingClient } from '../remoting/client.ts'
@@ -22,7 +22,6 @@ import { listenForHealthChecks } from '../net/health-server.ts'
 import { OVERDUE } from '../net/input-wait.ts'
 import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
-import { ServingHealth } from '../broker/foundation/group/serving-health.ts'
 import { Router } from '../remoting/route.ts'
 import { ClientRelay } from '../broker/foundation/sessions/client-relay.ts'
 import { Clients } from '../broker/foundation/sessions/clients.ts'
@@ -57,14 +56,16 @@ export interface NodeNetworkDeps {
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
   readonly connectionLimitOf: (username: string) => number
-  /** See `ServingHealthDeps`. */
-  readonly hasData: () => boolean
-  /** Undefined until the node is open, or if access control is disabled. */
+  /** See `Fitness.isInService`. */
+  readonly isInService: () => boolean
+  /** Undefined until the node is open, while it is stale, or if access control is disabled. */
   readonly accessCheck: () => Pick<AccessCheck, 'precheck'> | undefined
 }
 
 /** VIP channel clients subtract this from the advertised port (RocketMQ MixAll.brokerVIPChannel). */
 const VIP_PORT_OFFSET = 2
+/** How long the requests in flight may take before a connection is shed. */
+const SHED_GRACE_MS = 200
 const VIEW_METHOD = 'view'
 const isLeaderView = struct<LeaderView>({
   role: literal('follower', 'candidate', 'leader'),
@@ -91,7 +92,6 @@ export class NodeNetwork {
   readonly dispatcher: RequestDispatcher
   readonly server: RemotingServer
   readonly metrics: MetricsServer | undefined
-  readonly health: ServingHealth
   /** For name servers. */
   readonly client: RemotingClient
   readonly namesrvProbe: NamesrvProbe
@@ -208,9 +208,7 @@ export class NodeNetwork {
       router: new Router({ routes: [adminVerification(deps.accessCheck)], log }),
       onConnection: (connection, address) => connection.onClose(() => this.#namesrvLost(address)),
     })
-    this.namesrvProbe = new NamesrvProbe({ clock, log, sockets, namesrvs: namesrvsOf(options, deps.parts) })
-    const { raftElectionTimeoutMaxMs: electionTimeoutMaxMs } = options
-    this.health = new ServingHealth({ leadership, hasData: deps.hasData, clock, electionTimeoutMaxMs })
+    this.namesrvProbe = new NamesrvProbe({ clock, log, sockets })
     this.#shareViews()
   }
 
@@ -238,9 +236,24 @@ export class NodeNetwork {
       port: options.healthCheckPort,
       sockets: parts.healthSockets ?? nodeSockets,
       checks: new Map([
-        ['/health', () => this.health.isHealthy],
+        ['/health', this.#deps.isInService],
         ['/leader', () => leadership.isServing],
       ]),
+    })
+  }
+
+  /**
+   * Sends this node's clients to another one, or stops doing so. The remoting port stays open, because it forwards
+   * requests and serves diagnostics. Its clients are disconnected once if they can reach another node at the same address.
+   */
+  setShedding(isShedding: boolean): void {
+    if (isShedding === this.listeners.isShedding) return
+    this.listeners.setShedding(isShedding)
+    if (!isShedding || this.#deps.options.stableAddress === undefined) return
+    const connections = [...this.server.connections]
+    for (const connection of connections) connection.drain()
+    this.#deps.parts.clock.after(SHED_GRACE_MS, () => {
+      for (const connection of connections) connection.close('this node is unfit')
     })
   }
 

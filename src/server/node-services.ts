@@ -101,7 +101,9 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
     relay: network.relay,
     responses: network.server,
     nameServers: namesrvs.namesrvs,
-    probeNameServers: network.namesrvProbe.probe,
+    probeNameServer: network.namesrvProbe.probe,
+    hardStateSaves: core.hardStateSaves,
+    canOpenFile: parts.canOpenFile ?? (() => true),
     openSource: (access, brokerName) =>
       new RemotingSource({ sockets: parts.plainSockets ?? nodeSockets, clock, log }, access, brokerName),
     listGroups: clusterGroupsLookup(namesrvs, identity.clusterName),
@@ -132,6 +134,12 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   network.dispatcher.unknownOutcomes = unknownOutcomes
   network.forwarder.refusalOf = (...refusal) => unknownOutcomes.errorFor(...refusal)
   network.onFailed((error) => provided.stats.rejected(error))
+  const { fitness } = provided.group
+  fitness.onChange(() => {
+    // The held pulls end, so that their clients repeat them and this node can forward them.
+    if (fitness.isShedding) provided.polls.wakeAll(undefined, false)
+    network.setShedding(fitness.isShedding)
+  })
   network.metrics?.serve({
     metrics: () =>
       metricsText({ ...provided, authFailures: deps.authThrottle.counts }, [
@@ -143,7 +151,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
       // Unreachable name servers are ignored: their outage must not take every broker out of service.
       const [first] = deps.namesrvRejections()
       if (first !== undefined) return `name server ${first.namesrv} rejects this node: ${first.reason}`
-      return (await provided.group.readiness.notReadyReason()) ?? provided.cluster.absence
+      return (await fitness.notReadyReason()) ?? provided.cluster.absence
     },
   })
   return services

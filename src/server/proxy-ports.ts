@@ -45,6 +45,7 @@ export class ProxyPorts {
         sockets.listen({ ...listener, alpnProtocols: ['h2'], acceptHttp2: (socket) => this.grpc.accept(socket) }),
     }
     this.remoting = new RemotingServer({
+      isSheddable: true,
       host,
       port,
       router: this.#gateway.router,

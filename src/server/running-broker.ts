@@ -36,6 +36,8 @@ export interface BrokerParts {
   readonly version?: string | undefined
   /** The file descriptor limit of the process. Undefined means unlimited. */
   readonly openFilesMax?: number | undefined
+  /** False while no file descriptor is left. Only a node that has a process to itself has it. */
+  readonly canOpenFile?: () => boolean
   /** Reported to `raftmq doctor`. Only a node that has a process to itself has it. */
   readonly cpuPressure?: () => CpuPressure | undefined
   /** The current name servers as `host:port`, if they are discovered at run time. `listed` is the live `namesrvAddr`, and the default. */
@@ -111,7 +113,7 @@ export interface RunningBroker {
   /** The client address. The port is the bound one, even if port 0 was configured. */
   readonly listenAddress: Address
   readonly status: BrokerStatus
-  /** Whether a load balancer should send clients to this node: see `ServingHealth`. */
+  /** Whether a load balancer should send clients to this node: see `Fitness.isInService`. */
   readonly isHealthy: boolean
   /** Serves every operation, whether or not this node is the leader. The caller vouches for the principal. */
   readonly api: BrokerApi

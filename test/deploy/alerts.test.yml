@@ -9,6 +9,8 @@ tests:
         values: 0x20 1x30
       - series: 'raftmq_jms_full_queues{cluster="c",node_id="a",node="n0"}'
         values: 0x20 1x30
+      - series: 'raftmq_member_unfit{cluster="c",node_id="a",node="n0",member="n1",cause="disk-slow"}'
+        values: _x20 1x30
       - series: 'raftmq_task_failing{cluster="c",node_id="a",node="n0",task="pop-redelivery"}'
         values: 0x20 1x30
       - series: 'raftmq_mirror_lag_seconds{cluster="c",node_id="a",node="n0",mirror="m"}'
@@ -130,6 +132,9 @@ tests:
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqJmsQueueFull"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqMemberUnfit",member="n1",cause="disk-slow"})
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqTaskFailing"})

@@ -9,6 +9,7 @@ import { connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } f
 import type { Load } from './load.ts'
 import { stopAtFirstFailure } from './steps.ts'
 import { doctorFindings, eventually, raftmq, run, sandbox, shell } from './tools.ts'
+import { FEATURE_LEVEL } from '../../src/broker/foundation/metadata/feature-level.ts'
 
 const PREVIOUS = sandbox('PREVIOUS')
 const RETENTION = 'fileReservedTime=500'
@@ -59,11 +60,13 @@ async function killLeaderOfMixedGroup(): Promise<void> {
 const expectSetting = (setting: string): Promise<void> =>
   eventually(async () => expect(await oldRaftmq(['config', 'show', '--broker=broker-a'])).toContain(setting))
 
+const PREVIOUS_LEVEL = FEATURE_LEVEL - 1
+
 /** `level` is the groups' feature level, and `supported` that of the image which every pod must run. */
 async function check(title: string, level: number, supported: number): Promise<void> {
   await eventually(async () => {
     const lines = await pods('{.spec.containers[0].image} {.status.containerStatuses[0].ready}')
-    const isOld = supported === 1
+    const isOld = supported === PREVIOUS_LEVEL
     expect(lines.filter((line) => !line.endsWith(' true') || line.includes(' raftmq:previous ') !== isOld)).toEqual([])
   })
   await eventually(async () => {
@@ -94,25 +97,25 @@ test('the chart of the previous release installs its image', async () => {
   await shell(`helm install raftmq ${PREVIOUS}/deploy/helm/raftmq ${WAIT} --set '${VALUES.join()}'`)
   ;({ load, environment } = await connect())
   await load.start(1)
-  await check('previous release', 1, 1)
+  await check('previous release', PREVIOUS_LEVEL, PREVIOUS_LEVEL)
 })
 
 test('an upgrade replaces the proxies last, and keeps the secrets, the values and the feature level', async () => {
   await upgrade(killLeaderOfMixedGroup)
-  await check('upgrade', 1, 2)
+  await check('upgrade', PREVIOUS_LEVEL, FEATURE_LEVEL)
 })
 
 test('helm rollback returns to the previous release', async () => {
   for (const line of commandsOf('containers.md', 'Roll back the release')) await shell(line)
-  await check('rollback', 1, 1)
+  await check('rollback', PREVIOUS_LEVEL, PREVIOUS_LEVEL)
 })
 
 test('the second upgrade is finalized', async () => {
   await upgrade()
-  await check('second upgrade', 1, 2)
+  await check('second upgrade', PREVIOUS_LEVEL, FEATURE_LEVEL)
   for (const group of GROUPS)
     await eventually(() => raftmq(['upgrade', 'finalize', '--broker', group, '--yes'], environment))
-  await check('finalization', 2, 2)
+  await check('finalization', FEATURE_LEVEL, FEATURE_LEVEL)
   await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))
 })
 
@@ -121,7 +124,7 @@ test('a setting that is changed at run time now survives the pod of the leader',
   await eventually(() => raftmq(['config', 'set', '--broker=broker-a', setting], environment))
   await deleteLeader()
   await expectSetting(setting)
-  await check('deleted leader at level 2', 2, 2)
+  await check('deleted leader after the finalization', FEATURE_LEVEL, FEATURE_LEVEL)
 })
 
 test('a rollback after the finalization stops at one broker of each group, and another upgrade repairs it', async () => {
@@ -134,5 +137,5 @@ test('a rollback after the finalization stops at one broker of each group, and a
   const oldBrokers = (await pods('{.spec.containers[0].image}')).filter((line) => /broker.*previous/.test(line))
   expect(oldBrokers).toHaveLength(GROUPS.length)
   await upgrade()
-  await check('upgrade after a refused rollback', 2, 2)
+  await check('upgrade after a refused rollback', FEATURE_LEVEL, FEATURE_LEVEL)
 })

@@ -19,7 +19,7 @@ import {
   PeerFrameSplitter,
 } from '../../src/broker/foundation/peers/peer-wire.ts'
 import { decodeFixed, encodeFixed } from '../../src/broker/foundation/peers/raft-layout.ts'
-import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
+import { remotingRequest, checkRemotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import { present } from '../../src/lib/assert.ts'
 import { describe, type Description, isObject } from '../../src/lib/guards.ts'
 import { isMessage } from '../../src/raft/protocol/message-guards.ts'
@@ -44,6 +44,7 @@ export const allOperations: ReadonlyMap<string, Operation> = new Map<string, Ope
   ...operationsByName,
   [proposeCommand.name, proposeCommand],
   [remotingRequest.name, remotingRequest],
+  [checkRemotingRequest.name, checkRemotingRequest],
 ])
 
 const encode = (kind: PeerFrameKind, meta: unknown, ...payload: Uint8Array[]): Buffer =>
@@ -176,6 +177,17 @@ const serviceRequests: readonly (readonly [method: string, meta?: unknown, ...pa
   ],
   ['disk'],
   ['entries', { first: 1e6, last: 1e6 }],
+  [
+    'fitness',
+    {
+      term: 0,
+      hasLeader: false,
+      appliedIndex: 1,
+      fault: { cause: 'disk-full', detail: 'its disk is full' },
+      nameServers: [{ address: '127.0.0.1:1', isLocal: true }],
+      chosenLeader: 'n0',
+    },
+  ],
   ['logStart'],
   ['pulls.resetTarget', position],
   ['quotas.delivered', [['resumed', 1, 100]]],

@@ -2,7 +2,6 @@ import { connect } from 'node:net'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Listeners } from '../../src/net/listeners.ts'
-import { ServingHealth } from '../../src/broker/foundation/group/serving-health.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { listenForHealthChecks } from '../../src/net/health-server.ts'
@@ -45,34 +44,5 @@ test('answers health checks despite garbage and idle connections', async () => {
     '200',
     '503',
     '404',
-  ])
-})
-
-test('a node stays healthy through an election, but not through a long time without a leader', () => {
-  let nowMs = 0
-  let changed: (() => void) | undefined
-  const leadership = {
-    view: { role: 'follower' as const, term: 1, leader: null as string | null },
-    onChange: (listener: () => void) => (changed = listener),
-  }
-  const health = new ServingHealth({
-    leadership,
-    hasData: () => true,
-    clock: { monotonicMs: () => nowMs },
-    electionTimeoutMaxMs: 1_000,
-  })
-  const at = (ms: number, leader: string | null): boolean => {
-    nowMs = ms
-    leadership.view = { ...leadership.view, leader }
-    changed?.()
-    return health.isHealthy
-  }
-  expect([at(0, null), at(1, 'n0'), at(9_000, null), at(11_999, null), at(12_000, null), at(12_001, 'n1')]).toEqual([
-    false,
-    true,
-    true,
-    true,
-    false,
-    true,
   ])
 })

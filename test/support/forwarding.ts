@@ -12,7 +12,7 @@ import { Forwarder } from '../../src/broker/foundation/forwarding/forwarder.ts'
 import { Retrier } from '../../src/broker/foundation/forwarding/retrier.ts'
 import { LeaderLocator } from '../../src/broker/foundation/group/leader-locator.ts'
 import type { ServiceHandler } from '../../src/broker/foundation/peers/service-handlers.ts'
-import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
+import { remotingRequest, checkRemotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import { RequestDispatcher } from '../../src/gateway/remoting/request-dispatcher.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import type { WorkLimits } from '../../src/lib/fair-shares.ts'
@@ -38,7 +38,7 @@ export interface ForwardingOptions {
 }
 
 const find = (name: string): Operation | undefined =>
-  name === remotingRequest.name ? remotingRequest : operationsByName.get(name)
+  [remotingRequest, checkRemotingRequest].find((one) => one.name === name) ?? operationsByName.get(name)
 
 export function forwardingNode({
   clock = new ManualClock(),

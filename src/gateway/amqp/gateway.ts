@@ -31,6 +31,7 @@ export class AmqpGateway implements ProtocolGateway {
     }
     this.#port = deps.listeners.port({
       protocol: 'AMQP',
+      isSheddable: true,
       sockets: deps.sockets,
       connectionsMax: Math.min(deps.connectionsMax, deps.options.amqpMaxConnections),
       authenticateWithinMs: AUTHENTICATE_WITHIN_MS,

@@ -478,6 +478,7 @@ export class Transport {
     this.#warnings = new RateLimitedLogger(deps)
     this.#port = deps.listeners.port({
       protocol: 'gRPC',
+      isSheddable: true,
       sockets: deps.sockets,
       connectionsMax: deps.connectionsMax,
       authenticateWithinMs: AUTHENTICATE_WITHIN_MS,

@@ -98,6 +98,7 @@ export class MqttGateway implements ProtocolGateway {
     }
     this.#port = deps.listeners.port({
       protocol: 'MQTT',
+      isSheddable: true,
       sockets: deps.sockets,
       connectionsMax: deps.connectionsMax,
       authenticateWithinMs: CONNECT_TIMEOUT_MS,

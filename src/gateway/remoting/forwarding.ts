@@ -33,7 +33,7 @@ export const remotingRequest = operationOf('remotingRequest', {
     oneway: isBoolean,
     fields: recordOf(isString),
     body: bytes,
-    /** The forwarding node has authenticated the request. */
+    /** The forwarding node has authenticated the request. The leader does so again, because that node may be behind. */
     isChecked: isBoolean,
     /** See `RequestFrame.sendId`. */
     sendId: maybe(isString),
@@ -51,12 +51,23 @@ export const remotingRequest = operationOf('remotingRequest', {
   messageOf: ({ fields }) => sentMessageOf(Fields.ofRecord(fields)),
 })
 
+/** Has the leader check the credentials and permissions of a request that a stale node must execute itself. */
+export const checkRemotingRequest = operationOf('checkRemotingRequest', {
+  request: remotingRequest.request,
+  result: remotingRequest.result,
+  runsOn: 'leader',
+  isInternal: true,
+  permissions: noPermissions,
+})
+
 export interface CallForwarderDeps {
   readonly forwarder: Pick<Forwarder, 'forward' | 'serve'>
   readonly retrier: Pick<Retrier, 'run'>
   /** Whether this node can answer a request of this kind itself by now. */
   readonly servesHere: (policy: OperationPolicy, call: Call) => boolean
   readonly dispatch: (call: Call) => void
+  /** On the leader: responds with success if the call is allowed. */
+  readonly check: (call: Call) => void
 }
 
 const storedCodes: ReadonlySet<number> = new Set([
@@ -119,19 +130,33 @@ export class CallForwarder {
   constructor(deps: CallForwarderDeps) {
     this.#deps = deps
     deps.forwarder.serve(remotingRequest, ({ session }, request, done) => {
-      const connection = new ForwardedOrigin(session.remoteHost, session.remotePort, request.isChecked)
-      const call = { ...request, fields: Fields.ofRecord(request.fields), connection }
-      deps.dispatch(new AttemptedCall(call, request.sendId, done))
+      deps.dispatch(receivedCall(session, request, done))
       // A one-way request gets no response, so report success. Only the first outcome counts, so a rejection by `dispatch`
       // because this node is not the leader takes precedence.
       if (request.oneway) done(undefined, SUCCESS)
     })
+    deps.forwarder.serve(checkRemotingRequest, ({ session }, request, done) =>
+      deps.check(receivedCall(session, request, done)),
+    )
   }
 
-  /** `failure` is set if the call has just failed on this node because leadership moved. */
+  /** Asks the leader whether the call is allowed. `done` gets an error if no leader has answered by `deadlineMs`. */
+  checkAtLeader(call: Call, isChecked: boolean, deadlineMs: number, done: Callback<Reply>): void {
+    const context = {
+      principal: { username: isChecked ? usernameOf(call) : '' },
+      session: sessionOf(call.connection),
+      deadlineMs,
+    }
+    this.#deps.forwarder.forward(checkRemotingRequest, context, requestOf(call, isChecked), done)
+  }
+
+  /**
+   * `isChecked`: this node has authenticated the call, so it can be charged to its user. The leader authenticates it again.
+   * `failure` is set if the call has just failed on this node because leadership moved.
+   */
   forward(call: Call, isChecked: boolean, failure?: Error): void {
     const { forwarder, retrier, servesHere, dispatch } = this.#deps
-    const { code, language, version, fields, body, connection } = call
+    const { code, fields, connection } = call
     const policy = present(policyOf(code), 'only requests with a binding are forwarded')
     const forwarded = this.#operationOf(code, policy)
     const principal = { username: isChecked ? usernameOf(call) : '' }
@@ -139,16 +164,7 @@ export class CallForwarder {
     // Clients send END_TRANSACTION one-way, but between nodes it needs a response so that it is retried at the next leader.
     const oneway = call.oneway && code !== RequestCode.END_TRANSACTION
     const sendId = forwarded.takesSendId && fields.get('sendId')
-    const request: RequestOf<typeof remotingRequest> = {
-      code,
-      language,
-      version,
-      oneway,
-      fields: fields.toRecord(),
-      body,
-      isChecked,
-      sendId,
-    }
+    const request = requestOf(call, isChecked, oneway, sendId)
     const respond: Callback<Reply> = (...[error, reply]) =>
       call.respond(reply ?? (error instanceof Rejection ? error.reply : errorReply(error)))
     let firstFailure = failure
@@ -189,3 +205,23 @@ export class CallForwarder {
 
 /** Nobody waits for a one-way send, so it gets no send id and is not repeated after an unknown outcome. */
 const ONEWAY = { takesSendId: undefined }
+
+type ForwardedRequest = RequestOf<typeof remotingRequest>
+
+function requestOf(
+  { code, language, version, fields, body }: Call,
+  isChecked: boolean,
+  oneway = false,
+  sendId?: string,
+): ForwardedRequest {
+  return { code, language, version, oneway, fields: fields.toRecord(), body, isChecked, sendId }
+}
+
+function receivedCall(
+  session: Pick<Origin, 'remoteHost' | 'remotePort'>,
+  request: ForwardedRequest,
+  done: Callback<Reply>,
+): Call {
+  const connection = new ForwardedOrigin(session.remoteHost, session.remotePort, request.isChecked)
+  return new AttemptedCall({ ...request, fields: Fields.ofRecord(request.fields), connection }, request.sendId, done)
+}

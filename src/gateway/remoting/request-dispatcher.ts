@@ -14,10 +14,10 @@ import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { isRelayCode, ResponseCode } from '../../remoting/codes.ts'
+import { isRelayCode, ResponseCode, RequestCode } from '../../remoting/codes.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
 import type { AccessCheck } from './access-check.ts'
-import { refuseExcessConnection } from './bindings/binding.ts'
+import { refuseExcessConnection, SUCCESS } from './bindings/binding.ts'
 import type { Leadership } from '../../broker/foundation/replication/leadership.ts'
 import { allowsStale, STALE } from '../../remoting/stale-reads.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
@@ -49,6 +49,14 @@ const RECHECK_DELAY_MS = 300
 /** Limits the rejected requests that wait for a second check. They stay in memory even if their connection closes. */
 const HELD_BYTES_MAX = 8_388_608
 
+const LEADER_CHECK_MS = 1_000
+/** An operator needs these most when a node cannot reach its leader, so the node's own users are enough for them. */
+const statusCodes: ReadonlySet<number> = new Set([RequestCode.GET_BROKER_RUNTIME_INFO, RequestCode.GET_BROKER_CONFIG])
+
+const UNVERIFIED: Reply = {
+  code: ResponseCode.SERVICE_NOT_AVAILABLE,
+  remark: 'this node is behind its group, and no leader has verified the credentials; use another node',
+}
 const NOT_LEADER: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is not the leader' }
 const STOPPING: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is stopping' }
 /** The Java client reconnects and repeats the request, even one that it would not retry (NettyRemotingClient.invokeImpl). */
@@ -72,6 +80,8 @@ export class RequestDispatcher {
   /** Requests that only this node can serve and that arrived during recovery. */
   #waiting: Call[] = []
   #heldBytes = 0
+  /** The call that is being dispatched after the leader has allowed it. */
+  #checkedCall: Call | undefined
   #isClosed = false
 
   constructor(deps: RequestDispatcherDeps) {
@@ -98,6 +108,10 @@ export class RequestDispatcher {
         (this.#routes !== undefined &&
           (dispositionOf(policy, deps.leadership) !== 'forward' || this.#servesStale(call))),
       dispatch: (call) => this.#dispatch(call),
+      check: (call) => {
+        const { isReady, isReadOnly } = deps.leadership
+        call.respond(isReady || isReadOnly ? (this.#access?.precheck(call) ?? SUCCESS) : NOT_LEADER)
+      },
     })
   }
 
@@ -185,15 +199,42 @@ export class RequestDispatcher {
    * may lag behind a new user or permission: it can then hold a rejected request and check it again (`#recheckLater`).
    */
   #reject(call: Call, access: Access): boolean {
-    if (call.connection instanceof ForwardedOrigin && call.connection.isChecked) return false
+    if (call === this.#checkedCall) return false
     // `RelayServer` checks the proxy, and the credentials of its client.
     if (isRelayCode(call.code)) return false
-    const { isReady } = this.#deps.leadership
+    const { isReady, isStale } = this.#deps.leadership
+    if (isStale === true) return this.#leaveToLeader(call, access)
     const isFinal = isReady || this.#heldBytes > HELD_BYTES_MAX
     const rejection = isReady ? access.authenticate(call) : access.precheck(call, isFinal)
     if (rejection === undefined) return refuseExcessConnection(call)
     if (isFinal) call.respond(rejection)
     else this.#recheckLater(call, access)
+    return true
+  }
+
+  /** The users and permissions of a stale node may be outdated, so it neither accepts nor rejects a call by them. */
+  #leaveToLeader(call: Call, access: Access): true {
+    const policy = policyOf(call.code)
+    const isKnownUser = access.precheck(call, false) === undefined
+    if (call instanceof AttemptedCall) call.respond(NOT_LEADER)
+    else if (isKnownUser && refuseExcessConnection(call)) return true
+    else if (policy !== undefined && isForwardedDuringRecovery(policy)) this.#forwarder.forward(call, isKnownUser)
+    else {
+      call.hold()
+      this.#forwarder.checkAtLeader(
+        call,
+        isKnownUser,
+        this.#deps.clock.monotonicMs() + LEADER_CHECK_MS,
+        (...[, reply]) => {
+          const isAllowed =
+            reply === undefined ? isKnownUser && statusCodes.has(call.code) : reply.code === ResponseCode.SUCCESS
+          if (!isAllowed) return call.respond(reply ?? UNVERIFIED)
+          this.#checkedCall = call
+          this.#dispatch(call)
+          this.#checkedCall = undefined
+        },
+      )
+    }
     return true
   }
 

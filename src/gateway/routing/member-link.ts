@@ -10,7 +10,7 @@ import type { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProvingClient } from '../../remoting/node-proof.ts'
 import { type Route, Router, route } from '../../remoting/route.ts'
-import { type AccessControl, messageOf, NodeStatus, REFUSED_BY_NODE } from './relay-protocol.ts'
+import { type AccessControl, messageOf, NodeStatus, REFUSED_BY_NODE, FORWARDS_TO_TERM } from './relay-protocol.ts'
 
 export interface LinkDeps {
   readonly clusterSecret: ClusterSecret | undefined
@@ -35,7 +35,7 @@ const REDIAL_MS = 200
 /** A stock broker may be replaced by a node at the same address. */
 const FOREIGN_REDIAL_MS = 30_000
 const CONNECT_TIMEOUT_MS = 1_000
-/** A connection is closed after this long without input. Failover does not depend on it. */
+/** A connection is closed after this long without input. An election is noticed without it. */
 const SILENCE_MS = 5_000
 /** A response holds what the broker would send to the client, and an envelope. */
 const RESPONSE_BYTES_MAX = 67_108_864
@@ -44,6 +44,8 @@ export class MemberLink {
   readonly address: string
   /** Undefined until the node has accepted the current connection. */
   status: NodeStatus | undefined
+  /** The term of the leader to which the node can forward calls, or 0. */
+  forwardsToTerm = 0
   /** Why the node has refused this proxy, if it has. */
   refusal: string | undefined
   /** The refusal did not come from a RaftMQ node. */
@@ -64,6 +66,7 @@ export class MemberLink {
       request: EmptyHeader,
       handle: (_, call) => {
         this.status = messageOf(NodeStatus, call)
+        this.forwardsToTerm = Number(call.fields.get(FORWARDS_TO_TERM)) || 0
         changed()
         return { code: ResponseCode.SUCCESS }
       },
@@ -78,6 +81,7 @@ export class MemberLink {
       onConnection: (connection) =>
         connection.onClose(() => {
           this.status = undefined
+          this.forwardsToTerm = 0
           if (this.#timer !== undefined) this.#helloAfter(REDIAL_MS)
           changed()
         }),

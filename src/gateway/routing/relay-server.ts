@@ -3,7 +3,7 @@
  * identify itself like a peer. It does not vouch for the user: this node verifies the client's own credentials. Only a
  * node of another group does, for a request that it has authenticated and passes on (`group-calls.ts`).
  *
- * Relayed operations are never forwarded, because the proxy is connected to every member and follows the leader itself.
+ * A proxy is connected to every member and follows the leader itself, so operations are forwarded only if it asks for that.
  */
 import type { BrokerApi } from '../../broker/foundation/api/broker-api.ts'
 import {
@@ -41,11 +41,15 @@ import {
   relayRequest,
   SessionClose,
   REFUSED_BY_NODE,
+  FORWARDS_TO_TERM,
+  MAY_FORWARD,
 } from './relay-protocol.ts'
 
 export interface RelayServerDeps {
   /** Verifies the principal's credentials and executes on this node. */
   readonly broker: BrokerApi
+  /** Like `broker`, but forwards to the leader. `term` is undefined while this node is not a fit follower. */
+  readonly forwarding?: { readonly broker: BrokerApi; term(): number | undefined }
   readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly' | 'isServing' | 'term' | 'onChange'>
   /** The operations of this build, by name. */
   readonly operations: ReadonlyMap<string, Operation>
@@ -139,7 +143,8 @@ export class RelayServer {
   #sendStatus(connection: Origin): void {
     const { leadership } = this.#deps
     const status: NodeStatus = { term: leadership.isServing ? leadership.term : undefined }
-    connection.invokeOneway(relayRequest(RelayCode.STATUS, status))
+    const header = { [FORWARDS_TO_TERM]: this.#deps.forwarding?.term() }
+    connection.invokeOneway({ ...relayRequest(RelayCode.STATUS, status), header })
   }
 
   #call(call: Call): undefined {
@@ -162,13 +167,16 @@ export class RelayServer {
   }
 
   #execute(relayed: DecodedCall, session: RelayedSession, call: Call): void {
-    const { broker, leadership, clock } = this.#deps
+    const { leadership, clock } = this.#deps
     const { operation, request, principal, protocolRequest, timeoutMs } = relayed
     const disposition = dispositionOf(operation, leadership)
     if (disposition === 'diskFull') throw diskFull()
     const overdue = overdueError(relayed, call.connection.inputWait, this.#deps.refusalOf)
     if (overdue !== undefined) throw overdue
-    if (disposition === 'forward') throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+    const forwarding = call.fields.get(MAY_FORWARD) === 'true' ? this.#deps.forwarding : undefined
+    const { broker } = forwarding ?? this.#deps
+    if (disposition === 'forward' && forwarding === undefined)
+      throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
     const context = { principal, protocolRequest, session, deadlineMs: clock.monotonicMs() + timeoutMs }
     const isHeld = isPoll(request)
     if (isHeld) session.polls.add(call)

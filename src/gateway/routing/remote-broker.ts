@@ -18,11 +18,21 @@ import { BudgetedMap } from '../../broker/foundation/limits/budgeted-map.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
 import { type LinkDeps, MemberLink } from './member-link.ts'
-import { messageOf, outcomeOf, relayReply, relayRequest, SessionEvent, SessionQuery } from './relay-protocol.ts'
+import {
+  messageOf,
+  outcomeOf,
+  relayReply,
+  relayRequest,
+  SessionEvent,
+  SessionQuery,
+  MAY_FORWARD,
+} from './relay-protocol.ts'
 
 export interface RemoteBrokerDeps extends LinkDeps {
   readonly brokerName: string
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
+  /** Whether to call through a follower while the leader is unreachable from here. Reads may then be slightly behind. */
+  readonly mayUseFollower?: boolean
   /** Calls can be made to a new leader. */
   readonly onLeader: () => void
   /** Reports a user's connection quota, or Infinity, after each of its successful calls. */
@@ -45,6 +55,8 @@ const TIMEOUT_MS = 3_000
 /** A larger frame would make the node close the connection, which all clients share. */
 const CALL_BYTES_MAX = defaultConnectionLimits.frameBytesMax - 1_024
 const REGISTRATIONS_MAX = 32
+/** Followers learn of a new leader before it is ready to announce itself, which it does within this time. */
+const ANNOUNCEMENT_MS = 1_000
 
 export class RemoteBroker implements BrokerApi {
   readonly #deps: RemoteBrokerDeps
@@ -59,6 +71,9 @@ export class RemoteBroker implements BrokerApi {
    */
   #connection: Connection | undefined
   #leaderTerm: number | undefined
+  /** Since when a follower has known a later leader than any that has announced itself. */
+  #unannouncedSinceMs: number | undefined
+  #isViaFollower = false
   #nextSessionId = 0
 
   readonly #routes: readonly Route<unknown>[] = [
@@ -148,7 +163,8 @@ export class RemoteBroker implements BrokerApi {
       return done(brokerError('BROKER_MESSAGE_ILLEGAL', message))
     }
     const { result, runsOn } = operation
-    connection.invokeCallback(frame, timeoutMs + RESPONSE_GRACE_MS, (error, response) => {
+    const relayed = this.#isViaFollower ? { ...frame, header: { [MAY_FORWARD]: true } } : frame
+    connection.invokeCallback(relayed, timeoutMs + RESPONSE_GRACE_MS, (error, response) => {
       if (response === undefined) {
         const wasSent = errorCode(error) !== 'REMOTING_TOO_MANY_REQUESTS'
         return done(brokerError(wasSent ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_BUSY', toError(error).message))
@@ -207,16 +223,34 @@ export class RemoteBroker implements BrokerApi {
     send()
   }
 
+  /** A member that follows a leader which this process cannot reach, preferably the member that is already in use. */
+  #followerInsteadOf(leader: MemberLink | undefined): MemberLink | undefined {
+    const { clock, mayUseFollower } = this.#deps
+    const links = mayUseFollower === true ? Array.from(this.#members.values(), ({ link }) => link) : []
+    const followers = links.filter(({ forwardsToTerm }) => forwardsToTerm > Math.max(0, termOf(leader)))
+    const nowMs = clock.monotonicMs()
+    // The members repeat their status with every keep-alive, so this needs no timer.
+    this.#unannouncedSinceMs = followers.length === 0 ? undefined : (this.#unannouncedSinceMs ?? nowMs)
+    if (nowMs - (this.#unannouncedSinceMs ?? nowMs) < ANNOUNCEMENT_MS) return undefined
+    return followers.find(({ connection }) => connection === this.#connection) ?? followers[0]
+  }
+
   #followLeader(): void {
     const { brokerName, log, onLeader } = this.#deps
     let leader: MemberLink | undefined
     for (const { link } of this.#members.values()) if (termOf(link) > termOf(leader)) leader = link
     const [previous, hadLeader] = [this.#connection, this.hasLeader]
-    this.#leaderTerm = leader && termOf(leader)
+    const follower = this.#followerInsteadOf(leader)
+    this.#leaderTerm = follower?.forwardsToTerm ?? (leader && termOf(leader))
+    this.#isViaFollower = follower !== undefined
+    leader = follower ?? leader
     if (leader === undefined || (hadLeader && leader.connection === previous)) return
     this.#connection = leader.connection
     if (previous !== this.#connection) {
-      log.info({ brokerName, address: leader.address, term: leader.status?.term }, 'relaying to a new leader')
+      log.info(
+        { brokerName, address: leader.address, term: this.#leaderTerm },
+        follower === undefined ? 'relaying to a new leader' : 'the leader is unreachable; relaying through a follower',
+      )
       previous?.close('another node is the leader')
       for (const { registrations } of this.#open.values()) for (const [, repeat] of registrations) repeat()
     }

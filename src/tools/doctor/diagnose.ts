@@ -16,6 +16,7 @@ import { UsageReport } from '../../remoting/bodies/usage.ts'
 import { retention } from './retention.ts'
 import { stuckGroups } from './stuck-groups.ts'
 import { tierFindings } from './tier.ts'
+import { fitnessFindings } from './fitness.ts'
 
 export interface Finding {
   /** `skipped`: the check lacked the data to reach a verdict. */
@@ -256,6 +257,7 @@ function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Findin
 }
 
 function* replication(observation: Observation): Iterable<Finding> {
+  yield* fitnessFindings(observation.nodes)
   for (const [group, members] of groupBy(responding(observation), ({ brokerName }) => brokerName)) {
     const hasUnresolved = members.some((node) => unresolvedPeers(node).length > 0)
     for (const node of members) {

@@ -4,7 +4,7 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Reply, route } from '../../../src/remoting/route.ts'
-import { forwardingNode } from '../../support/forwarding.ts'
+import { forwardingNode, type ForwardingOptions } from '../../support/forwarding.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
@@ -14,16 +14,20 @@ const success = { code: 0 }
 const { GET_TOPIC_CONFIG: LEADER_REQUEST, GET_BROKER_CONFIG: LOCAL_REQUEST } = RequestCode
 
 /** A node that rejects all credentials until `state.isKnown` is set. The leader is this node or n1. */
-function createNode({ isLeader }: { readonly isLeader: boolean }) {
+function createNode({
+  isLeader,
+  isStale = false,
+  ...options
+}: { readonly isLeader: boolean; readonly isStale?: boolean } & ForwardingOptions) {
   const clock = new ManualClock()
-  const leadership = { isReady: isLeader, isAlone: false, isReadOnly: false }
-  const { dispatcher, forwarded, elect, receive } = forwardingNode({ clock, leadership })
+  const leadership = { isReady: isLeader, isAlone: false, isReadOnly: false, isStale }
+  const { dispatcher, forwarded, elect, receive } = forwardingNode({ clock, leadership, ...options })
   elect(isLeader ? 'n0' : 'n1', 1)
   const state = { isKnown: false, checks: 0 }
   const check = () => (state.checks++, state.isKnown ? undefined : rejection)
   const open = (): void => {
-    const routes = [LEADER_REQUEST, LOCAL_REQUEST].map((code) =>
-      route({ code, request: EmptyHeader, handle: () => success }),
+    const routes = [LEADER_REQUEST, LOCAL_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.VIEW_MESSAGE_BY_ID].map(
+      (code) => route({ code, request: EmptyHeader, handle: () => success }),
     )
     dispatcher.open(routes, { authenticate: check, precheck: check })
   }
@@ -80,11 +84,40 @@ test('a request that waited for recovery is checked afterwards', () => {
   expect(waited).toEqual([rejection])
 })
 
-test('a leader checks a forwarded request unless the peer already did', async () => {
+test('a leader checks a forwarded request even if the peer did, because the peer may have an old password', async () => {
   const { open, fromPeer, state } = createNode({ isLeader: true })
   open()
   expect(await fromPeer()).toMatchObject(rejection)
   expect(state.checks).toBe(1)
+  expect(await fromPeer(true)).toMatchObject(rejection)
+  state.isKnown = true
   expect(await fromPeer(true)).toMatchObject(success)
-  expect(state.checks).toBe(1)
+})
+
+test.each([LEADER_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.VIEW_MESSAGE_BY_ID])(
+  'a stale node lets the leader judge the credentials of request %i',
+  (code) => {
+    const { open, dispatch, state } = createNode({
+      isLeader: false,
+      isStale: true,
+      respond: (_, attempt) => [undefined, attempt === 1 ? success : rejection],
+    })
+    open()
+    expect(dispatch(code), 'a new password').toMatchObject([success])
+    state.isKnown = true
+    expect(dispatch(code), 'a replaced password').toMatchObject([rejection])
+  },
+)
+
+test('a stale node without its leader reports only its status, and only to a user that it knows', () => {
+  const { open, dispatch, state } = createNode({
+    isLeader: false,
+    isStale: true,
+    respond: () => ({ lost: 'PEER_TIMEOUT' }),
+  })
+  open()
+  const refused = [{ remark: expect.stringContaining('no leader has verified') }]
+  expect(dispatch(LOCAL_REQUEST)).toMatchObject(refused)
+  state.isKnown = true
+  expect([dispatch(LOCAL_REQUEST), dispatch(RequestCode.VIEW_MESSAGE_BY_ID)]).toMatchObject([[success], refused])
 })

@@ -15,7 +15,8 @@ import type { Permission } from './permissions.ts'
 export interface OperationPolicy {
   /**
    * `leader`: other nodes forward it. `replica`: any node serves it from its copy of the log, and forwards it only during
-   * recovery. `node`: it concerns the node that receives it. `session`: likewise, and that node informs the leader.
+   * recovery or while it is stale.
+   * `node`: it concerns the node that receives it. `session`: likewise, and that node informs the leader.
    * `cluster`: the leader of the metadata group executes it, and responds once the reachable groups have its changes.
    */
   readonly runsOn: 'leader' | 'cluster' | 'replica' | 'node' | 'session'
@@ -209,6 +210,8 @@ export interface LeadershipState {
   readonly isAlone: boolean
   /** A leader that cannot become ready because disks are full. */
   readonly isReadOnly: boolean
+  /** A follower that has fallen behind its group. */
+  readonly isStale?: boolean
 }
 
 export const needsLeader = (runsOn: OperationPolicy['runsOn'] | undefined): boolean =>
@@ -219,7 +222,8 @@ export function dispositionOf(
   { runsOn, staleReads }: OperationPolicy,
   leadership: LeadershipState,
 ): 'execute' | 'forward' | 'diskFull' {
-  if (leadership.isReady || !needsLeader(runsOn)) return 'execute'
+  if (leadership.isReady) return 'execute'
+  if (!needsLeader(runsOn)) return runsOn === 'replica' && leadership.isStale === true ? 'forward' : 'execute'
   if (leadership.isAlone && staleReads === 'isolatedSlave') return 'execute'
   if (!leadership.isReadOnly) return 'forward'
   return staleReads === undefined ? 'diskFull' : 'execute'

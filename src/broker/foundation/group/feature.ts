@@ -16,4 +16,16 @@ export const groupFeature = defineFeature({
   },
   services: (deps: BasicDeps & GroupServicesDeps) => ({ group: deps.listen(new GroupServices(deps)) }),
   handlers: groupHandlers,
+  runtimeInfo: ({ group }) => ({ unfitMembers: JSON.stringify(group.fitness.unfitMembers) }),
+  metrics: [
+    {
+      name: 'raftmq_member_unfit',
+      type: 'gauge',
+      help: '1 for each member that is unfit, with the cause. A node reports itself, and the leader also reports the others.',
+      samples({ group, options }) {
+        const unfit = group.fitness.unfitMembers.map(({ member, cause }) => ({ labels: { member, cause }, value: 1 }))
+        return unfit.length > 0 ? unfit : [{ labels: { member: options.nodeId, cause: 'none' }, value: 0 }]
+      },
+    },
+  ],
 })

@@ -21,8 +21,6 @@ import {
   type TransferableReplica,
   withOffsetFlush,
 } from './leadership-transfer.ts'
-import { ApplyLagStepDown } from './apply-lag-step-down.ts'
-import { IsolationStepDown, type IsolationStepDownDeps } from './isolation-step-down.ts'
 import { LeaderlessMonitor } from './leaderless-monitor.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { exposureOf, LossReport, type LossReportDeps } from './loss-report.ts'
@@ -31,16 +29,16 @@ import { ModeSwitch } from './mode-switch.ts'
 import { PreferredLeader } from './preferred-leader.ts'
 import { PromotionCheck, type PromotionCheckDeps } from './promotion-check.ts'
 import { LeaderBalancer, type LeaderBalancerDeps } from './leader-balancer.ts'
-import { Readiness } from './readiness.ts'
 import { SlaveJoins } from './slave-joins.ts'
-import { SlowDiskStepDown, type SlowDiskStepDownDeps } from './slow-disk-step-down.ts'
 import { flushDiskTypeOf, type Mode, modeOf } from '../config/mode.ts'
 import type { Tasks } from '../tasks/tasks.ts'
+import { Fitness, type FitnessDeps } from './fitness.ts'
 
-export interface GroupServicesDeps {
+export interface GroupServicesDeps
+  extends Pick<FitnessDeps, 'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile'> {
   readonly options: BrokerOptions
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
-    SlowDiskStepDownDeps['state'] & { readonly log: CommitLog; readonly stableStore: StableStore }
+    FitnessDeps['state'] & { readonly log: CommitLog; readonly stableStore: StableStore }
   readonly mode: GroupMode
   readonly losses: Losses
   readonly replica: Replica<Draft>
@@ -52,7 +50,6 @@ export interface GroupServicesDeps {
   readonly peers: Peers
   readonly certificates: PromotionCheckDeps['certificates']
   readonly groupHosts: LeaderBalancerDeps['groupHosts']
-  readonly probeNameServers: IsolationStepDownDeps['probeNameServers']
   readonly clock: Clock
   readonly log: Log
   readonly leadership: Leadership
@@ -68,7 +65,7 @@ const LOSS_REPORT_TIMEOUT_MS = 1_000
 
 export class GroupServices implements Lifecycle {
   readonly slaves: SlaveJoins
-  readonly readiness: Readiness
+  readonly fitness: Fitness
   readonly promotions: PromotionCheck
   readonly #deps: GroupServicesDeps
   readonly #replica: TransferableReplica
@@ -82,17 +79,17 @@ export class GroupServices implements Lifecycle {
     const { options, state, losses, replica, members, peers, clock } = deps
     const common = { ...deps, ownId: options.nodeId }
     this.#replica = withOffsetFlush(replica, deps.declared.transfers)
-    this.readiness = new Readiness(common)
+    const fitness = (this.fitness = new Fitness(common))
+    members.fitness = fitness
     this.promotions = new PromotionCheck(deps)
     const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
-    const preferredLeader = new PreferredLeader({ ...common, preferred, replica: this.#replica })
+    const preferredLeader = new PreferredLeader({ ...common, preferred, fitness, replica: this.#replica })
     this.#monitors = [
       preferredLeader,
       new LeaderBalancer({ ...common, prefer: (ids) => preferredLeader.check(ids) }),
-      new SlowDiskStepDown(common),
-      new ApplyLagStepDown(common),
+      fitness,
       // A master has no successor, and a slave logs its own warning when it cannot find its master.
-      ...(options.role === undefined ? [new LeaderlessMonitor(common), new IsolationStepDown(common)] : []),
+      ...(options.role === undefined ? [new LeaderlessMonitor(common)] : []),
     ]
     this.#losses = new LossReport({
       ...common,
@@ -153,9 +150,16 @@ export class GroupServices implements Lifecycle {
     return this.#mode.change(to)
   }
 
-  transferLeadership(to: string): Promise<void> {
+  /** An administrator's transfer, which `preferredLeaderId` and leader balancing do not undo for a while. */
+  async transferLeadership(to: string): Promise<void> {
     const { options, clock } = this.#deps
-    return transferWithRetry({ ownId: options.nodeId, replica: this.#replica, clock }, to)
+    if (this.#replica.status().members.voters.includes(to)) this.fitness.chooseLeader(to)
+    try {
+      await transferWithRetry({ ownId: options.nodeId, replica: this.#replica, clock }, to)
+    } catch (error) {
+      this.fitness.chooseLeader(undefined)
+      throw error
+    }
   }
 
   /**

@@ -13,6 +13,8 @@ import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import type { Index, Membership, MembershipEntry, MembershipTarget, RemovedIds } from '../../../raft/protocol/types.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import type { Fitness } from './fitness.ts'
+import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 
 export interface MembersDeps {
   readonly ownId: string
@@ -59,6 +61,8 @@ interface Waiter {
 }
 
 export class Members {
+  /** Set when the node's services have started. */
+  fitness: Pick<Fitness, 'isFit' | 'isCaughtUp'> | undefined
   readonly #deps: MembersDeps
   readonly #waiters = new Set<Waiter>()
   #current: MembershipEntry | undefined
@@ -114,12 +118,15 @@ export class Members {
   }
 
   /**
-   * Maps a suggested follower brokerId to one that exists. A follower registers as the number in its node id plus one,
+   * Maps a suggested follower brokerId to a fit one. A follower registers as the number in its node id plus one,
    * and ids are never reused, so the default brokerIds disappear once the original nodes have been replaced.
    */
   followerFor(suggestedId: number): number {
-    const { members, leader } = this.#deps.replica.status()
-    const followers = members.voters.filter((id) => id !== leader).map((id) => Number(id.slice(1)) + 1)
+    const { members, leader, role } = this.#deps.replica.status()
+    const others = members.voters.filter((id) => id !== leader)
+    const fit = others.filter((id) => role !== 'leader' || this.fitness?.isFit(id) !== false)
+    const followers = fit.map((id) => Number(id.slice(1)) + 1)
+    if (fit.length < others.length) return followers.includes(suggestedId) ? suggestedId : (followers[0] ?? LEADER_ID)
     // Stock clients also try the next brokerId, then an arbitrary one (MQClientInstance.findBrokerAddressInSubscribe).
     const isFound = followers.includes(suggestedId) || followers.includes(suggestedId + 1)
     return isFound || followers.length === 0 ? suggestedId : Math.min(...followers)
@@ -165,6 +172,9 @@ export class Members {
       const { members } = replica.status()
       const target = targetMembership(members, change)
       if (target !== undefined) {
+        const promoted = target.voters.filter((id) => members.learners.includes(id))
+        if (promoted.some((id) => this.fitness?.isCaughtUp(id) === false))
+          throw raftErrors.create('RAFT_NOT_CAUGHT_UP', rejectionMessage('RAFT_NOT_CAUGHT_UP', change))
         const successor = this.#successor(target, members)
         if (successor !== undefined) {
           await replica.transferLeadership(successor)

@@ -7,7 +7,7 @@ import { errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import { isFitToLead } from './step-down.ts'
+import type { Fitness } from './fitness.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 import { isBug } from '../tasks/failures.ts'
 
@@ -17,6 +17,7 @@ export interface PreferredLeaderDeps {
   readonly preferred: readonly string[]
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
+  readonly fitness: Pick<Fitness, 'isFit' | 'isChosenLeader'>
   readonly clock: Clock
   readonly log: Log
   readonly tasks: Pick<Tasks, 'every'>
@@ -28,8 +29,6 @@ const PERIOD_MS = 1_000
  * machine). Each attempt blocks writes and may cause an election.
  */
 const BACKOFF_MAX_MS = 60_000
-/** Maximum lag of the target. Writes are blocked while it catches up during the transfer. */
-const LAG_MAX_ENTRIES = 1_000
 
 export class PreferredLeader {
   readonly #deps: PreferredLeaderDeps
@@ -49,10 +48,10 @@ export class PreferredLeader {
 
   /** Transfers leadership if a more preferred member is eligible. Rejects only because of a bug. */
   async check(preferred = this.#deps.preferred): Promise<void> {
-    const { ownId, leadership, replica, clock, log } = this.#deps
+    const { ownId, leadership, replica, fitness, clock, log } = this.#deps
     if (this.#isTransferring || !leadership.isReady || clock.monotonicMs() < this.#nextAttemptMs) return
-    const to = betterLeader({ ownId, preferred }, replica.status())
-    if (to === undefined) return
+    const to = betterLeader({ ownId, preferred, fitness }, replica.status().members.voters)
+    if (to === undefined || fitness.isChosenLeader) return
     const sinceTransferMs = clock.monotonicMs() - this.#transferredAtMs
     this.#transferredAtMs = Number.NEGATIVE_INFINITY
     if (sinceTransferMs < BACKOFF_MAX_MS) return this.#backOff()
@@ -81,16 +80,12 @@ export class PreferredLeader {
   }
 }
 
-/** The first member ranked above this node that is fit to lead and nearly caught up. */
+/** The first fit voter that is ranked above this node. */
 export function betterLeader(
-  { ownId, preferred }: Pick<PreferredLeaderDeps, 'ownId' | 'preferred'>,
-  { progress, members, contactTimeoutMs }: Pick<ReplicaStatus, 'progress' | 'members' | 'contactTimeoutMs'>,
+  { ownId, preferred, fitness }: Pick<PreferredLeaderDeps, 'ownId' | 'preferred' | 'fitness'>,
+  voters: readonly string[],
 ): string | undefined {
   const own = preferred.indexOf(ownId)
   const above = own === -1 ? preferred : preferred.slice(0, own)
-  return above.find((id) => {
-    const follower = progress[id]
-    if (follower === undefined || !members.voters.includes(id)) return false
-    return isFitToLead(follower, { contactTimeoutMs }) && follower.lagEntries <= LAG_MAX_ENTRIES
-  })
+  return above.find((id) => voters.includes(id) && fitness.isFit(id))
 }

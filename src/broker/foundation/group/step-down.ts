@@ -1,4 +1,4 @@
-/** Transfers leadership from an unfit leader to a healthy member. The `*-step-down.ts` monitors decide when. */
+/** Transfers leadership from an unfit leader to a healthy member. `Fitness` decides when. */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'

@@ -11,7 +11,7 @@ import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from './table-rows.ts'
 
 /** The highest level that this build supports, unless a feature declares a higher one. Raise it with the first change of a format after a release. */
-export const FEATURE_LEVEL = 2
+export const FEATURE_LEVEL = 3
 
 const TABLE = 'featureLevel'
 const KEY = 'level'

@@ -27,6 +27,8 @@ export interface IncomingPeersDeps {
   /** Called when a peer is admitted, before the welcome is sent. */
   readonly onHello: (hello: Hello) => void
   readonly raftFrame: (from: string, frame: PeerFrame) => void
+  /** See `PeerSocketEvents.progress`. */
+  readonly raftProgress: (from: string) => void
   readonly serviceFrame: (socket: PeerSocket, from: string, frame: PeerFrame) => void
   /** Called when the connection of a link kind closes. */
   readonly lost: (peer: string, linkKind: LinkKind) => void
@@ -65,6 +67,10 @@ export class IncomingPeers {
         else if (frame.kind === PeerFrameKind.ping) socket.send(PeerFrameKind.pong, null, [])
         else if (inbound.linkKind === 'service') this.#deps.serviceFrame(socket, inbound.from, frame)
         else if (!inbound.isRemoved) this.#deps.raftFrame(inbound.from, frame)
+      },
+      progress: () => {
+        const inbound = this.#connections.get(socket)
+        if (inbound?.linkKind === 'raft' && !inbound.isRemoved) this.#deps.raftProgress(inbound.from)
       },
       closed: (error) => {
         const inbound = this.#connections.get(socket)

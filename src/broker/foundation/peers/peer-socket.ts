@@ -13,6 +13,8 @@ import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } fro
 export interface PeerSocketEvents {
   /** The memory of a `fixedLayout` frame is reused after this call returns. */
   frame(frame: PeerFrame): void
+  /** Called for every `PROGRESS_BYTES` of a frame that is still arriving, at most once per `PROGRESS_MS`. */
+  progress?(): void
   /** Called once. `error` is undefined for a clean close. */
   closed(error: Error | undefined): void
 }
@@ -110,6 +112,9 @@ const CONCAT_MAX_BYTES = 4_096
 const HANDSHAKE_FRAME_BYTES = 4_096
 
 const SLICE_MS = 10
+/** A link that cannot carry this much within an election timeout counts as silent. */
+const PROGRESS_BYTES = 32_768
+const PROGRESS_MS = 50
 
 type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & { readonly blocks: BufferPool }
 
@@ -173,10 +178,19 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound
     },
     listen(events) {
       shareReadBuffer(socket)
+      let reportedAtMs = 0
+      let unreportedBytes = 0
       socket.on('data', (chunk) => {
         const startMs = clock.monotonicMs()
         try {
-          for (const frame of splitter.push(chunk)) {
+          const frames = splitter.push(chunk)
+          unreportedBytes += chunk.length
+          if (frames.length > 0 || (unreportedBytes >= PROGRESS_BYTES && startMs - reportedAtMs >= PROGRESS_MS)) {
+            reportedAtMs = startMs
+            unreportedBytes = 0
+            if (frames.length === 0) events.progress?.()
+          }
+          for (const frame of frames) {
             if (!socket.destroyed) events.frame(frame)
             if (frame.kind === PeerFrameKind.fixedLayout) frame.block?.release()
           }

@@ -82,6 +82,8 @@ export class Peers {
   readonly #openedListeners: ((peer: string) => void)[] = []
   readonly #lostListeners: ((peer: string) => void)[] = []
   readonly #warnings: RateLimitedLogger
+  /** The last heartbeat or empty append from a leader. */
+  #heartbeat: Envelope['message'] | undefined
   #isRemoved = false
   #members: KnownMembers
   #raft: RaftReceiver | undefined
@@ -109,6 +111,7 @@ export class Peers {
         this.#recordHello(hello.from, hello)
       },
       raftFrame: (from, frame) => this.#raftFrame(from, frame),
+      raftProgress: (from) => this.#repeatHeartbeat(from),
       serviceFrame: (socket, from, frame) => void this.#handlers.respond(socket, from, frame),
       lost: (peer, linkKind) => {
         if (linkKind === 'service') for (const listener of this.#lostListeners) listener(peer)
@@ -292,6 +295,7 @@ export class Peers {
     for (const listener of this.#helloListeners) listener(hello)
     if (previous?.incarnation === incarnation) return
     this.#warnOfClockSkew(peer, hello)
+    if (this.#heartbeat?.from === peer) this.#heartbeat = undefined
     this.#links.restarted(peer, incarnation)
     this.#raft?.peerStarted(peer, incarnation)
   }
@@ -312,6 +316,15 @@ export class Peers {
     if (address !== undefined && !this.#members.ids.has(from)) this.#links.addTemporary(from, address)
   }
 
+  /**
+   * Heartbeats queue behind a large entry, which can need longer than an election timeout to cross a slow link. Its bytes
+   * show that the leader is alive, so Raft gets the last heartbeat again and replies, as it would to any duplicate. The
+   * reply names an old ReadIndex round, so it confirms no later read.
+   */
+  #repeatHeartbeat(from: string): void {
+    if (this.#heartbeat?.from === from) this.#raft?.receive(from, { message: this.#heartbeat, payload: [] })
+  }
+
   #raftFrame(from: string, frame: PeerFrame): void {
     const { kind, meta } = frame
     const isFixedLayout = kind === PeerFrameKind.fixedLayout && meta instanceof Uint8Array
@@ -321,6 +334,8 @@ export class Peers {
       return this.#warnings.warn({ peer: from }, 'dropped a malformed Raft message')
     }
     if (isFollowerReply(message)) this.#links.raft(from)?.markAlive()
+    if (message.type === 'heartbeat' || (message.type === 'append' && message.runs.length === 0))
+      this.#heartbeat = message
     this.#raft?.receive(from, { message, payload: frame.payload.byteLength === 0 ? [] : [frame.payload] })
   }
 }

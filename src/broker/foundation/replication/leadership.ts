@@ -27,6 +27,8 @@ const LEADERLESS_ELECTION_TIMEOUTS = 2
 const MAX_ELECTIONS = 16
 
 export class Leadership {
+  /** Set by `Fitness` while the group has gone on without this node, whose messages and users are then outdated. */
+  isStale = false
   readonly #deps: LeadershipDeps
   readonly #listeners: (() => void)[] = []
   readonly #elections: { readonly term: number; readonly leader: string; readonly atMs: number }[] = []

@@ -28,6 +28,8 @@ import {
 import type { ClientIo } from '../../support/client-io.ts'
 import { tierFindings, tierMembers } from '../../../tools/doctor/tier.ts'
 import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
+import { fitnessFindings } from '../../../tools/doctor/fitness.ts'
+import type { Finding } from '../../../tools/doctor/diagnose.ts'
 
 interface StatusFlags {
   readonly namesrv: string
@@ -77,7 +79,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('status')
     .description(
       'Show the nodes of each broker group with their role, term, log position, replication lag and disk usage. Exits with code 1 if a group ' +
-        'is missing, has no leader, has conflicting masters or lacks the cluster-wide metadata, or if a name server is unreachable or rejects a ' +
+        'is missing, has no leader, has a member with a fault, has conflicting masters or lacks the cluster-wide metadata, or if a name server is unreachable or rejects a ' +
         'node. Use `raftmq probe` to test sending.',
     )
     .addOption(namesrvOption())
@@ -95,7 +97,8 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
     return { brokerNodes, report, health: await clusterHealth(connection, leaderlessIn(brokerNodes)) }
   })
   const nodes = brokerNodes.map((node) => nodeStatus(node, brokerNodes))
-  const errors = health.problems.filter(({ severity }) => severity === 'error').map(({ problem }) => problem)
+  const findings = [...health.problems, ...fitnessFindings(brokerNodes)]
+  const errors = findings.filter(({ severity }) => severity === 'error').map(({ problem }) => problem)
   const hasResponse = brokerNodes.some(({ runtime }) => runtime !== undefined)
   const problems = [...(hasResponse ? errors : []), ...findProblems(brokerNodes, report)]
   const reported = {
@@ -109,7 +112,7 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
     io,
     json
       ? `${JSON.stringify({ namesrv, nodes, groups: health.groups, nameServers: health.nameServers, ...reported, problems })}\n`
-      : `${describeNodes(brokerNodes)}${healthText(health)}${upgradeText(brokerNodes)}${tierText(brokerNodes, io)}${namesrvReportText(report)}`,
+      : `${describeNodes(brokerNodes)}${healthText(health, findings)}${upgradeText(brokerNodes)}${tierText(brokerNodes, io)}${namesrvReportText(report)}`,
   )
   if (problems.length > 0) throw new Error(problems.join('; '))
 }
@@ -294,7 +297,7 @@ function formatNumber(value: number | null): string {
 }
 
 /** With several groups, a table of them all, which includes those that are missing. Then the problems and their fixes. */
-function healthText({ groups, problems }: ClusterHealth): string {
+function healthText({ groups }: ClusterHealth, problems: readonly Finding[]): string {
   const rows = groups
     .filter(({ state }) => state !== 'removed')
     .map(({ name, state = UNKNOWN, status, topicCount = null, isMetadataGroup, isStale }) => [

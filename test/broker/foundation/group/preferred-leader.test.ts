@@ -6,46 +6,19 @@ import { leaderStatus } from '../../../support/replica-status.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { testTasks } from '../../../support/tasks.ts'
 
-const follower = {
-  match: 9,
-  next: 10,
-  state: 'replicate',
-  isSynced: true,
-  lagEntries: 0,
-  lastContactMs: 10,
-  isDisconnected: false,
-  isHealthy: true,
-} as const
 const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
 
-const better = (
-  options: Parameters<typeof betterLeader>[0],
-  status: Partial<Parameters<typeof betterLeader>[1]>,
-): string | undefined => betterLeader(options, { progress: {}, members, contactTimeoutMs: 500, ...status })
+const fitnessOf = (...fit: string[]) => ({ isFit: (id: string) => fit.includes(id), isChosenLeader: false })
 
 describe('a preferred leader', () => {
-  test('is the first caught-up member in the list', () => {
-    expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress: { n0: follower, n1: follower } })).toBe('n0')
-  })
-
-  test('is skipped if it lags, is unreachable, is in initial sync, has a slow disk or is not a voter', () => {
-    for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { isSynced: false }, { isHealthy: false }]) {
-      const progress = { n0: { ...follower, ...bad }, n1: follower }
-      expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress })).toBe('n1')
-    }
-    const others = { ...members, voters: ['n1', 'n2'], learners: ['n0'] }
-    expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress: { n0: follower }, members: others })).toBeUndefined()
-  })
-
-  test('is not considered unreachable between heartbeats, however long the interval', () => {
-    const progress = { n0: { ...follower, lastContactMs: 900 } }
-    expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress, contactTimeoutMs: 2_000 })).toBe('n0')
-  })
-
-  test('is not chosen if no higher-ranked member can lead', () => {
-    const progress = { n1: follower, n2: follower }
-    expect(better({ ownId: 'n0', preferred: ['n0', 'n1'] }, { progress })).toBeUndefined()
-    expect(better({ ownId: 'n0', preferred: [] }, { progress })).toBeUndefined()
+  test.each([
+    ['the first fit voter in the list', 'n2', ['n0', 'n1'], ['n0', 'n1'], 'n0'],
+    ['the next one if the first is unfit', 'n2', ['n0', 'n1'], ['n1'], 'n1'],
+    ['never a learner', 'n2', ['n3'], ['n3'], undefined],
+    ['never ranked below the leader', 'n0', ['n0', 'n1'], ['n1', 'n2'], undefined],
+    ['nobody without a list', 'n0', [], ['n1', 'n2'], undefined],
+  ])('is %s', (_name, ownId, preferred, fit, expected) => {
+    expect(betterLeader({ ownId, preferred, fitness: fitnessOf(...fit) }, members.voters)).toBe(expected)
   })
 
   test.each([
@@ -62,6 +35,7 @@ describe('a preferred leader', () => {
       tasks: testTasks({ clock }),
       ownId: 'n1',
       preferred: ['n0'],
+      fitness: fitnessOf('n0'),
       leadership: { isReady: true },
       replica: {
         status: () => status,
@@ -82,4 +56,4 @@ describe('a preferred leader', () => {
   })
 })
 
-const status = leaderStatus({ id: 'n1', members, progress: { n0: follower } })
+const status = leaderStatus({ id: 'n1', members })

@@ -1,0 +1,31 @@
+/** Measures in time how far one growing position, such as the applied index, is behind another. */
+
+/** A longer lag is reported as this one, which bounds the samples. */
+const LAG_MAX_MS = 120_000
+
+export class Lag {
+  /** The targets that have not been reached, oldest first. */
+  readonly #pending: { readonly target: number; readonly atMs: number }[] = []
+  /** The age of the oldest target that has not been reached, as of the last update. */
+  ms = 0
+  /** Whether any target has been reached. Until then, `ms` is only a lower bound. */
+  isKnown = false
+
+  update(target: number, position: number, nowMs: number): void {
+    const pending = this.#pending
+    // A target falls when the log is truncated.
+    while ((pending.at(-1)?.target ?? -1) > target) pending.pop()
+    if (pending.at(-1)?.target !== target) pending.push({ target, atMs: nowMs })
+    while ((pending[0]?.target ?? Infinity) <= position) {
+      pending.shift()
+      this.isKnown = true
+    }
+    while (nowMs - (pending[1]?.atMs ?? nowMs) > LAG_MAX_MS) pending.shift()
+    this.ms = nowMs - (pending[0]?.atMs ?? nowMs)
+  }
+
+  reset(): void {
+    this.#pending.length = 0
+    this.ms = 0
+  }
+}

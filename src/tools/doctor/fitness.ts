@@ -1,0 +1,41 @@
+/** Names the unfit members of each group and the cause, for `raftmq doctor` and `raftmq status`. */
+import { UnfitMembers } from '../../remoting/bodies/fitness.ts'
+import type { Finding } from './diagnose.ts'
+
+const FIXES: ReadonlyMap<string, string> = new Map([
+  ['disk-slow', 'Check its disk and the kernel log, or replace the node'],
+  ['disk-full', 'Add disk space on its host'],
+  ['descriptors', 'Raise its limit of open files (LimitNOFILE), or find what uses them'],
+  ['apply-lag', 'Check its CPU and disk, or wait if it is rebuilding its indexes'],
+  ['peer-network', 'Check the firewall, packet loss and bandwidth between it and the other members'],
+  ['name-resolution', 'Check the DNS resolvers of its host, and the names in dLegerPeers'],
+  ['client-network', 'Check the network between its host and the name servers and clients'],
+  ['catching-up', 'Restart no other node until it has caught up'],
+  ['unreachable', 'Start it, or check its host and network'],
+])
+
+/** Every rolling restart passes through these. */
+const ORDINARY_CAUSES: ReadonlySet<string> = new Set(['catching-up', 'unreachable'])
+
+interface Node {
+  readonly brokerName: string
+  readonly runtime?: ReadonlyMap<string, string> | undefined
+}
+
+/** One finding for each member. Its own account takes precedence, because the leader may only see that it is silent. */
+export function fitnessFindings(nodes: readonly Node[]): Finding[] {
+  const findings = new Map<string, Finding>()
+  for (const { brokerName, runtime } of nodes) {
+    const unfit = UnfitMembers.decode(Buffer.from(runtime?.get('raftmq.unfitMembers') ?? '[]'))
+    for (const { member, cause, detail } of unfit) {
+      const name = `${brokerName} ${member}`
+      if (findings.has(name) && member !== runtime?.get('raftmq.nodeId')) continue
+      findings.set(name, {
+        severity: ORDINARY_CAUSES.has(cause) ? 'warning' : 'error',
+        problem: `${name} is unfit (${cause}): ${detail}`,
+        fix: `${FIXES.get(cause) ?? 'Read its log'} (docs/operations/runbook.md#raftmqmemberunfit).`,
+      })
+    }
+  }
+  return [...findings.values()]
+}
