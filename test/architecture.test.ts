@@ -244,7 +244,7 @@ describe('src', () => {
   })
 
   test('starts the periodic timers of the broker only in the task runner', () => {
-    const startsTimer = /[cC]lock\.every\(|\bsetInterval\(/
+    const startsTimer = /[cC]lock\.every\(|\beveryUnlessPaused\(|\bsetInterval\(/
     const found = sources.filter((path) => moduleOf(path) === 'broker' && startsTimer.test(read(path)))
     expect(found.map((path) => path.replace('src/broker/foundation/', '')).sort()).toEqual([
       // These time out connections and proposals. They retry nothing, and must run before and after the features.

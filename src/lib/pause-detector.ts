@@ -41,6 +41,11 @@ export class PauseDetector {
     return lateMs
   }
 
+  /** Call this when checks start again after they were stopped, so that the gap does not count as a pause. */
+  resume(nowMs: number): void {
+    this.#checkedAtMs = nowMs
+  }
+
   /** Whether the process was paused since the last check. After a pause, sockets may be read before any timer fires. */
   wasPaused(nowMs: number): boolean {
     return this.#lateMs(nowMs) > PROCESS_PAUSE_MS

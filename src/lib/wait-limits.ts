@@ -13,8 +13,18 @@ const share = (fraction: number): number => Math.round(CLIENT_TIMEOUT_MS * fract
 export const GATEWAY_HOLD_MS = share(14 / 15)
 /** A broker responds after this long even if the outcome is unknown. The default of `proposalTimeoutMs`. */
 export const RESPONSE_DEADLINE_MS = share(5 / 6)
-/** A send may wait in the socket buffers of each node for this long. */
+/** A send may wait to be appended to the log for this long. The rest of its deadline is left for storing it. */
+export const QUEUE_WAIT_MAX_MS = share(2 / 3)
+/** The same on a node that lacks CPU, where a send also waits to be read, and for a slow turn at each later step. */
+export const STARVED_WAIT_MAX_MS = share(1 / 5)
+/**
+ * Under a lasting overload, every queue on the path of a send is full, so the stages divide the timeout. The socket
+ * buffers of each node get `INPUT_WAIT_MAX_MS`, and the leader's queue and log together get `BACKLOG_MAX_MS`.
+ */
 export const INPUT_WAIT_MAX_MS = share(4 / 15)
+export const BACKLOG_MAX_MS = share(2 / 5)
+/** An overload is over when no send has been refused or late for this long. */
+export const OVERLOAD_MEMORY_MS = CLIENT_TIMEOUT_MS
 /** A write may wait for its quota for this long. */
 export const QUOTA_DELAY_MAX_MS = share(1 / 3)
 /** The leader holds a long poll that another node has forwarded for this long. */
@@ -24,8 +34,9 @@ export const PROCESS_PAUSE_MS = CLIENT_TIMEOUT_MS - RESPONSE_DEADLINE_MS
 
 assert(GATEWAY_HOLD_MS < CLIENT_TIMEOUT_MS, 'a client must get the response of its gateway')
 assert(RESPONSE_DEADLINE_MS < GATEWAY_HOLD_MS, 'a gateway must get the response of the broker')
-assert(
-  2 * INPUT_WAIT_MAX_MS < RESPONSE_DEADLINE_MS,
-  'a send that waited on a follower and the leader needs time in the log',
-)
+assert(QUEUE_WAIT_MAX_MS < RESPONSE_DEADLINE_MS, 'a send that leaves the queue needs time in the log')
+assert(BACKLOG_MAX_MS < QUEUE_WAIT_MAX_MS, 'a send that a backlogged log admits must not expire in the queue')
+assert(2 * INPUT_WAIT_MAX_MS + BACKLOG_MAX_MS < CLIENT_TIMEOUT_MS, 'a send must outlast two overloaded nodes')
+assert(INPUT_WAIT_MAX_MS + BACKLOG_MAX_MS < RESPONSE_DEADLINE_MS, 'a follower must outwait an overloaded leader')
+assert(QUOTA_DELAY_MAX_MS + BACKLOG_MAX_MS < RESPONSE_DEADLINE_MS, 'a throttled send needs time in a backlogged log')
 assert(FORWARDED_POLL_MAX_MS < RESPONSE_DEADLINE_MS, 'a follower must get the response to a forwarded poll')

@@ -125,6 +125,8 @@ export interface RouterDeps {
   readonly log: Log
   /** Wraps every call first, including rejected ones, to adapt responses for particular clients. */
   readonly adapt?: (call: Call) => Call
+  /** Called for each request that is rejected because the requests in flight have used up their memory. */
+  readonly onRejected?: (() => void) | undefined
   /** Called before routing. Returns true if it takes over the call and will respond to it. */
   readonly intercept?: (call: Call) => boolean
   /** Explains why a request code is unsupported, for the remark. */
@@ -140,6 +142,7 @@ export class Router {
   readonly #intercept: ((call: Call) => boolean) | undefined
   readonly #recover: ((error: unknown, call: Call) => boolean) | undefined
   readonly #unsupportedReason: (code: number) => string | undefined
+  readonly #onRejected: (() => void) | undefined
   readonly #adapt: ((call: Call) => Call) | undefined
 
   constructor(deps: RouterDeps) {
@@ -153,10 +156,12 @@ export class Router {
     this.#recover = deps.recover
     this.#unsupportedReason = deps.unsupportedReason ?? (() => undefined)
     this.#adapt = deps.adapt
+    this.#onRejected = deps.onRejected
   }
 
   /** Rejects a request without dispatching it. */
   reject(original: Call, reply: Reply): void {
+    this.#onRejected?.()
     const call = this.#adapt?.(original) ?? original
     call.respond(reply)
   }

@@ -156,13 +156,24 @@ export class NodeNetwork {
     this.forwarder = forwarder
     this.retrier = retrier
     this.api = retrier.around(forwarder)
-    const [overdue, warnings] = [busy(OVERDUE), new RateLimitedLogger({ clock, log })]
+    const [overdue, warnings] = [busy(OVERDUE, 'inputWait'), new RateLimitedLogger({ clock, log })]
     const onOverdue = (client: string): void => {
       this.#failed(overdue)
       warnings.warn({ reason: OVERDUE, client }, 'rejecting sends: the broker is busy')
     }
+    const outOfMemory = busy('too many bytes are in flight', 'inFlightBytes')
+    const onRejected = (): void => this.#failed(outOfMemory)
     const hasStableAddress = options.stableAddress !== undefined
-    this.dispatcher = new RequestDispatcher({ hasStableAddress, leadership, forwarder, retrier, onOverdue, clock, log })
+    this.dispatcher = new RequestDispatcher({
+      hasStableAddress,
+      leadership,
+      forwarder,
+      retrier,
+      onOverdue,
+      onRejected,
+      clock,
+      log,
+    })
     const { openFilesMax } = deps.parts
     const connectionsMax = remotingConnectionsMax(options, openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
@@ -212,7 +223,7 @@ export class NodeNetwork {
     this.#shareViews()
   }
 
-  /** Calls `listener` for each request that could not be forwarded to a leader, or waited too long to be read. */
+  /** Calls `listener` for each request that could not be forwarded to a leader, or was refused before it was decoded. */
   onFailed(listener: (error: Error) => void): void {
     this.#failed = listener
   }

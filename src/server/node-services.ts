@@ -132,7 +132,10 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   const { provided } = services
   const { unknownOutcomes } = provided.writePath
   network.dispatcher.unknownOutcomes = unknownOutcomes
-  network.forwarder.refusalOf = (...refusal) => unknownOutcomes.errorFor(...refusal)
+  network.forwarder.refusalOf = (topic, properties, error) => {
+    provided.stats.rejected(error)
+    return unknownOutcomes.errorFor(topic, properties, error)
+  }
   network.onFailed((error) => provided.stats.rejected(error))
   const { fitness } = provided.group
   fitness.onChange(() => {

@@ -48,8 +48,8 @@ const AVOID_MS = 5_000
 const DRAINING_RETRIES = 5
 const DRAINING_PAUSE_MS = 150
 
-const overdue = busy(OVERDUE)
-const notStored = busy(`${OVERDUE}, and was not stored; retry later`)
+const overdue = busy(OVERDUE, 'inputWait')
+const notStored = busy(`${OVERDUE}, and was not stored; retry later`, 'inputWait')
 
 export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }) {
   const { metadata, clock, options } = deps

@@ -36,6 +36,8 @@ export interface RequestDispatcherDeps {
   readonly forwarder: CallForwarderDeps['forwarder']
   readonly retrier: CallForwarderDeps['retrier']
   readonly onOverdue?: StaleRequestFilterDeps['onOverdue']
+  /** See `RouterDeps.onRejected`. */
+  readonly onRejected?: () => void
   readonly clock: Clock
   readonly log: Log
 }
@@ -95,6 +97,7 @@ export class RequestDispatcher {
     this.router = new Router({
       routes: [],
       log: deps.log,
+      onRejected: deps.onRejected,
       adapt: (call) => withClientFallbacks(call, deps.clock, lite),
       intercept: (call) => {
         if (!this.#staleRequests.intercept(call)) this.#dispatch(call)

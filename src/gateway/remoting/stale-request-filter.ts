@@ -89,7 +89,7 @@ const sendCodes: ReadonlySet<number> = new Set([
   RaftmqCode.SEND_TO_MANY_QUEUES,
 ])
 
-const overdue = busy(OVERDUE)
+const overdue = busy(OVERDUE, 'inputWait')
 const overdueReply = errorReply(overdue)
 
 const staleReply: Reply = {

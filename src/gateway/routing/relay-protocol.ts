@@ -12,7 +12,7 @@
 import { pack } from 'msgpackr'
 import { ClientEvent, ClientQuery } from '../../broker/foundation/api/context.ts'
 import type { CallOutcome } from '../../broker/foundation/api/operation.ts'
-import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { brokerError, busy } from '../../broker/foundation/common/errors.ts'
 import { decodeOutcome, encodeOutcome, unpacked } from '../../broker/foundation/forwarding/call-codec.ts'
 import { type Guard, type Guarded, isCount, isNumber, maybe, shape } from '../../lib/guards.ts'
 import { ResponseCode, SerializeType } from '../../remoting/codes.ts'
@@ -50,7 +50,7 @@ export const relayReply = (error: Error | undefined, result?: unknown): Reply =>
 /** Decodes a `relayReply`, or the rejection of a request that never reached the relay. */
 export function outcomeOf<T>(guard: Guard<T>, { code, remark = '', body }: RemotingCommand): CallOutcome<T> {
   if (code === ResponseCode.SUCCESS) return decodeOutcome(guard, body)
-  if (code === ResponseCode.SYSTEM_BUSY) return [brokerError('BROKER_BUSY', remark)]
+  if (code === ResponseCode.SYSTEM_BUSY) return [busy(remark, 'remote')]
   return [brokerError(code === ResponseCode.SERVICE_NOT_AVAILABLE ? 'BROKER_NOT_LEADER' : 'BROKER_REJECTED', remark)]
 }
 

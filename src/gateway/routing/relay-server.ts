@@ -21,7 +21,7 @@ import {
   type RefusalOf,
 } from '../../broker/foundation/forwarding/call-codec.ts'
 import type { Leadership } from '../../broker/foundation/replication/leadership.ts'
-import { diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
+import { busy, diskFull } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { ClusterSecret } from '../../lib/cluster-secret.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -192,8 +192,7 @@ export class RelayServer {
   }
 
   #open(sessions: Map<number, RelayedSession>, connection: Origin, relayed: DecodedCall): RelayedSession {
-    if (this.#sessionCount >= SESSIONS_MAX)
-      throw brokerError('BROKER_BUSY', 'too many clients are connected to proxies')
+    if (this.#sessionCount >= SESSIONS_MAX) throw busy('too many clients are connected to proxies', 'pendingRequests')
     const session = new RelayedSession(connection, relayed)
     sessions.set(relayed.sessionId, session)
     this.#sessionCount++

@@ -1,5 +1,5 @@
 /** A cache of what the name servers know: the routes of the topics in use, and the members of all broker groups. */
-import { brokerError } from '../../broker/foundation/common/errors.ts'
+import { busy } from '../../broker/foundation/common/errors.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { RemotingClient } from '../../remoting/client.ts'
@@ -87,7 +87,7 @@ export class RouteDirectory {
     if (query !== undefined) return query
     if (topic.length > TOPIC_LENGTH_MAX) return Promise.resolve(undefined)
     if (this.#queries.size >= QUERIES_MAX)
-      return Promise.reject(brokerError('BROKER_BUSY', 'too many route queries are in flight'))
+      return Promise.reject(busy('too many route queries are in flight', 'pendingRequests'))
     this.#queries.set(topic, (query = this.#query(topic).finally(() => this.#queries.delete(topic))))
     return query
   }
@@ -157,7 +157,7 @@ export class RouteDirectory {
       }
     }
     if (hasResponse) return undefined
-    throw brokerError('BROKER_BUSY', `no name server responded (namesrvAddr is "${addresses.join(';')}")`)
+    throw busy(`no name server responded (namesrvAddr is "${addresses.join(';')}")`, 'remote')
   }
 
   async #sweep(): Promise<void> {

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
@@ -11,6 +11,8 @@ import { systemRandom } from '../../../src/lib/prng.ts'
 import { until } from '../../support/until.ts'
 import { leaderOf, runtimeInfo } from '../support/cluster-state.ts'
 import { startCluster } from '../../support/cluster.ts'
+import { LocalProposals } from '../../../src/broker/foundation/replication/proposals.ts'
+import { busy } from '../../../src/broker/foundation/replication/proposal-outcomes.ts'
 
 async function scrape(port: number): Promise<(name: string, label?: string) => number> {
   const lines = (await (await fetch(`http://127.0.0.1:${port}/metrics`)).text()).split('\n')
@@ -44,7 +46,7 @@ test('a node reports latencies, elections and rejections', async () => {
   }
   expect([value('raftmq_elections_total'), value('raftmq_leader_changes_total')]).toEqual([1, 1])
   expect(value('raftmq_rejections_total', 'BROKER_REJECTED')).toBe(1)
-  expect(value('raftmq_rejections_total', 'BROKER_BUSY')).toBe(0)
+  expect(value('raftmq_rejections_total', 'reason="BROKER_BUSY",cause="logWait"')).toBe(0)
   await until(
     'the event loop is sampled',
     async () => (await scrape(port))('raftmq_event_loop_delay_seconds_count') > 0,
@@ -56,6 +58,11 @@ test('a node reports latencies, elections and rejections', async () => {
   const distribution = runtime.get('putMessageDistributeTime')?.trim().split(' ') ?? []
   expect(distribution).toHaveLength(13)
   expect(distribution.reduce((sum, part) => sum + Number(part.split(':')[1]), 0)).toBe(5)
+
+  vi.spyOn(LocalProposals.prototype, 'admissionError').mockReturnValueOnce(busy('backlogged', 'logBacklog'))
+  onTestFinished(() => void vi.restoreAllMocks())
+  await producer.send({ topic: 't', body: 'x' })
+  expect((await scrape(port))('raftmq_rejections_total', 'cause="logBacklog"')).toBe(1)
 })
 
 test('a name server serves metrics and health checks', async () => {

@@ -63,7 +63,11 @@ export function keyRouting(deps: KeyRoutingDeps): Interceptor[] {
     const { topic, properties = '', body } = request
     const leave = homes.needsSearch(topic, name) ? waiting.take(ownerOf(context), body.length) : () => {}
     if (leave === undefined)
-      throw unknownOutcomes.errorFor(topic, properties, busy('too many sends are waiting for other broker groups'))
+      throw unknownOutcomes.errorFor(
+        topic,
+        properties,
+        busy('too many sends are waiting for other broker groups', 'forwarding'),
+      )
     const { search, release } = homes.claim(topic, name)
     try {
       const home = search && (await search)

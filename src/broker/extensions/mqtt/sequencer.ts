@@ -6,7 +6,7 @@
 import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { busy } from '../../foundation/common/errors.ts'
 import type { SharedEntry, WritePath } from '../../messaging/produce/write-path.ts'
 import { type Change, mqttCommands } from './table.ts'
 import type { Growth } from '../../foundation/common/budgets.ts'
@@ -73,7 +73,7 @@ export class Sequencer {
   submit(job: Job): void {
     const { owner = BROKER_OWNER } = job
     if (!this.#bytes.fits(owner, 0, this.#deps.options.maxInFlightBytes))
-      return job.done(brokerError('BROKER_BUSY', `${this.#bytes.total} bytes of MQTT requests are waiting for the log`))
+      return job.done(busy(`${this.#bytes.total} bytes of MQTT requests are waiting for the log`, 'inFlightBytes'))
     this.#jobs.push(job)
     this.#bytes.add(owner, JOB_BYTES + job.bytes)
     this.#schedule()

@@ -86,7 +86,8 @@ export class ShardWatcher {
   /** Where a new subscription starts. Throws `BROKER_BUSY` while the end of a shard is not known. */
   starts(): Positions | undefined {
     const unknown = this.#listed.find(({ id }) => (this.#watched.get(id)?.endAtMs ?? 0) === 0)
-    if (unknown !== undefined) throw busy(`${unknown.brokerName}, which stores MQTT messages, has not responded yet`)
+    if (unknown !== undefined)
+      throw busy(`${unknown.brokerName}, which stores MQTT messages, has not responded yet`, 'remote')
     return this.#watched.size === 0 ? undefined : this.ends
   }
 

@@ -272,7 +272,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     if (foreign !== undefined)
       throw invalid(`${foreign}, which is not a member of this cluster, has a topic ${topic}; choose another name`)
     const silent = found.unreachable.find((name) => listed?.includes(name) !== false)
-    if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`)
+    if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`, 'remote')
     return found
   }
 }

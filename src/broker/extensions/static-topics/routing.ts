@@ -155,7 +155,8 @@ export class QueueRouter implements Lifecycle {
       if (context.principal.isPassedOn === true) return settle(undefined, [queueMoved(queue)])
       const bytes = isObject(current) && Buffer.isBuffer(current['body']) ? current['body'].length : 0
       const release = this.#passedOn.take(ownerOf(context), bytes)
-      if (release === undefined) return settle(undefined, [busy(`too many requests are being passed on to ${place}`)])
+      if (release === undefined)
+        return settle(undefined, [busy(`too many requests are being passed on to ${place}`, 'forwarding')])
       const sender = needsLeader(runsOn) ? { brokerName: identity.brokerName, term: leadership.term } : undefined
       const onOutcome: Callback<Result> = (...outcome) => {
         release()
@@ -163,7 +164,9 @@ export class QueueRouter implements Lifecycle {
         if (code === 'BROKER_QUEUE_MOVED') return settle(WAIT)
         // `BROKER_NOT_LEADER` is replaced, because the caller would conclude that this node, rather than the home, has lost its leadership.
         if (code !== 'BROKER_NOT_LEADER') return settle(undefined, outcome)
-        settle(undefined, [busy(`${place}, the home of queue ${queueId} of topic ${topic}, has no reachable leader`)])
+        settle(undefined, [
+          busy(`${place}, the home of queue ${queueId} of topic ${topic}, has no reachable leader`, 'remote'),
+        ])
       }
       const passOn = (isObsolete?: () => boolean): void => {
         const passedOn = { ...attempt, principal: { ...attempt.principal, sender }, isObsolete }

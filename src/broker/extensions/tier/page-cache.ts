@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { busy } from '../../foundation/common/errors.ts'
 import { type ObjectRef, PAGE_BYTES, pageCount } from './objects.ts'
 import type { Remote } from './remote.ts'
 
@@ -109,7 +109,7 @@ export class PageCache {
     const own = this.#owners.get(owner) ?? new Semaphore(REQUESTS_PER_OWNER)
     // An owner without pending requests is always admitted, so that the others cannot lock it out by filling the queue.
     if (own.waiting >= WAITING_PER_OWNER || (this.#fetches >= WAITING_MAX && !own.isIdle))
-      throw brokerError('BROKER_BUSY', 'too many reads are waiting for tiered storage; retry later')
+      throw busy('too many reads are waiting for tiered storage; retry later', 'pendingRequests')
     this.#owners.set(owner, own)
     this.#fetches++
     const send = (): Promise<Buffer> => {

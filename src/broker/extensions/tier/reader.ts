@@ -40,7 +40,7 @@ import {
   SCAN_UNITS,
   keyMatchUnits,
 } from '../../../store/index.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { brokerError, busy } from '../../foundation/common/errors.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Scope, within } from '../../foundation/common/scopes.ts'
 import { type ManifestTable, seriesOf, type TieredTopics } from './manifest.ts'
@@ -399,10 +399,7 @@ export class TierReader implements OlderMessages {
     const admitLong = (): void => {
       if (isLong) return
       if (this.#longLookups.of(owner) >= LONG_LOOKUPS_PER_OWNER)
-        throw brokerError(
-          'BROKER_BUSY',
-          `${LONG_LOOKUPS_PER_OWNER} long lookups of ${owner} are in progress; retry later`,
-        )
+        throw busy(`${LONG_LOOKUPS_PER_OWNER} long lookups of ${owner} are in progress; retry later`, 'pendingRequests')
       this.#longLookups.add(owner, 1)
       isLong = true
     }

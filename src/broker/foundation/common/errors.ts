@@ -1,4 +1,4 @@
-import { defineErrors, type RaftmqError } from '../../../lib/errors.ts'
+import { defineErrors, type RaftmqError, withoutStack } from '../../../lib/errors.ts'
 
 /**
  * Broker error codes. `response-codes.ts` maps each to a RocketMQ response code, and the message becomes the remark.
@@ -144,3 +144,23 @@ export function brokerError(code: BrokerErrorCode, message: string): RaftmqError
 export function queueMoved({ topic, queueId }: { readonly topic: string; readonly queueId: number }): Error {
   return brokerError('BROKER_QUEUE_MOVED', `queue ${queueId} of topic ${topic} is moving between broker groups; retry`)
 }
+
+/** Why a request was refused as busy: the label `cause` of `raftmq_rejections_total` (docs/operations/limits.md). */
+export const BUSY_CAUSES = [
+  'inputWait',
+  'logWait',
+  'logBacklog',
+  'inFlightBytes',
+  'forwarding',
+  'pendingRequests',
+  'quota',
+  'remote',
+  'changingState',
+] as const
+type BusyCause = (typeof BUSY_CAUSES)[number]
+
+/** Every refusal for lack of capacity names its cause. The others wait for a change, such as a move or a deletion. */
+export const busy = (message: string, busyCause?: BusyCause): Error =>
+  withoutStack(() => Object.assign(brokerErrors.create('BROKER_BUSY', message), { busyCause }))
+export const busyCauseOf = (error: Error & { readonly busyCause?: BusyCause | undefined }): BusyCause =>
+  error.busyCause ?? 'changingState'

@@ -40,16 +40,16 @@ export const messageOptions = {
   brokerFastFailureEnable: option(boolean, {
     default: true,
     isLive: true,
-    doc: 'Rejects a send immediately with SYSTEM_BUSY if it is expected to wait longer than waitTimeMillsInSendQueue.',
+    doc: 'Rejects a send with SYSTEM_BUSY if it is unlikely to be stored within proposalTimeoutMs.',
   }),
   waitTimeMillsInSendQueue: option(integer(10, 60_000), {
     default: 200,
     isLive: true,
-    doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY, and so are those that have waited in socket buffers for longer than both this and 800 ms.',
+    doc: 'A send is never rejected for a wait shorter than this. Unlike in RocketMQ, it only raises the limits that follow from the timeout of clients: by default 800 ms in socket buffers, and 600 to 2,000 ms for the log.',
   }),
   proposalTimeoutMs: option(integer(100, 60_000), {
     default: RESPONSE_DEADLINE_MS,
-    doc: 'Time after which a send gets a response even if its outcome is unknown, and after which a follower stops waiting for the leader to answer a forwarded request. Keep it below the 3 s timeout of stock clients.',
+    doc: 'Time after which a send gets a response even if its outcome is unknown, and after which a follower stops waiting for the leader to answer a forwarded request. The limits on waiting for the log are proportional to it. Keep it below the timeout of clients, which is 3 s for stock ones.',
   }),
   autoCreateTopicEnable: option(boolean, {
     default: true,

@@ -148,6 +148,7 @@ export function errorOf({ code, message }: { readonly code?: string | undefined;
       'BROKER_INVALID_PARAMETER',
       `${lacking[1]} has no field "${lacking[2]}" on a leader that runs an earlier release; upgrade every broker first`,
     )
+  if (code === 'BROKER_BUSY') return busy(message, 'remote')
   return code !== undefined && isBrokerErrorCode(code)
     ? brokerError(code, message)
     : Object.assign(new Error(message), { code })
@@ -155,10 +156,10 @@ export function errorOf({ code, message }: { readonly code?: string | undefined;
 
 const isBrokerErrorCode = (code: string): code is BrokerErrorCode => Object.hasOwn(brokerErrors.specs, code)
 
-/** The error to report for a send with these encoded properties that was refused with `error`, given its earlier attempts. */
+/** Counts the refusal of a send with these encoded properties. Returns the error to report, given its earlier attempts. */
 export type RefusalOf = (topic: string, properties: string, error: Error) => Error
 
-const overdue = busy(OVERDUE)
+const overdue = busy(OVERDUE, 'inputWait')
 
 /** The error for a call that another process passed on, if it is a send that has waited too long on that process's connection. */
 export function overdueError(
@@ -169,6 +170,6 @@ export function overdueError(
   if (inputWait?.isBehind !== true) return undefined
   const bornMs = operation.bornMs?.(request)
   if (bornMs === undefined || !inputWait.isOverdue(bornMs, `${remoteHost}:${remotePort}`)) return undefined
-  const message = operation.messageOf?.(request)
-  return message === undefined ? overdue : refusalOf(...message, overdue)
+  const [topic, properties] = operation.messageOf?.(request) ?? ['', '']
+  return refusalOf(topic, properties, overdue)
 }

@@ -180,7 +180,7 @@ export class Forwarder implements BrokerApi {
       ownerOf(context),
       sumOf(payload, ({ length }) => length),
     )
-    if (release === undefined) return done(busy('too many requests are waiting for the leader'))
+    if (release === undefined) return done(busy('too many requests are waiting for the leader', 'forwarding'))
     const attempt: Attempt = { leader, abandon: () => settle(undefined, undefined) }
     const settle: OnServiceResponse = (error, response) => {
       if (!this.#attempts.delete(attempt)) return

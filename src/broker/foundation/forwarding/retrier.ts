@@ -228,7 +228,9 @@ export class Retrier {
     if (pending.release === undefined)
       return this.#giveUp(
         pending,
-        isUnknown(pending.failure) ? pending.failure : busy('too many requests are waiting for the leader'),
+        isUnknown(pending.failure)
+          ? pending.failure
+          : busy('too many requests are waiting for the leader', 'forwarding'),
       )
     pending.line.heldCount++
     this.#keep(pending)

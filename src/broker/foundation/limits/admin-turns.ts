@@ -6,7 +6,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { isObject } from '../../../lib/guards.ts'
 import { pace } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
-import { brokerError } from '../common/errors.ts'
+import { busy } from '../common/errors.ts'
 
 export const RUNNING_MAX = 64
 export const WAITING_MAX = 4_096
@@ -53,7 +53,7 @@ export class AdminTurns {
     const turns = byOwner.get(owner) ?? new Semaphore(permits)
     byOwner.set(owner, turns)
     if (turns.waiting >= WAITING_MAX)
-      throw brokerError('BROKER_BUSY', `${WAITING_MAX} administrative requests of ${owner} are waiting; retry later`)
+      throw busy(`${WAITING_MAX} administrative requests of ${owner} are waiting; retry later`, 'pendingRequests')
     try {
       return await turns.run(change)
     } finally {

@@ -5,7 +5,7 @@
 import type { Clock, Timer } from '../../../lib/clock.ts'
 import type { LogPosition } from '../../../store/index.ts'
 import type { Principal } from '../api/context.ts'
-import { brokerError } from '../common/errors.ts'
+import { brokerError, busy } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Users } from '../auth/users.ts'
 import type { Leadership } from '../replication/leadership.ts'
@@ -89,7 +89,7 @@ export class Backups {
       const { leadership, identity, clock, openBackup } = this.#deps
       this.#checkSuper(principal)
       if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'a backup must start at the leader')
-      if (this.#open.size >= OPEN_MAX) throw brokerError('BROKER_BUSY', `${OPEN_MAX} backups are already running`)
+      if (this.#open.size >= OPEN_MAX) throw busy(`${OPEN_MAX} backups are already running`, 'pendingRequests')
       // The time distinguishes this id from those of backups that were opened before a restart.
       const id = `${Math.floor(clock.nowMs())}-${++this.#count}`
       const backup: OpenBackup = { source: undefined, expiry: undefined, isReading: false }

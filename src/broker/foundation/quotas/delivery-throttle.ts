@@ -76,7 +76,7 @@ export class DeliveryThrottle {
   /** `BROKER_BUSY`, for a request that cannot wait any longer. */
   rejection(group: string): Error {
     this.#deps.meters.statsOf({ type: 'group', name: group }).rejections++
-    return busy(`${this.#meterOf(group)?.exceeded ?? `group ${group} was throttled`}; retry later`)
+    return busy(`${this.#meterOf(group)?.exceeded ?? `group ${group} was throttled`}; retry later`, 'quota')
   }
 
   close(): void {

@@ -220,7 +220,7 @@ export class WriteThrottle {
       return this.#heldBytes.add(owner, heldBytes)
     }
     this.#deps.meters.statsOf(cause).rejections++
-    write.done(busy(`${cause.exceeded}; send more slowly, or raise the quota (raftmq quota)`))
+    write.done(busy(`${cause.exceeded}; send more slowly, or raise the quota (raftmq quota)`, 'quota'))
   }
 
   #release(): void {
@@ -284,7 +284,10 @@ export class WriteThrottle {
       const max = quotas.limitOf('topic', topic, 'connections')
       if (max === Infinity || this.#connections.admit(topic, requester.session, max, nowMs)) continue
       meters.statsOf({ type: 'topic', name: topic }).rejections++
-      return busy(`topic ${topic} exceeds its quota of ${max} sending connections; close one, or raise the quota`)
+      return busy(
+        `topic ${topic} exceeds its quota of ${max} sending connections; close one, or raise the quota`,
+        'quota',
+      )
     }
     return undefined
   }

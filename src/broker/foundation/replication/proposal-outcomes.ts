@@ -5,9 +5,10 @@
 import { withoutStack } from '../../../lib/errors.ts'
 import { brokerErrors } from '../common/errors.ts'
 
+export { busy } from '../common/errors.ts'
+
 export const notLeader = (message: string): Error =>
   withoutStack(() => brokerErrors.create('BROKER_NOT_LEADER', message))
-export const busy = (message: string): Error => withoutStack(() => brokerErrors.create('BROKER_BUSY', message))
 export const outcomeUnknown = (message: string): Error =>
   withoutStack(() => brokerErrors.create('BROKER_OUTCOME_UNKNOWN', message))
 export const diskFull = (): Error =>

@@ -13,10 +13,8 @@ import { sealsQueue } from './queue-restarts.ts'
 
 /** What the log accepts now. */
 export interface Capacity {
-  /** Does not apply to exempt items. */
+  /** The last item may exceed it, so that one of any size gets its turn. Does not apply to exempt items. */
   readonly bytes: number
-  /** The first item is taken regardless of its size. */
-  readonly atLeastOne: boolean
   /** Present while the log is shared: how much of their windows the `owners` that are waiting have in use. */
   readonly shares?: {
     readonly windowBytes: (owners: number) => number
@@ -63,7 +61,6 @@ export class ProposalQueue {
   /** By owner, in the order of their turns. No queue is empty. */
   readonly #records = new Map<string, OwnerQueue>()
   #bytes = 0
-  #heldUntilMs = -Infinity
 
   constructor(options: { readonly maxEntryBytes: number }) {
     this.#options = options
@@ -75,6 +72,13 @@ export class ProposalQueue {
 
   get isEmpty(): boolean {
     return this.#records.size === 0 && this.#commands.first === undefined
+  }
+
+  /** When the oldest item arrived, or Infinity. */
+  get oldestMs(): number {
+    let oldestMs = this.#commands.first?.queuedMs ?? Infinity
+    for (const { first } of this.#records.values()) oldestMs = Math.min(oldestMs, first?.queuedMs ?? Infinity)
+    return oldestMs
   }
 
   push(item: ProposalItem): void {
@@ -90,8 +94,7 @@ export class ProposalQueue {
     const isShared = capacity.shares !== undefined
     if (command === undefined || !this.#isNext(command, isShared))
       return this.#takeRecords(capacity, isShared ? Infinity : (command?.order ?? Infinity))
-    if (command.bytes > capacity.bytes && !capacity.atLeastOne && !command.isExempt)
-      return isShared ? this.#takeRecords({ ...capacity, bytes: 0 }, Infinity) : []
+    if (capacity.bytes <= 0 && !command.isExempt) return isShared ? this.#takeRecords(capacity, Infinity) : []
     this.#commands.shift()
     this.#bytes -= command.bytes
     return [command]
@@ -101,16 +104,10 @@ export class ProposalQueue {
     return this.#takeWhere(() => true)
   }
 
-  /**
-   * Dequeues expired items: records after `queueTimeoutMs`, and commands and exempt records at their deadline. During
-   * a leadership transfer (`isHeld`), records also wait until their deadline.
-   */
-  takeExpired(nowMs: number, queueTimeoutMs: number, isHeld: boolean): readonly ProposalItem[] {
-    if (isHeld) this.#heldUntilMs = nowMs
+  /** Dequeues the items that have reached their deadline, and the records that are overdue and not exempt. */
+  takeExpired(nowMs: number, isOverdue: (item: ProposalItem) => boolean): readonly ProposalItem[] {
     return this.#takeWhere(
-      ({ command, isExempt, deadlineMs, queuedMs }) =>
-        nowMs >= deadlineMs ||
-        (command === undefined && !isExempt && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= queueTimeoutMs),
+      (item) => nowMs >= item.deadlineMs || (item.command === undefined && !item.isExempt && isOverdue(item)),
     )
   }
 
@@ -122,11 +119,12 @@ export class ProposalQueue {
   }
 
   /** Takes records that arrived before the item with the order `end`. */
-  #takeRecords({ bytes: capacityBytes, atLeastOne, shares }: Capacity, end: number): ProposalItem[] {
+  #takeRecords({ bytes: capacityBytes, shares }: Capacity, end: number): ProposalItem[] {
     const taken: ProposalItem[] = []
     const served: string[] = []
     const windowBytes = shares?.windowBytes(this.#records.size) ?? Infinity
-    let [room, bytes, records] = [capacityBytes, 0, 0]
+    let bytes = 0
+    let records = 0
     for (const [owner, queue] of this.#records) {
       let logged = shares?.loggedBytes(owner) ?? 0
       const before = taken.length
@@ -138,11 +136,7 @@ export class ProposalQueue {
           (bytes + item.bytes > this.#options.maxEntryBytes || records + item.records > MAX_ENTRY_RECORDS)
         )
           break
-        if (bytes + item.bytes > room && !item.isExempt && !(isFirst && atLeastOne)) {
-          // Smaller requests of later owners must not use up the capacity that this one waits for.
-          room = 0
-          break
-        }
+        if (bytes >= capacityBytes && !item.isExempt) break
         taken.push(item)
         queue.shift()
         bytes += item.bytes

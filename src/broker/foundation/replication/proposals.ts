@@ -34,8 +34,8 @@ import { deletedTopic } from './deleted-topic.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
 import { changesFlush } from './flush-changes.ts'
 import type { Leadership } from './leadership.ts'
-import { largeBytesOf, LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
-import { LogSharing, SHORT_LOG_BYTES } from './log-sharing.ts'
+import { largeBytesOf, LogBacklog, type LogBacklogOptions, SWEEP_PERIOD_MS } from './log-backlog.ts'
+import { LogSharing } from './log-sharing.ts'
 import {
   type InFlightEntry,
   type ProposalItem,
@@ -53,16 +53,12 @@ import type { RowOwners } from '../limits/row-owners.ts'
 import { dataBytes } from '../common/budgets.ts'
 import { advancedQueue, emptiedQueue, sealedQueue, sealsQueue } from './queue-restarts.ts'
 
-export interface ProposalOptions {
+export interface ProposalOptions extends LogBacklogOptions {
   /**
    * Limit on admitted, unresolved bytes; the excess gets `BROKER_BUSY`. A single larger request is admitted when idle.
    */
   readonly maxInFlightBytes: number
   readonly maxEntryBytes: number
-  /** Queue timeout for records, or Infinity (see `LogBacklog`; RocketMQ waitTimeMillsInSendQueue). */
-  readonly queueWaitMs: number
-  /** Time after which a request completes even if its outcome is unknown. Below the stock client's 3 s timeout. */
-  readonly proposalTimeoutMs: number
   /**
    * Limits on acknowledged, uncommitted data in async replication. Beyond either, acknowledgements wait for the commit.
    */
@@ -117,6 +113,7 @@ export class LocalProposals implements Proposals {
   #flightBytes = 0
   /** The timeout check, which runs only while proposals are pending. */
   #sweep: Timer | undefined
+  #hasDrainedLarge = false
   #stableIndex = 0
   readonly #early: EarlyAcks
   readonly #atCommit: CommitAcks
@@ -246,7 +243,7 @@ export class LocalProposals implements Proposals {
     const rejection =
       this.#rejection(bytes, command !== undefined, owner, nowMs) ??
       (command?.owner && this.#commands.of(command.owner) >= OWNER_COMMANDS_MAX
-        ? busy(`${OWNER_COMMANDS_MAX} changes of ${command.owner} are waiting for the log`)
+        ? busy(`${OWNER_COMMANDS_MAX} changes of ${command.owner} are waiting for the log`, 'pendingRequests')
         : undefined) ??
       (command && formatError(command)) ??
       this.#exclusive.rejection(drafts, command) ??
@@ -284,14 +281,14 @@ export class LocalProposals implements Proposals {
 
   /** The error with which `bytes` of records, or a command, would be rejected now. */
   #rejection(bytes: number, isCommand: boolean, owner: string, nowMs: number): Error | undefined {
-    const { leadership, log, options } = this.#deps
+    const { leadership, options } = this.#deps
     const shares = this.#shares
     if (leadership.isReadOnly) return diskFull()
     if (!leadership.isReady) return notLeader('this node is not the leader')
     this.#sharing.saw(owner, nowMs)
     // Always admit one request, since a message with its properties may exceed the limit.
     if (this.inFlightBytes > 0 && !shares.fits(owner, bytes, options.maxInFlightBytes))
-      return busy(`${this.inFlightBytes} bytes are in flight`)
+      return busy(`${this.inFlightBytes} bytes are in flight`, 'inFlightBytes')
     // Commands cannot overtake each other, so an owner's records that come with one must fit its window on arrival.
     if (
       isCommand &&
@@ -299,12 +296,12 @@ export class LocalProposals implements Proposals {
       this.#sharing.isShared(nowMs) &&
       shares.of(owner) > this.#sharing.windowBytes(1)
     )
-      return busy(`${shares.of(owner)} bytes of ${owner} are waiting for the log`)
+      return busy(`${shares.of(owner)} bytes of ${owner} are waiting for the log`, 'logBacklog')
     // Commands are rare and other requests depend on them, so they bypass the backlog limit.
     if (isCommand || this.#backlog.admits(bytes, nowMs) || this.#isLight(owner, bytes, nowMs)) return undefined
     if (shares.owners > 1 && shares.fits(owner, bytes, this.#backlog.limitBytes(nowMs) / SOLE_SHARE)) return undefined
-    if (log.proposalRejection() === 'transferring') return undefined
-    return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`)
+    this.#backlog.refused(nowMs)
+    return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`, 'logBacklog')
   }
 
   /** A closed queue takes only the copies of a queue that is moving here, or is mirrored. */
@@ -327,12 +324,10 @@ export class LocalProposals implements Proposals {
 
   #capacity(nowMs: number): Capacity {
     const sharing = this.#sharing
-    const bytes = this.#backlog.capacity(nowMs)
-    if (!sharing.isShared(nowMs)) return { bytes, atLeastOne: this.#backlog.isLogEmpty }
+    const bytes = this.#backlog.capacity(nowMs - this.#queue.oldestMs, nowMs)
+    if (!sharing.isShared(nowMs)) return { bytes }
     return {
       bytes,
-      // Owners with small writes may keep the log from ever being empty, so a short log also accepts one item of any size.
-      atLeastOne: this.#backlog.isLogEmpty || (bytes > 0 && sharing.logged.total <= SHORT_LOG_BYTES),
       shares: {
         windowBytes: (owners) => sharing.windowBytes(owners),
         loggedBytes: (owner) => sharing.logged.of(owner),
@@ -348,6 +343,8 @@ export class LocalProposals implements Proposals {
   #propose(): void {
     const { log, leadership, clock } = this.#deps
     const nowMs = clock.monotonicMs()
+    // The time that a large request took may show that the next one is too late.
+    if (this.#hasDrainedLarge) this.#expireQueued(nowMs)
     let isProposed = false
     while (!this.#queue.isEmpty) {
       const rejection = leadership.isReady ? log.proposalRejection() : 'notLeader'
@@ -478,7 +475,9 @@ export class LocalProposals implements Proposals {
     let largeBytes = 0
     for (const { bytes } of flight.items) largeBytes += largeBytesOf(bytes)
     const nowMs = this.#deps.clock.monotonicMs()
-    this.#backlog.drained(flight.bytes, flight.proposedMs, nowMs, largeBytes)
+    this.#backlog.drained(flight.bytes, largeBytes, nowMs)
+    this.#backlog.waited(flight.depthBytes, nowMs - flight.proposedMs, nowMs)
+    this.#hasDrainedLarge ||= largeBytes > 0
     charge(this.#sharing.logged, flight.items, -1)
     this.#sharing.drained(flight.bytes, flight.depthBytes, nowMs - flight.proposedMs)
     // The log has capacity again.
@@ -488,18 +487,13 @@ export class LocalProposals implements Proposals {
   /** Fails expired items. Queued items were definitely not stored; in-flight ones may have been. */
   #expire(): void {
     if (this.#queue.isEmpty && this.#flights.size === 0) return this.#stopSweep()
-    const { log, clock } = this.#deps
-    const nowMs = clock.monotonicMs()
-    const isTransferring = log.proposalRejection() === 'transferring'
-    if (isTransferring) this.#backlog.restart(nowMs)
-    else this.#backlog.check(nowMs)
-    const timeoutMs = this.#backlog.queueTimeoutMs + (this.#sharing.isShared(nowMs) ? this.#backlog.spareMs : 0)
-    for (const item of this.#queue.takeExpired(nowMs, timeoutMs, isTransferring)) {
-      this.#drop(item, busy('timed out waiting for the log'))
-    }
+    const nowMs = this.#deps.clock.monotonicMs()
+    const first = this.#flights.first()?.[1]
+    const oldest = first?.isDrained === false ? first : undefined
+    if (oldest !== undefined) this.#backlog.waited(oldest.depthBytes, nowMs - oldest.proposedMs, nowMs)
+    this.#backlog.check(Math.min(this.#queue.oldestMs, oldest?.items[0]?.queuedMs ?? Infinity), nowMs)
+    this.#expireQueued(nowMs)
     const reason = this.#deps.leadership.isReadOnly ? DISK_FULL : 'timed out waiting for a quorum'
-    const oldest = this.#flights.first()?.[1]
-    if (oldest?.isDrained === false && !isTransferring) this.#backlog.waited(oldest.proposedMs, nowMs)
     for (const [, flight] of this.#flights) {
       if ((flight.items[0]?.deadlineMs ?? Infinity) > nowMs) break
       // Keep the entry itself, because its bytes remain in the log until it is resolved.
@@ -509,6 +503,13 @@ export class LocalProposals implements Proposals {
     }
     this.#acknowledgeEarly()
     this.#schedule()
+  }
+
+  #expireQueued(nowMs: number): void {
+    this.#hasDrainedLarge = false
+    const isOverdue = (item: ProposalItem): boolean => this.#backlog.isOverdue(item.bytes, nowMs - item.queuedMs, nowMs)
+    for (const item of this.#queue.takeExpired(nowMs, isOverdue))
+      this.#drop(item, busy('timed out waiting for the log', 'logWait'))
   }
 
   #stopSweep(): void {

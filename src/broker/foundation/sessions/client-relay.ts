@@ -7,7 +7,7 @@ import { isCount, isNumber, shape } from '../../../lib/guards.ts'
 import { type ClientSession, ClientEvent, ClientQuery, ClientReply } from '../api/context.ts'
 import type { Heartbeat } from '../api/shapes.ts'
 import type { LeaderLocator } from '../group/leader-locator.ts'
-import { brokerError } from '../common/errors.ts'
+import { brokerError, busy } from '../common/errors.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
@@ -104,7 +104,7 @@ export class ClientRelay {
   /** @throws `BROKER_BUSY` if `heartbeat` is large and the leader has yet to handle many others of `owner`. */
   checkBacklog(heartbeat: Heartbeat, owner: string): void {
     if (groupsIn(heartbeat) >= LARGE_HEARTBEAT_GROUPS && this.#unhandled.of(owner) >= UNHANDLED_GROUPS_MAX)
-      throw brokerError('BROKER_BUSY', `the leader has not handled the earlier heartbeats of ${owner} yet; retry later`)
+      throw busy(`the leader has not handled the earlier heartbeats of ${owner} yet; retry later`, 'forwarding')
   }
 
   /** Reports to the leader how far groups have pulled from this node. */

@@ -7,6 +7,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { countsSince, Histogram } from '../../../lib/histogram.ts'
 import { SetMap } from '../../../lib/set-map.ts'
+import { BUSY_CAUSES, busyCauseOf } from '../common/errors.ts'
 import { type MessagesDraft, draftMessages, draftLength } from '../../../message/batch-draft.ts'
 import { messagesInRecord } from '../../../message/batch-record.ts'
 import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
@@ -107,8 +108,10 @@ export class BrokerStats {
   readonly latencies: Readonly<Record<'send' | 'commit' | 'fsync' | 'read' | 'delivery', Histogram>>
   /** By error code. Some start at 0, because Prometheus cannot see the first increase of a new series. */
   readonly rejections = new Map(
-    ['BROKER_BUSY', 'BROKER_NOT_LEADER', 'BROKER_DISK_FULL', 'BROKER_OUTCOME_UNKNOWN'].map((code) => [code, 0]),
+    ['BROKER_NOT_LEADER', 'BROKER_DISK_FULL', 'BROKER_OUTCOME_UNKNOWN'].map((code) => [code, 0]),
   )
+  /** The rejections with `BROKER_BUSY`, by cause. They are not in `rejections`. */
+  readonly busyRejections = new Map(BUSY_CAUSES.map((cause) => [cause, 0]))
   readonly elections = { campaigns: 0, leaderChanges: 0 }
   #campaignTerm = 0
   #leaderTerm = 0
@@ -183,7 +186,10 @@ export class BrokerStats {
 
   rejected(error: Error): void {
     const code = errorCode(error) ?? 'UNKNOWN'
-    if (!NOT_REJECTIONS.has(code)) this.rejections.set(code, (this.rejections.get(code) ?? 0) + 1)
+    if (code === 'BROKER_BUSY') {
+      const cause = busyCauseOf(error)
+      this.busyRejections.set(cause, (this.busyRejections.get(cause) ?? 0) + 1)
+    } else if (!NOT_REJECTIONS.has(code)) this.rejections.set(code, (this.rejections.get(code) ?? 0) + 1)
   }
 
   /** Counts each term at most once. The only voter of a group becomes leader without being seen as a candidate. */

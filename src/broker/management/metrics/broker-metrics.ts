@@ -23,7 +23,7 @@ import type { BudgetUsage, Ledger } from '../../foundation/limits/ledger.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly stats: Pick<BrokerStats, 'sums' | 'latencies' | 'rejections' | 'elections'>
+  readonly stats: Pick<BrokerStats, 'sums' | 'latencies' | 'rejections' | 'busyRejections' | 'elections'>
   readonly clients: Pick<Clients, 'producerGroups' | 'producers' | 'consumerGroups' | 'consumerGroup'>
   readonly topics: Pick<Topics, 'all' | 'get'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
@@ -125,8 +125,14 @@ export const families: readonly Family[] = [
   ),
   counter(
     'raftmq_rejections_total',
-    'Requests that failed on this node or could not be forwarded, by error code (`reason`)',
-    ({ deps }) => Array.from(deps.stats.rejections, ([reason, value]) => ({ labels: { reason }, value })),
+    'Requests that failed on this node or could not be forwarded, by error code (`reason`) and, for BROKER_BUSY, by `cause`',
+    ({ deps }) => [
+      ...Array.from(deps.stats.busyRejections, ([cause, value]) => ({
+        labels: { reason: 'BROKER_BUSY', cause },
+        value,
+      })),
+      ...Array.from(deps.stats.rejections, ([reason, value]) => ({ labels: { reason }, value })),
+    ],
   ),
   counter('raftmq_authentication_failures_total', 'Requests rejected for missing or wrong credentials', ({ deps }) =>
     one(deps.authFailures.failed),

@@ -6,7 +6,7 @@
 import { type Clock, sleep, type Timer } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { type ConsumerOffsets, offsetCommands, type GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
@@ -101,7 +101,7 @@ export class OffsetCommits {
     let row = this.#pending.get(key)
     const isNew = row?.offsets.has(queueId) !== true
     if (isNew && !this.#hasRoom(row?.owner ?? owner)) {
-      throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#shares.total}); retry later`)
+      throw busy(`too many pending offset commits (${this.#shares.total}); retry later`, 'pendingRequests')
     }
     if (done !== undefined) this.#wait(done, { topic, group, queueId }, owner)
     if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map(), owner }))
@@ -193,9 +193,9 @@ export class OffsetCommits {
 
   #wait(done: Done, queue?: GroupQueue, owner = BROKER_OWNER): void {
     if (!this.#waitingShares.fits(owner, 1, this.#deps.options.maxPending)) {
-      throw brokerError(
-        'BROKER_BUSY',
+      throw busy(
         `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
+        'pendingRequests',
       )
     }
     this.#waitingShares.add(owner, 1)

@@ -17,7 +17,7 @@ import { fail } from '../../foundation/api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../../foundation/api/context.ts'
 import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
 import type { PullRequest, PullResult } from '../../foundation/api/shapes.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
@@ -403,7 +403,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
     if (!isParked)
       pull.done(
-        brokerError('BROKER_BUSY', `too many held pulls (${polls.readerCount}); retry later or raise maxHeldPulls`),
+        busy(`too many held pulls (${polls.readerCount}); retry later or raise maxHeldPulls`, 'pendingRequests'),
       )
     return true
   }

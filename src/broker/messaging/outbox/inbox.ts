@@ -6,7 +6,7 @@ import { realDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
@@ -59,7 +59,7 @@ export class Inbox {
 
     if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
     if (this.#proposals.isPending(source))
-      throw brokerError('BROKER_BUSY', `earlier messages of ${request.brokerName} are waiting for the log`)
+      throw busy(`earlier messages of ${request.brokerName} are waiting for the log`, 'pendingRequests')
     const rerouted = new Set(request.rerouted)
     // During a move, the source and the target may each consider the other to be the home of the queue. The message then waits in the
     // sender's outbox, because handing it back would let later messages overtake it.
@@ -103,7 +103,7 @@ export class Inbox {
     const { slaveAcks, machine } = this.#deps
     if (slaveAcks === undefined) return
     const result = await new Promise((resolve) => slaveAcks.confirm(machine.appliedIndex, resolve))
-    if (result !== 'replicated') throw brokerError('BROKER_BUSY', 'no slave has replicated the messages')
+    if (result !== 'replicated') throw busy('no slave has replicated the messages', 'remote')
   }
 }
 

@@ -7,7 +7,7 @@ import { recordOffset } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { busy } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -130,7 +130,7 @@ export class Outbox {
     try {
       while (this.#task.isActive && this.backlogOf(target) > 0) {
         lane.error = await this.#ship(target)
-        if (lane.error !== undefined) throw brokerError('BROKER_BUSY', lane.error)
+        if (lane.error !== undefined) throw busy(lane.error, 'remote')
         this.#task.succeeded(target)
       }
     } catch (error) {

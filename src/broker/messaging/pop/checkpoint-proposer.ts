@@ -1,6 +1,6 @@
 /** Batches the checkpoint changes of one event loop turn into one log entry for each owner. */
 import type { Clock } from '../../../lib/clock.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { busy } from '../../foundation/common/errors.ts'
 import type { Change } from '../../foundation/common/commands.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import { errorCode } from '../../../lib/errors.ts'
@@ -62,7 +62,7 @@ export class PopProposer {
     if (!this.#shares.fits(sender, weight, maxPending)) {
       const pending = this.#shares.of(sender)
       return Promise.reject(
-        brokerError('BROKER_BUSY', `too many pending pops and acknowledgements (${pending}); retry later`),
+        busy(`too many pending pops and acknowledgements (${pending}); retry later`, 'pendingRequests'),
       )
     }
     this.#shares.add(sender, weight)

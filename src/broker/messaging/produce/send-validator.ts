@@ -45,7 +45,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import { ipBytes } from '../../../net/ip-bytes.ts'
 import type { ClientSession } from '../../foundation/api/context.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { AckWhen } from '../../foundation/common/ports.ts'
 import { popRetryDestination } from '../consume/retry-topics.ts'
@@ -195,7 +195,7 @@ export class SendValidator {
     const pending = this.#resolvingUnits.get(owner) ?? 0
     if (pending >= RESOLVING_UNITS_MAX)
       throw withoutStack(() =>
-        brokerError('BROKER_BUSY', `too many sends of ${owner} are waiting for their topics; retry later`),
+        busy(`too many sends of ${owner} are waiting for their topics; retry later`, 'pendingRequests'),
       )
     const creates = !topics.has(request.topic) && !this.#newTopics.has(request.topic)
     if (creates) this.#newTopics.add(request.topic)

@@ -324,7 +324,7 @@ export class WritePath implements CopyWriter {
       const when = strictest(sends)
       this.#complete(planner.finish(), command, when, when !== 'written' && skipsSlaves !== true, pending)
     } else if (command === undefined) this.#submitAfter(claim, write, pending)
-    else pending.onFailure(busy('an earlier copy of a message is waiting for the log'))
+    else pending.onFailure(busy('an earlier copy of a message is waiting for the log', 'logWait'))
   }
 
   /** Returns false if the write has failed, or will be submitted again. */

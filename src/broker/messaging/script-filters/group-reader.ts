@@ -9,7 +9,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
 import { type MessageStore, pacedPull, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
+import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Read, RetryExpiry } from '../delivery/retry-ages.ts'
 import type { ScriptFilter, ScriptFilters } from './table.ts'
@@ -162,7 +162,7 @@ export class GroupReader {
     const { scriptFilterTimeoutMs: timeoutMs, scriptFilterMemoryBytes: memoryBytes } = this.#deps.options
     const result = await this.#pool.run(owner, bytes, () => ({ owner, timeoutMs, memoryBytes, ...prepare() }))
     if (result !== undefined) return result
-    throw brokerError('BROKER_BUSY', 'too many requests are waiting for a script filter; retry later or make it faster')
+    throw busy('too many requests are waiting for a script filter; retry later or make it faster', 'pendingRequests')
   }
 
   #failed(group: string, stats: FilterStats, { topic, queueId, queueOffset }: PullRequest, reason: string): void {

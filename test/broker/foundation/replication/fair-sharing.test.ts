@@ -14,7 +14,7 @@ interface Tenant {
 }
 
 const WARM_UP_MS = 1_000
-const RUN_MS = 3_000
+const RUN_MS = 4_500
 
 function run({ bytesPerMs, latencyMs }: { bytesPerMs: number; latencyMs: number }, ...tenants: readonly Tenant[]) {
   const { clock, log, proposals } = setup({ maxInFlightBytes: 32 << 20, maxEntryBytes: 512 << 10 })
@@ -26,13 +26,14 @@ function run({ bytesPerMs, latencyMs }: { bytesPerMs: number; latencyMs: number 
   }))
   const doneAtMs: number[] = []
   let [applied, busyUntilMs] = [0, 0]
+  const warmAtMs = clock.monotonicMs() + WARM_UP_MS
   for (let ms = 0; ms < RUN_MS; ms++) {
     for (const result of results) {
       const startMs = clock.monotonicMs()
       const done = (error: Error | undefined): void => {
         if (error !== undefined && errorCode(error) !== 'BROKER_BUSY') throw error
         if (error !== undefined) result.failures++
-        else if (ms >= WARM_UP_MS) result.latencies.push(clock.monotonicMs() - startMs)
+        else if (clock.monotonicMs() >= warmAtMs) result.latencies.push(clock.monotonicMs() - startMs)
       }
       for (let left = result.tenant.sends(ms); left > 0; left--)
         proposals.records([result.draft], done, 'byMode', undefined, result.tenant.owner)

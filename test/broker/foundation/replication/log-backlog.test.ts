@@ -1,245 +1,142 @@
-/** Admission control on a simulated log with group commit and one flush in flight. */
+/** Which sends admission control refuses. */
 import { describe, expect, test } from 'vitest'
-import { LogBacklog } from '../../../../src/broker/foundation/replication/log-backlog.ts'
+import { LogModel } from './log-model.ts'
 
-const RECORD_BYTES = 350
-const WAIT_MS = 200
+const NO_FAILURES = { refused: 0, expired: 0, unknown: 0 }
+const fast = { bytesPerMs: 100_000, flushMs: 1 }
 
-interface Record {
-  readonly arrivedMs: number
-  loggedMs: number
-}
+describe.each([1, 2])('a log with %i owners that can answer in time refuses nothing', (owners) => {
+  const light = { owners, perSecond: 500, bytes: 1_000 }
+  const heavy = { owners, perSecond: 100, bytes: 100_000 }
 
-interface Stats {
-  stored: number
-  rejected: number
-  /** Rejected after waiting in the queue. */
-  expired: number
-  /** The longest wait among those. */
-  expiredWaitMs: number
-  longestMs: number
-}
-
-/** Simulates arrivals, the queue, the log and the disk in steps of one millisecond. */
-class Model {
-  readonly backlog = new LogBacklog({ queueWaitMs: WAIT_MS })
-  /** The disk's throughput, and the fixed cost of each flush. */
-  bytesPerSecond: number
-  flushMs: number
-  nowMs = 0
-  #queue: Record[] = []
-  #log: Record[] = []
-  #flush: { readonly count: number; readonly endMs: number } | undefined
-  #stats: Stats = emptyStats()
-
-  constructor(disk: { readonly bytesPerSecond: number; readonly flushMs: number }) {
-    this.bytesPerSecond = disk.bytesPerSecond
-    this.flushMs = disk.flushMs
-  }
-
-  get waiting(): number {
-    return this.#queue.length + this.#log.length
-  }
-
-  /** Runs for `ms` at a fixed arrival rate or a fixed concurrency, and returns the statistics. */
-  run(ms: number, load: { readonly perSecond?: number; readonly inFlight?: number }): Stats {
-    this.#stats = emptyStats()
-    let due = 0
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; this.nowMs++) {
-      due += (load.perSecond ?? 0) / 1_000
-      for (; due >= 1; due--) this.#arrive()
-      for (let missing = (load.inFlight ?? 0) - this.waiting; missing > 0; missing--) this.#arrive()
-      this.#finish()
-      this.#expire()
-      this.#propose()
-      this.#begin()
-    }
-    return this.#stats
-  }
-
-  #arrive(): void {
-    if (!this.backlog.admits(RECORD_BYTES, this.nowMs)) {
-      this.#stats.rejected++
-      return
-    }
-    this.backlog.queued(RECORD_BYTES, this.nowMs)
-    this.#queue.push({ arrivedMs: this.nowMs, loggedMs: 0 })
-  }
-
-  #expire(): void {
-    this.backlog.check(this.nowMs)
-    for (;;) {
-      const waitedMs = this.nowMs - (this.#queue[0]?.arrivedMs ?? this.nowMs)
-      if (waitedMs < this.backlog.queueTimeoutMs) break
-      this.#queue.shift()
-      this.backlog.withdrawn(RECORD_BYTES, this.nowMs)
-      this.#stats.expired++
-      this.#stats.expiredWaitMs = Math.max(this.#stats.expiredWaitMs, waitedMs)
-    }
-    const oldest = this.#log[0]
-    if (oldest !== undefined) this.backlog.waited(oldest.loggedMs, this.nowMs)
-  }
-
-  #propose(): void {
-    let taken = 0
-    const capacity = this.backlog.capacity(this.nowMs)
-    for (; taken < this.#queue.length && (taken + 1) * RECORD_BYTES <= capacity; taken++) {
-      this.backlog.logged(RECORD_BYTES, this.nowMs)
-    }
-    for (const record of this.#queue.splice(0, taken)) this.#log.push({ ...record, loggedMs: this.nowMs })
-  }
-
-  #begin(): void {
-    if (this.#flush !== undefined || this.#log.length === 0) return
-    const count = this.#log.length
-    this.#flush = { count, endMs: this.nowMs + this.flushMs + (count * RECORD_BYTES * 1_000) / this.bytesPerSecond }
-  }
-
-  #finish(): void {
-    if (this.#flush === undefined || this.#flush.endMs > this.nowMs) return
-    for (const { arrivedMs, loggedMs } of this.#log.splice(0, this.#flush.count)) {
-      this.backlog.drained(RECORD_BYTES, loggedMs, this.nowMs)
-      this.#stats.stored++
-      this.#stats.longestMs = Math.max(this.#stats.longestMs, this.nowMs - arrivedMs)
-    }
-    this.#flush = undefined
-  }
-}
-
-const emptyStats = (): Stats => ({ stored: 0, rejected: 0, expired: 0, expiredWaitMs: 0, longestMs: 0 })
-/** Stores 5,000 records per second. */
-const slow = { bytesPerSecond: 5_000 * RECORD_BYTES, flushMs: 1 }
-/** Stores 100,000 records per second. */
-const fast = { bytesPerSecond: 100_000 * RECORD_BYTES, flushMs: 1 }
-
-describe('a log under threefold overload', () => {
-  test('stores at full throughput, rejects the excess on arrival and keeps latency bounded', () => {
-    const model = new Model(slow)
-    model.run(5_000, { perSecond: 15_000 })
-    const stats = model.run(20_000, { perSecond: 15_000 })
-    expect(stats.stored).toBeGreaterThan(0.95 * 100_000)
-    expect(stats.longestMs).toBeLessThan(800)
-    expect(stats.expiredWaitMs).toBeLessThanOrEqual(50)
-    expect(stats.stored + stats.rejected + stats.expired).toBeGreaterThan(299_000)
-  })
-
-  test('rejects within 100 ms from the start of the overload', () => {
-    const model = new Model(slow)
-    model.run(5_000, { perSecond: 2_000 })
-    expect(model.run(20_000, { perSecond: 15_000 }).expiredWaitMs).toBeLessThan(100)
-  })
-
-  test('resolves every admitted send before its deadline when the overload begins', () => {
-    const model = new Model(slow)
-    model.run(5_000, { perSecond: 2_000 })
-    const stats = model.run(3_000, { perSecond: 15_000 })
-    expect(stats.longestMs).toBeLessThan(2_000)
-    expect(stats.stored).toBeGreaterThan(0.9 * 15_000)
-  })
-
-  test('returns to low latency without rejections soon after the load drops', () => {
-    const model = new Model(slow)
-    model.run(20_000, { perSecond: 15_000 })
-    model.run(1_000, { perSecond: 2_500 })
-    const stats = model.run(5_000, { perSecond: 2_500 })
-    expect(stats).toMatchObject({ rejected: 0, expired: 0 })
-    expect(stats.longestMs).toBeLessThan(50)
-  })
-
-  test('keeps throughput stable from second to second', () => {
-    const model = new Model(slow)
-    model.run(5_000, { perSecond: 15_000 })
-    const seconds = Array.from({ length: 30 }, () => model.run(1_000, { perSecond: 15_000 }))
-    for (const { stored, longestMs } of seconds) {
-      expect(stored).toBeGreaterThan(0.8 * 5_000)
-      expect(longestMs).toBeLessThan(800)
+  test.each([400, 1_800])('when the disk stalls for %i ms, three times', (stallMs) => {
+    for (const load of [light, heavy]) {
+      const model = new LogModel(fast)
+      model.run(100, load)
+      for (let count = 0; count < 3; count++) {
+        model.stallDisk(stallMs)
+        expect(model.run(stallMs + 1_000, load)).toMatchObject(NO_FAILURES)
+      }
     }
   })
 
-  test('behaves the same after a load with high concurrency', () => {
-    const model = new Model(slow)
-    model.run(5_000, { inFlight: 7_000 })
-    const stats = model.run(10_000, { perSecond: 15_000 })
-    expect(stats.stored).toBeGreaterThan(0.95 * 50_000)
-    expect(stats.longestMs).toBeLessThan(800)
+  test.each([400, 800])('when every flush takes %i ms', (flushMs) => {
+    const model = new LogModel(fast)
+    model.run(100, light)
+    model.disk.flushMs = flushMs
+    expect(model.run(10_000, light)).toMatchObject(NO_FAILURES)
+  })
+
+  test('in a burst after a quiet period', () => {
+    const model = new LogModel({ bytesPerMs: 10_000, flushMs: 100 })
+    model.run(2_000, { owners, perSecond: 20, bytes: 100 })
+    expect(model.run(3_000, { owners, burst: 80, bytes: 100_000 })).toMatchObject(NO_FAILURES)
+  })
+
+  test('when its clients keep a second of work in flight', () => {
+    const model = new LogModel({ bytesPerMs: 10_000, flushMs: 1 })
+    expect(model.run(10_000, { owners, inFlight: 100, bytes: 100_000 })).toMatchObject(NO_FAILURES)
+  })
+
+  test.each([700, 2_100])('after a process pause of %i ms', (pauseMs) => {
+    const model = new LogModel({ ...fast, flushMs: 50 })
+    model.run(500, light)
+    model.pauseProcess(pauseMs)
+    expect(model.run(1_000, { ...light, perSecond: 5_000 })).toMatchObject(NO_FAILURES)
   })
 })
 
-describe('a log that keeps up', () => {
-  test('rejects nothing at full load with 4,096 or 20,000 sends in flight', () => {
-    for (const inFlight of [4_096, 20_000]) {
-      const stats = new Model(fast).run(10_000, { inFlight })
-      expect(stats).toMatchObject({ rejected: 0, expired: 0 })
-      expect(stats.stored).toBeGreaterThan(0.9 * 1_000_000)
-    }
+test.each([
+  { megabits: 100, stored: 6 },
+  { megabits: 50, stored: 3 },
+  { megabits: 25, stored: 1 },
+])('of six 4 MB sends at $megabits Mbit/s, stores the $stored that meet their deadline', ({ megabits, stored }) => {
+  const model = new LogModel({ bytesPerMs: 125 * megabits, flushMs: 1 })
+  expect(model.run(3_000, { burst: 6, bytes: 4_000_000 })).toMatchObject({ stored, expired: 6 - stored })
+})
+
+describe.each([200, 2_000])('a log of %i bytes per ms under threefold overload', (bytesPerMs) => {
+  /** The log stores almost 100 of these sends per second. */
+  const load = (perSecond: number) => ({ perSecond, bytes: 10 * bytesPerMs })
+
+  function overloaded(options?: ConstructorParameters<typeof LogModel>[1]) {
+    const model = new LogModel({ bytesPerMs, flushMs: 1 }, options)
+    model.run(1_000, load(30))
+    return { model, onset: model.run(7_000, load(300)) }
+  }
+
+  test('leaves few outcomes unknown when the overload begins', () => {
+    const { onset } = overloaded()
+    expect(onset.stored).toBeGreaterThan(550)
+    expect(onset.unknown).toBeLessThan(0.02 * 2_100)
   })
 
-  test('accepts a burst after a quiet period', () => {
-    const model = new Model(fast)
-    model.run(10_000, { perSecond: 20 })
-    const stats = model.run(1, { perSecond: 20_000_000 })
-    const after = model.run(1_000, { perSecond: 20 })
-    expect([stats.rejected, after.rejected, stats.expired + after.expired]).toEqual([0, 0, 0])
-    expect(after.longestMs).toBeLessThan(300)
+  test('stores at full throughput, refuses the excess on arrival and keeps latency bounded', () => {
+    const outcomes = overloaded().model.run(20_000, load(300))
+    expect(outcomes).toMatchObject({ expired: 0, unknown: 0 })
+    expect(outcomes.stored).toBeGreaterThan(1_800)
+    expect(outcomes.longestMs).toBeLessThan(1_400)
   })
 
-  test('rejects nothing when round trips are long', () => {
-    const stats = new Model({ ...fast, flushMs: 100 }).run(20_000, { perSecond: 5_000 })
-    expect(stats).toMatchObject({ rejected: 0, expired: 0 })
+  test('returns to low latency when the load drops, and tolerates stalls again', () => {
+    const { model } = overloaded()
+    model.run(4_000, load(30))
+    expect(model.run(1_000, load(30)).longestMs).toBeLessThan(50)
+    model.stallDisk(1_200)
+    expect(model.run(3_000, load(30))).toMatchObject(NO_FAILURES)
   })
 
-  test('stops rejecting when a slow disk becomes fast', () => {
-    const model = new Model(slow)
-    model.run(10_000, { perSecond: 15_000 })
-    model.bytesPerSecond = fast.bytesPerSecond
-    model.run(3_000, { perSecond: 15_000 })
-    expect(model.run(5_000, { perSecond: 15_000 })).toMatchObject({ rejected: 0, expired: 0 })
-    expect(model.backlog.isBacklogged).toBe(false)
+  test('stops refusing when the disk becomes fast', () => {
+    const { model } = overloaded()
+    model.disk.bytesPerMs = fast.bytesPerMs
+    model.run(1_500, load(300))
+    expect(model.run(2_000, load(300))).toMatchObject(NO_FAILURES)
   })
 
-  test('is not backlogged when entries wait for the slow turns of a starved process', () => {
-    const backlog = new LogBacklog({ queueWaitMs: WAIT_MS })
-    const [turnMs, bytes] = [250, 500 * RECORD_BYTES]
-    for (let nowMs = 0; nowMs < 1_000; nowMs += turnMs) backlog.check(nowMs)
-    for (let nowMs = 1_000; nowMs < 10_000; nowMs += turnMs) {
-      backlog.queued(bytes, nowMs)
-      backlog.logged(bytes, nowMs)
-      if (nowMs >= 1_000 + 2 * turnMs) backlog.drained(bytes, nowMs - 2 * turnMs, nowMs)
-      backlog.check(nowMs)
-    }
-    expect(backlog.isBacklogged).toBe(false)
-    expect(backlog.queueTimeoutMs).toBeGreaterThan(turnMs)
-  })
-
-  test('rejects nothing after a process pause', () => {
-    const model = new Model({ ...fast, flushMs: 20 })
-    model.run(1_000, { perSecond: 50_000 })
-    model.nowMs += 10_000
-    expect(model.run(2_000, { perSecond: 50_000 })).toMatchObject({ rejected: 0, expired: 0 })
+  test('refuses nothing on arrival without fast failure', () => {
+    expect(overloaded({ queueWaitMs: Infinity }).onset.refused).toBe(0)
   })
 })
 
-describe('a stalled log', () => {
-  test('rejects almost everything on arrival, admitting only a few probes', () => {
-    const model = new Model(fast)
-    model.run(1_000, { perSecond: 5_000 })
-    model.bytesPerSecond = 0.001
-    model.run(3_000, { perSecond: 5_000 })
-    const stalled = model.run(5_000, { perSecond: 5_000 })
-    expect(stalled.rejected).toBeGreaterThan(0.95 * 25_000)
-    expect(stalled.expired).toBeLessThan(1_250)
+test('a log that stays stalled refuses sends on arrival', () => {
+  const model = new LogModel(fast)
+  const load = { perSecond: 100, bytes: 1_000 }
+  model.stallDisk(60_000)
+  model.run(5_000, load)
+  expect(model.run(5_000, load)).toMatchObject({ ...NO_FAILURES, refused: 500 })
+})
+
+test('a process whose every turn is slow refuses sends sooner', () => {
+  const model = new LogModel(fast)
+  model.stallDisk(60_000)
+  model.run(5, { burst: 100, bytes: 1_000 })
+  for (let turn = 0; turn < 6; turn++) model.pauseProcess(200)
+  expect(model.run(5, { burst: 1, bytes: 1_000 }).refused).toBe(1)
+})
+
+test('the limits follow a longer proposalTimeoutMs', () => {
+  const model = new LogModel(fast, { proposalTimeoutMs: 10_000 })
+  model.stallDisk(7_000)
+  expect(model.run(8_000, { perSecond: 100, bytes: 10_000 })).toMatchObject(NO_FAILURES)
+})
+
+describe('after an interruption of more than 2 s', () => {
+  const load = { perSecond: 100, bytes: 20_000 }
+
+  test('idle time does not lower the measured throughput', () => {
+    const model = new LogModel(fast)
+    model.run(500, load)
+    model.stallDisk(2_100)
+    model.run(2_200, load)
+    model.run(1_500, { ...load, perSecond: 5 })
+    expect(model.run(500, { burst: 100, bytes: 20_000 })).toMatchObject(NO_FAILURES)
   })
 
-  test('rejects nothing without a queue timeout, even before its drain rate is known', () => {
-    const backlog = new LogBacklog({ queueWaitMs: Infinity })
-    backlog.queued(RECORD_BYTES, 0)
-    backlog.logged(RECORD_BYTES, 0)
-    backlog.waited(0, 1_000)
-    expect([backlog.isBacklogged, backlog.admits(RECORD_BYTES, 1_000)]).toEqual([true, true])
-  })
-
-  test('keeps making progress on a very slow disk', () => {
-    const stats = new Model({ bytesPerSecond: 10_000, flushMs: 0 }).run(60_000, { perSecond: 1_000 })
-    expect(stats.stored).toBeGreaterThan((0.8 * 600_000) / RECORD_BYTES)
+  test('a pause of the process is not taken for a backlog', () => {
+    const model = new LogModel({ ...fast, flushMs: 50 })
+    model.run(500, load)
+    model.stallDisk(2_200)
+    model.pauseProcess(2_100)
+    expect(model.run(1_500, load)).toMatchObject(NO_FAILURES)
   })
 })

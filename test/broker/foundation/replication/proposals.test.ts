@@ -262,11 +262,11 @@ describe('LocalProposals', () => {
     clock.turn()
     log.rejection = 'busy'
     send('b')
-    clock.advance(70)
+    clock.advance(1_970)
     expect(outcomes).toEqual([])
     clock.advance(30)
     expect(outcomes).toEqual(['BROKER_BUSY'])
-    clock.advance(2_350)
+    clock.advance(450)
     expect(outcomes).toEqual(['BROKER_BUSY'])
     clock.advance(100)
     expect(outcomes).toEqual(['BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
@@ -280,11 +280,11 @@ describe('LocalProposals', () => {
   test('a backlogged log rejects records beyond its drain rate on arrival, but admits commands', async () => {
     const { send, outcomes, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000, maxEntryBytes: 1_000_000 })
     send('a', 1, 500_000)
-    clock.advance(350)
+    clock.advance(2_000)
     proposals.applied({ index: 1, term: 3 }, undefined)
     expect(outcomes).toEqual(['stored 0'])
-    // 500,000 bytes drained in 350 ms, which equals the allowance of 300 ms in the log plus 50 ms in the queue.
-    for (let at = 0; at < 10; at++) send('a', 1, 100_000)
+    // 500,000 bytes drained in 2 s, so 300,000 bytes drain in the allowance of 1.2 s.
+    for (let at = 0; at < 10; at++) send('a', 1, 70_000)
     expect(outcomes.filter((code) => code === 'BROKER_BUSY')).toHaveLength(6)
     expect(proposals.admissionError(100_000)).toMatchObject({ code: 'BROKER_BUSY' })
     expect(proposals.admissionError(10_000)).toBeUndefined()
@@ -363,10 +363,10 @@ describe('LocalProposals', () => {
     })
   })
 
-  test('a stalled log rejects queued sends within 100 ms and new sends immediately', () => {
+  test('a stalled log rejects queued sends after 2 s, and new sends immediately from then on', () => {
     const { send, outcomes, clock, log } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
-    for (let at = 0; at < 6; at++) send('a', 1, 500_000)
-    clock.advance(70)
+    for (let at = 0; at < 7; at++) send('a', 1, 500_000)
+    clock.advance(1_970)
     expect(log.entries).toHaveLength(1)
     expect(outcomes).toEqual([])
     clock.advance(30)
@@ -379,7 +379,7 @@ describe('LocalProposals', () => {
     const { send, outcomes, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
     for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
     clock.turn()
-    clock.stall(250)
+    clock.stall(2_600)
     expect(outcomes).toEqual([])
     for (let index = 1; index <= log.entries.length; index++) {
       proposals.applied({ index, term: 3 }, undefined)

@@ -59,6 +59,7 @@ const idle: BrokerMetricsDeps = {
     sums: () => [],
     latencies: { send: empty, commit: empty, fsync: empty, read: empty, delivery: empty },
     rejections: new Map(),
+    busyRejections: new Map(),
     elections: { campaigns: 0, leaderChanges: 0 },
   },
   clients: {
