@@ -14,6 +14,7 @@ import { buildPackage } from '../support/package-processes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { copyTree } from '../../testkit/copy-tree.ts'
+import { PATIENT_SENDS } from '../support/tolerate-stalls.ts'
 
 const [START = '', STOP = ''] = codeBlocks('docs/operations/rocketmq-scripts.md', 'sh')
 
@@ -61,7 +62,7 @@ async function checkProxy(ports: Readonly<Record<'namesrv' | 'grpc' | 'remoting'
     )
   }
   const options = { namesrv: `127.0.0.1:${ports.remoting}`, log: silentLog }
-  const producer = new Producer({ ...options, sendTimeoutMs: 60_000 })
+  const producer = new Producer({ ...options, ...PATIENT_SENDS })
   await opened(producer).start()
   await producer.send({ topic, body: 'remoting' })
   const received = new Set<string>()

@@ -13,6 +13,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 import { startCluster } from '../support/cluster.ts'
+import { PATIENT_SENDS } from '../support/tolerate-stalls.ts'
 
 const setup = { nodes: 3, flush: 'async', replication: 'sync' } as const
 const raftmq = runWith([register])
@@ -71,7 +72,7 @@ test('needs consent, and stops for another producer without failing its send', a
 
   const group = await groups.start(setup)
   expect(await flush()).toBe('async')
-  const producer = new Producer({ ...access, group: 'bystander', sendTimeoutMs: 60_000 })
+  const producer = new Producer({ ...access, group: 'bystander', ...PATIENT_SENDS })
   onTestFinished(() => producer.close())
   await producer.start()
   await producer.send({ topic: `${group.topic}0`, body: Buffer.from('theirs') })

@@ -7,14 +7,14 @@ import { Admin, type ClientOptions, Producer } from '../../src/client/index.ts'
 import { opened } from '../support/open.ts'
 import { eventually, FIRST, HOSTS, Operator, PASSWORD } from './operator.ts'
 import { blocksOf, root } from './pages.ts'
-import { TOLERATE_STALLS } from '../support/tolerate-stalls.ts'
+import { TOLERATE_STALLS, PATIENT_SENDS } from '../support/tolerate-stalls.ts'
 import { copyTree } from '../../testkit/copy-tree.ts'
 
 const timeout = 300_000
 const CA = 'raftmq-config/admin/ca.pem'
 
 async function sendWith(options: ClientOptions, topic: string, body: string): Promise<void> {
-  const producer = new Producer({ sendTimeoutMs: 60_000, ...options })
+  const producer = new Producer({ ...PATIENT_SENDS, ...options })
   try {
     await producer.start()
     await producer.send({ topic, body, keys: [body] })

@@ -6,6 +6,7 @@ import { Producer } from '../../src/client/index.ts'
 import { opened } from '../support/open.ts'
 import { eventually, FIRST, Operator } from './operator.ts'
 import { raftmqUp } from '../support/cluster.ts'
+import { PATIENT_SENDS } from '../support/tolerate-stalls.ts'
 
 const report = (): unknown => JSON.parse(readFileSync('raftmq-verify/verify.json', 'utf8'))
 
@@ -25,7 +26,7 @@ test('the first commands, on a local cluster', async () => {
   await operator.follow('proxy.md', 'Beside a local cluster', {
     values: { '127.0.0.1:9876': cluster.namesrv, '9081': String(operator.port(FIRST, 9081)) },
   })
-  const producer = opened(new Producer({ namesrv: operator.local(`${FIRST}:8080`), sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv: operator.local(`${FIRST}:8080`), ...PATIENT_SENDS }))
   await producer.start()
   await producer.send({ topic: 'demo', body: 'proxied' })
   await producer.close()

@@ -18,3 +18,6 @@ export const TOLERATE_STALLS_LINES = Object.entries(TOLERATE_STALLS).map((entry)
 export const TOLERATE_STALLS_ENVIRONMENT = Object.fromEntries(
   Object.entries(TOLERATE_STALLS).map(([key, value]) => [`RAFTMQ_BROKER_${key.toUpperCase()}`, value]),
 )
+
+/** Producer options. A long `sendTimeoutMs` is not enough, because a send fails when three attempts have timed out. */
+export const PATIENT_SENDS = { sendTimeoutMs: 60_000, attemptTimeoutMs: 20_000 }

@@ -22,6 +22,7 @@ import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { startCluster } from '../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 
 const textOf = (messages: readonly ReceivedMessage[]): string => messages.map(({ body }) => body.toString()).join('')
 const named = (messages: readonly ReceivedMessage[], body: string): ReceivedMessage =>
@@ -195,7 +196,7 @@ test.each([
 ])('a POP consumer (ordered: $ordered) gets $expected after a partial failure', async ({ ordered, expected }) => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
   await opened(new Admin({ namesrv })).createTopic({ topic: 'T', queues: 1 })
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await producer.start()
   await producer.sendBatch(Array.from('abcde', (body) => ({ topic: 'T', body })))
   const options = { namesrv, group: 'G', from: 'first', ordered, retryPauseMs: 10, log: silentLog } as const
@@ -215,7 +216,7 @@ test('a lite consumer gets one message per lite topic in a batch, and a failure 
   const connection = opened(new AdminConnection({ namesrv }))
   await new Admin(connection).createTopic({ topic: 'T', queues: 1, messageType: 'LITE' })
   await new GroupSettings(connection).bind('G', { topic: 'T', mode: 'wildcard' })
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await producer.start()
   for (const body of 'aAbBcC') await producer.send({ topic: 'T', liteTopic: body < 'a' ? 'upper' : 'lower', body })
   const batches: string[] = []

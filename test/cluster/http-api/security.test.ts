@@ -17,6 +17,7 @@ import { nodePaths, pem } from '../../support/certificates.ts'
 import { until } from '../../support/until.ts'
 import { Api, basic, consoleOf, type Headers, raw } from './harness.ts'
 import { startCluster } from '../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 
 const json = { 'content-type': 'application/json' }
 let cluster: Cluster
@@ -81,7 +82,7 @@ describe('with a cluster that has no authentication', () => {
   test('stops decompressing in a list of bodies that expand enormously', async () => {
     const [topic, bytes, api] = ['bombs', 16 * 1024 * 1024, new Api(web)]
     await api.call('createTopic', { topic, queues: 1 })
-    await using producer = new Producer({ namesrv: cluster.namesrv, maxBodyBytes: bytes, sendTimeoutMs: 60_000 })
+    await using producer = new Producer({ namesrv: cluster.namesrv, maxBodyBytes: bytes, ...PATIENT_SENDS })
     await producer.start()
     for (let sent = 0; sent < 5; sent++) await producer.send({ topic, body: Buffer.alloc(bytes, 'x') })
     const items = await until('all are readable', async () => {

@@ -6,6 +6,7 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { hasLoopbackRange, HOSTS, leaderAmong, openGroup, openNamesrv } from '../support/three-hosts.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 
 const tableOf = (leaders: readonly number[]): GroupHosts =>
   new Map(
@@ -43,7 +44,7 @@ test.runIf(hasLoopbackRange)(
     }
     const leaderHosts = async () => new Set((await Promise.all(groups.map(leaderAmong))).map(({ host }) => host))
     await until('the leaders are on different hosts', async () => (await leaderHosts()).size === 2, 70_000)
-    const producer = opened(new Producer({ namesrv, log: silentLog, sendTimeoutMs: 60_000 }))
+    const producer = opened(new Producer({ namesrv, log: silentLog, ...PATIENT_SENDS }))
     await producer.start()
     await producer.send({ topic: 'orders', body: 'before' })
     for (const [first] of groups) first?.broker.kill()

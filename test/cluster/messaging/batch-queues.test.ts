@@ -21,6 +21,7 @@ import { sendRaw } from '../../../testkit/raw-request.ts'
 import { bodies, receiveAll } from '../../gateway/grpc/harness.ts'
 import { opened } from '../../support/open.ts'
 import { startCluster } from '../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 
 const PATIENT = { timeout: 60_000, interval: 20 }
 const topic = 'batched'
@@ -82,7 +83,7 @@ test.each([
     await admin.createTopic({ topic, queues: 1, queueType })
     const otherType = QUEUE_TYPES.find((type) => type !== queueType)
     await expect(admin.createTopic({ topic, queues: 1, queueType: otherType })).rejects.toThrow('unchangeable')
-    const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000, batch: { compression } }))
+    const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS, batch: { compression } }))
     await producer.start()
     // The producer compresses once it has found out what kind of broker it is connected to.
     await admin.createTopic({ topic: 'first', queues: 1 })

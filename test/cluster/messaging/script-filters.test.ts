@@ -25,6 +25,7 @@ import { withRemoting } from '../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../support/cluster-state.ts'
 import { Api, consoleOf } from '../http-api/harness.ts'
 import { startCluster } from '../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 
 const PATIENT = { timeout: 80_000, interval: 50 }
 const LARGE = "(m) => m.topic === 'orders' && JSON.parse(m.body).amount >= 100"
@@ -68,7 +69,7 @@ describe('with three nodes', () => {
     filters = new ScriptFilters(connection)
     await new Admin(connection).createTopic({ topic: 'orders', queues: 1 })
     for (const [at, compression] of ([undefined, 'zlib', 'lz4', 'zstd'] as const).entries()) {
-      await using producer = new Producer({ ...options(), compression, sendTimeoutMs: 30_000 })
+      await using producer = new Producer({ ...options(), compression, ...PATIENT_SENDS })
       await producer.start()
       const padding = 'x'.repeat(compression === undefined ? 0 : 10_000)
       for (const amount of [at, 100 + at, 10 + at])
@@ -254,7 +255,7 @@ test('is off by default, needs a permission, and is audited and counted', async 
   ])
 
   await new Admin(connection).createTopic({ topic: 't', queues: 1 })
-  await using producer = new Producer({ ...root, sendTimeoutMs: 30_000 })
+  await using producer = new Producer({ ...root, ...PATIENT_SENDS })
   await producer.start()
   for (const body of ['no', 'yes', 'fails']) await producer.send({ topic: 't', body })
   async function pullOne(queueOffset: number): Promise<string[]> {

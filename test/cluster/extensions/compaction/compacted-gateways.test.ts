@@ -6,6 +6,7 @@ import { Client } from '../../../gateway/amqp/harness.ts'
 import { type GrpcCluster, grpcCluster, receiveAll, uniqueName } from '../../../gateway/grpc/harness.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 let servers: GrpcCluster
 beforeAll(async () => {
@@ -17,7 +18,7 @@ async function compacted() {
   const [topic, admin] = [uniqueName('table'), new Admin(servers.connection)]
   await admin.createTopic({ topic, queues: 1, cleanupPolicy: 'COMPACTION' })
   await until('the route', () => admin.route(topic))
-  const producer = opened(new Producer({ namesrv: servers.cluster.namesrv, sendTimeoutMs: 30_000 }))
+  const producer = opened(new Producer({ namesrv: servers.cluster.namesrv, ...PATIENT_SENDS }))
   await producer.start()
   /** Leaves the keys `first`, `hot` and `last`, with a wide gap after the first. */
   const fill = async (): Promise<void> => {

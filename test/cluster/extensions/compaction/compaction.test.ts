@@ -34,6 +34,7 @@ import { withRemoting } from '../../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../../support/cluster-state.ts'
 import { GroupOffsets } from '../../../../src/client/admin/consumer-groups/group-offsets.ts'
 import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 const SEGMENT_BYTES = 65_536
@@ -69,7 +70,7 @@ async function fixture(
   else await admin.createTopic({ topic, queues: 1, broker: A, ...compacted })
   await admin.createTopic({ topic: 'filler', queues: 1, broker: A })
   await until('the route', () => admin.route(topic))
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 30_000 }))
+  const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await producer.start()
 
   const pullAt = async (address: string, queueOffset: number, expression = '*') => {

@@ -15,6 +15,7 @@ import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const [A, B, C] = ['broker-a', 'broker-b', 'broker-c'] as const
 const commands = runWith([clusterCommands, configCommands, dlqCommands])
@@ -24,7 +25,7 @@ async function fixture(options: StartClusterOptions) {
   const { namesrv } = cluster
   const connection = opened(new AdminConnection({ namesrv }))
   const admin = new Admin(connection)
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await producer.start()
   const writable = async (topic: string): Promise<string> => {
     const route = await connection.route(topic)

@@ -17,6 +17,7 @@ import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const [topic, B] = ['Orders', 'broker-b']
 const eventually = { timeout: 25_000 }
@@ -37,7 +38,7 @@ async function start(options: StartClusterOptions) {
   /** Resolves with a producer that knows the given number of queues. */
   async function producerFor(queues: number) {
     await until('the route has the queues', async () => (await admin.route(topic))?.writeQueues.length === queues)
-    const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000, log: silentLog }))
+    const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS, log: silentLog }))
     await producer.start()
     const send = (step: number) =>
       Promise.all(keys.map((liteTopic) => producer.send({ topic, liteTopic, body: String(step) })))

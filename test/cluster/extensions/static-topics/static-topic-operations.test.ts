@@ -8,6 +8,7 @@ import { commandsOf } from '../../../docs/pages.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { root, SeparateGroups } from '../../support/separate-groups.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const [A, B, C] = ['broker-a', 'broker-b', 'broker-c']
 const timeout = 120_000
@@ -149,7 +150,7 @@ test('the queues of a group that is removed by force continue elsewhere, and run
   await until('the old messages', () => received.length === 5)
   await groups.stop(B)
   await succeeds(groups, `cluster remove ${B} --force --yes`)
-  const producer = opened(new Producer({ namesrv: groups.namesrv, sendTimeoutMs: 30_000, ...root }))
+  const producer = opened(new Producer({ namesrv: groups.namesrv, ...PATIENT_SENDS, ...root }))
   await producer.start()
   await producer.send({ topic: 'Orders', body: 'new', shardingKey: 'k' })
   await until('the new message', () => received.includes('new'), 60_000)

@@ -23,6 +23,7 @@ import { GrpcClient, message } from '../../../../testkit/grpc-client.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const [A, B] = ['broker-a', 'broker-b']
 let cluster: Cluster
@@ -50,7 +51,7 @@ async function fixture(queueCount: number, settings: Parameters<Admin['createSta
     await admin.createStaticTopic(topic, { queueCount, brokerNames: [A], ...settings })
     await routed(Array.from({ length: queueCount }, () => A))
   }
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 30_000 }))
+  const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await producer.start()
   const startMove = (brokerName: string) =>
     homes().then(async (queues = []) => {

@@ -21,6 +21,7 @@ import { bodies, Client } from '../../../gateway/amqp/harness.ts'
 import { GrpcClient } from '../../../../testkit/grpc-client.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const raftmq = runWith([backupCommand, statusCommand, tierCommand])
 const limits = { maxAgeMs: 365 * 24 * 3_600_000 }
@@ -30,7 +31,7 @@ const numbers = (count: number): number[] => Array.from({ length: count }, (_, a
 async function clientsOf(namesrv: string) {
   const connection = opened(new AdminConnection({ namesrv }))
   const admin = new Admin(connection)
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 30_000 }))
+  const producer = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await producer.start()
   let sent = 0
   const leader = async (broker: string) => present((await connection.brokerOf(broker)).addresses.get(0), 'a leader')

@@ -5,7 +5,7 @@ import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
 import { converged, leaderOf } from '../../support/cluster-state.ts'
 import { startCluster } from '../../../support/cluster.ts'
-import { TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
+import { TOLERATE_STALLS, PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 let admin: Admin | undefined
 
@@ -28,7 +28,7 @@ class Traffic {
   }
 
   static async start(namesrv: string): Promise<Traffic> {
-    const producer = new Producer({ namesrv, group: 'test-producers', sendTimeoutMs: 60_000 })
+    const producer = new Producer({ namesrv, group: 'test-producers', ...PATIENT_SENDS })
     await producer.start()
     return new Traffic(producer)
   }

@@ -28,6 +28,7 @@ import {
   startRestored,
 } from '../../support/restored-groups.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const SLOW = { timeout: 240_000 }
 /** Segments expire at once, but are deleted only on request. */
@@ -46,7 +47,7 @@ async function source(options: Parameters<typeof startCluster>[0] = {}) {
   const connection = opened(new AdminConnection({ namesrv }))
   const admin = new Admin(connection)
   await admin.createTopic({ topic: 'T', queues: 1 })
-  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, ...PATIENT_SENDS }))
   await producer.start()
   const logStart = async () => (await admin.runtimeInfo(cluster.leader()?.address ?? '')).get('raftmq.startIndex')
   return {
@@ -445,7 +446,7 @@ function contentsOf(store: string): Record<string, Buffer> {
 async function expireLog(namesrv: string, beforeDeletion: () => Promise<unknown>): Promise<void> {
   const connection = opened(new AdminConnection({ namesrv }))
   const admin = new Admin(connection)
-  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, ...PATIENT_SENDS }))
   await producer.start()
   const { queueOffset } = await producer.send({ topic: 'T', body: 'filler'.padEnd(70_000) })
   await producer.send({ topic: 'T', body: 'next segment' })

@@ -20,6 +20,7 @@ import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { consume, newGroup, PATIENT, raftmq, restore, startNode } from '../../support/restored-groups.ts'
 import { startCluster } from '../../../support/cluster.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 const app = { accessKey: 'app', secretKey: 'app-secret' }
@@ -88,7 +89,7 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
       check: ({ body }) => (body.toString() === 'pending' ? 'commit' : 'rollback'),
     }),
   )
-  const sender = opened(new Producer({ ...restored, sendTimeoutMs: 60_000 }))
+  const sender = opened(new Producer({ ...restored, ...PATIENT_SENDS }))
   await Promise.all([checker.start(), sender.start()])
   await sender.send({ topic: 'T', body: 'new' })
   // Registers the producer, so that the broker can check back.
@@ -150,7 +151,7 @@ test('restores a log that retention has shortened, with its queue offsets', asyn
   expect((await consume({ namesrv }, 'readers', (bodies) => bodies.length > 1)).toSorted()).toEqual(['4', '5'])
   expect(await opened(new Admin({ namesrv })).topicStats('T')).toMatchObject([{ minOffset: 4, maxOffset: 6 }])
   // Only the snapshot knows this message, whose segment is deleted.
-  const another = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  const another = opened(new Producer({ namesrv, ...PATIENT_SENDS }))
   await another.start()
   expect(await another.send(keyed)).toMatchObject({ messageId, wasDeduplicated: true })
 })
@@ -181,7 +182,7 @@ test('a group that is restored in place has the members of its log, also after t
   const connection = opened(new AdminConnection({ namesrv }))
   const admin = new Admin(connection)
   await admin.createTopic({ topic: 'T', queues: 1 })
-  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, sendTimeoutMs: 60_000 }))
+  const producer = opened(new Producer({ namesrv, compressOverBytes: Infinity, ...PATIENT_SENDS }))
   await producer.start()
   for (let n = 0; n < 3; n++) await producer.send({ topic: 'T', body: String(n).padEnd(700_000) })
   await vi.waitFor(async () => {
