@@ -191,14 +191,15 @@ describe.each([
   })
 })
 
-test('a second broker group waits for the first to have a leader, also across its own failover', async () => {
+test('a second broker group skips nothing while the first has no leader, also across its own failover', async () => {
   const cluster = opened(await startCluster({ brokers: 2, flush: 'async' }))
   const { topic, group, options, offsets, resize, send, untilCommitted, consume } = await fixture(cluster)
   await consume(new PushConsumer(options), untilCommitted)
   for (const node of cluster.nodes) if (node.broker === 'broker-a') cluster.pause(node)
   await resize('broker-b', 2)
   const sent = await send('new', 'broker-b')
-  await expect(offsets.committed(group, { topic, brokerName: 'broker-b', queueId: 0 })).rejects.toThrow()
+  const queue = { topic, brokerName: 'broker-b', queueId: 0 }
+  await until('the group can start', async () => (await offsets.committed(group, queue).catch(() => undefined)) === 0)
   cluster.kill(present(cluster.leader('broker-b'), 'a leader'))
   cluster.heal()
   await cluster.ready()

@@ -58,7 +58,7 @@ export interface DestinationHandlersDeps {
   readonly polls: Pick<LongPolls, 'hold'>
   readonly stats: Pick<BrokerStats, 'got'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime'>
-  readonly inheritance: Pick<OffsetInheritance, 'complete'>
+  readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
   readonly clock: Clock
   readonly placements: Placements
   readonly brokerGroups: Pick<BrokerGroups, 'get'>
@@ -157,17 +157,18 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       // A request without a lease must not create the topic.
       if (!topics.has(topic)) await leaseOf(lease, context)
       const { readQueueNums } = await existingOrCreated(topic, ownerOf(context))
-      if (kind === 'durable') await deps.inheritance.complete(topic)
       // The subscription must start after every message that was acknowledged before.
       await leadership.readBarrier()
       const starts: number[] = []
       const count = kind === 'queue' ? 0 : readQueueNums
       for (let queueId = 0; queueId < count; queueId++)
-        starts.push(
-          sinceMs === undefined
-            ? (deps.store.queueBounds(topic, queueId)?.max ?? 0)
-            : await deps.store.queueOffsetByTime(topic, queueId, sinceMs, 'lower'),
-        )
+        if (kind === 'durable' && (await deps.inheritance.isUndecided(topic, queueId))) starts.push(0)
+        else
+          starts.push(
+            sinceMs === undefined
+              ? (deps.store.queueBounds(topic, queueId)?.max ?? 0)
+              : await deps.store.queueOffsetByTime(topic, queueId, sinceMs, 'lower'),
+          )
       await leaseOf(lease, context)
       if (table.consumers.has(id)) return
       if (table.consumersByLease.count(lease) >= LEASE_CONSUMERS_MAX)

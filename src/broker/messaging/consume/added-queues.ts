@@ -86,6 +86,12 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
     return this.stored.has(topic)
   }
 
+  /** Whether the queue was added, and the other broker groups have yet to be asked about it. */
+  hasQueue(topic: string, queueId: number): boolean {
+    const first = this.stored.get(topic) ?? Infinity
+    return queueId >= first && queueId < (this.#deps.topics.get(topic)?.readQueueNums ?? 0)
+  }
+
   topics(): string[] {
     return [...this.stored.keys()]
   }

@@ -1,6 +1,6 @@
 /**
  * Finds the consumer groups that have consumed a topic in other broker groups when this one adds queues to it
- * (`added-queues.ts`). Until they are recorded, a group without an offset may not start at the end of a queue.
+ * (`added-queues.ts`). Until they are recorded, a group without an offset starts at the beginning of those queues.
  */
 import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -21,7 +21,7 @@ import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface OffsetInheritanceDeps {
-  readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'>
+  readonly addedQueues: Pick<AddedQueues, 'has' | 'hasQueue' | 'topics'>
   readonly topics: Pick<Topics, 'get'>
   /** The names of the broker groups that have the topic; undefined if no name server responds. */
   readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
@@ -46,6 +46,8 @@ export class OffsetInheritance {
   readonly #task: Task
   readonly #warnings: RateLimitedLogger
   readonly #attempts = new Map<string, Promise<void>>()
+  /** The topics whose last attempt failed. Consumers do not wait for the next one. */
+  readonly #failed = new Set<string>()
   #isRunning = false
   #isClosed = false
 
@@ -62,15 +64,14 @@ export class OffsetInheritance {
   }
 
   /**
-   * Resolves when every group that has consumed the topic has offsets in its added queues.
-   * @throws `BROKER_BUSY` if that cannot be determined now; the errors of `Proposals.command`.
+   * Call this before choosing where a group without an offset starts, which may have inherited one afterwards. True means
+   * that the group may have consumed the topic in a broker group that cannot be asked, so it must start at 0. That gives a new
+   * group the messages since the queue was added, whereas waiting would stop all consumers for as long as the outage lasts.
    */
-  async complete(topic: string): Promise<void> {
-    if (!this.#deps.addedQueues.has(topic)) return
-    let attempt = this.#attempts.get(topic)
-    if (attempt === undefined)
-      this.#attempts.set(topic, (attempt = this.#inherit(topic).finally(() => this.#attempts.delete(topic))))
-    await attempt
+  async isUndecided(topic: string, queueId: number): Promise<boolean> {
+    const { addedQueues } = this.#deps
+    if (addedQueues.hasQueue(topic, queueId) && !this.#failed.has(topic)) await this.#attempt(topic)
+    return addedQueues.hasQueue(topic, queueId)
   }
 
   close(): void {
@@ -86,20 +87,31 @@ export class OffsetInheritance {
     const { addedQueues, clock } = this.#deps
     this.#isRunning = true
     const topics = addedQueues.topics()
-    let hasFailed = false
-    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
-      const attempts = topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) =>
-        this.complete(topic).catch((error: unknown) => {
-          hasFailed = true
-          this.#task.skipped(topic, error)
-        }),
-      )
-      await Promise.all(attempts)
-    }
+    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME)
+      await Promise.all(topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) => this.#attempt(topic)))
+    for (const topic of this.#failed) if (!addedQueues.has(topic)) this.#failed.delete(topic)
+    const hasFailed = this.#failed.size > 0
     this.#isRunning = false
     if (!hasFailed) this.#task.succeeded()
     if (this.#isActive && addedQueues.topics().length > 0)
       this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
+  }
+
+  #attempt(topic: string): Promise<void> {
+    if (!this.#deps.addedQueues.has(topic)) return Promise.resolve()
+    const attempt =
+      this.#attempts.get(topic) ??
+      this.#inherit(topic)
+        .then(
+          () => void this.#failed.delete(topic),
+          (error: unknown) => {
+            this.#failed.add(topic)
+            this.#task.skipped(topic, error)
+          },
+        )
+        .finally(() => this.#attempts.delete(topic))
+    this.#attempts.set(topic, attempt)
+    return attempt
   }
 
   async #inherit(topic: string): Promise<void> {
@@ -176,5 +188,5 @@ export class OffsetInheritance {
 }
 
 function unknownConsumers(topic: string, reason: string): Error {
-  return brokerError('BROKER_BUSY', `the groups that have consumed ${topic} are not known yet (${reason}); retry later`)
+  return brokerError('BROKER_BUSY', `the groups that have consumed ${topic} are not known yet (${reason})`)
 }

@@ -32,7 +32,7 @@ export interface OffsetHandlersDeps {
   readonly offsets: ConsumerOffsets
   readonly commits: OffsetCommits
   readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly inheritance: Pick<OffsetInheritance, 'complete'>
+  readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
   readonly groupSubscriptions: GroupSubscriptions
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly deliveries: Pick<Deliveries, 'interrupt'>
@@ -51,9 +51,10 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       await leadership.readBarrier()
       if (committedOnly !== true) deps.stalePositions.addReader({ topic, group, queueId }, session)
       const read = () => commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
-      if (read() === undefined) await deps.inheritance.complete(topic)
+      const isUndecided = read() === undefined && (await deps.inheritance.isUndecided(topic, queueId))
       const committed = read()
       if (committed !== undefined) return committed
+      if (isUndecided) return 0
       if (committedOnly === true)
         throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
       deps.resets.onFreshStart(topic, group, queueId)

@@ -38,7 +38,7 @@ export interface PopsDeps {
   readonly proposer: PopProposer
   readonly deliveries: Pick<Deliveries, 'record' | 'holders'>
   readonly isPopClosed: IsPopClosed
-  readonly inheritance: Pick<OffsetInheritance, 'complete'>
+  readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
   readonly store: Pick<MessageStore, 'queueBounds' | 'isRecentQueue'>
@@ -447,9 +447,9 @@ export class Pops {
     const isFromStart =
       request.initMode === 'min' || topic !== request.topic || (await store.isRecentQueue(topic, queueId))
     // If the group inherits an offset now, the checkpoint of this read is rejected and the pop reads again.
-    if (!isFromStart) await this.#deps.inheritance.complete(topic)
+    const isUndecided = !isFromStart && (await this.#deps.inheritance.isUndecided(topic, queueId))
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-    return isFromStart ? min : Math.max(min, max - 1)
+    return isFromStart || isUndecided ? min : Math.max(min, max - 1)
   }
 
   async #record(

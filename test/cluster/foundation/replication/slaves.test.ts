@@ -450,6 +450,30 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilCaughtUp()
   })
 
+  test('a topic that is added to a second master is consumed while only the slave of the first is up', async () => {
+    const master = await startNode('ASYNC_MASTER')
+    await startNode('SLAVE')
+    await untilFollowing('n1')
+    await send('old')
+    const other = await startNode('ASYNC_MASTER', { brokerName: 'broker-b' })
+    await until('the second master is ready', () => other.running?.status.isReady === true)
+    await kill(master)
+    const connection = opened(new AdminConnection({ namesrv: namesrvAddress() }))
+    const queue = { topic: 'traffic', brokerName: 'broker-b', queueId: 0 }
+    const header = { topic: 'traffic', defaultTopic: 'TBW102', readQueueNums: 1, writeQueueNums: 1, perm: 6 }
+    await connection.invoke(other.address, { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header })
+    await until('the route has the queue', async () =>
+      (await connection.requireRoute('traffic')).readQueues.some(({ brokerName }) => brokerName === 'broker-b'),
+    )
+    const sender = opened(new Producer({ namesrv: namesrvAddress() }))
+    await sender.start()
+    await sender.send({ topic: 'traffic', body: 'new', queue })
+    const received: string[] = []
+    const consumer = opened(new PushConsumer({ namesrv: namesrvAddress(), group: 'readers' }).subscribe('traffic'))
+    await consumer.run(({ body }) => void received.push(body.toString()))
+    await until('the message is consumed', () => received.includes('new'))
+  })
+
   test('haMasterAddress overrides the address from the name server', async () => {
     // An unreachable documentation address (RFC 5737).
     const master = await startNode('ASYNC_MASTER', { brokerIP2: '192.0.2.1' })
