@@ -39,7 +39,7 @@ import { responseBodies, toMessage } from './messages.ts'
 import { isUnavailable, type Metadata } from './metadata.ts'
 import { longPoll, pollInTurn, tagMatcher } from './polls.ts'
 import { Code, fromMs, type OfMessage, type Requests, type Time, toMs } from './protocol.ts'
-import { changeInvisibility, release, type Renewals } from './renewals.ts'
+import { changeInvisibility, release, type Renewals, takeOver } from './renewals.ts'
 import { readCount } from './routes.ts'
 import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
 import type { Recipients } from './recipients.ts'
@@ -253,11 +253,19 @@ export function consumeHandlers(deps: ConsumeDeps) {
     const { topic, group } = subscription
     const renewed = await renewals.take(context, subscription, receiptHandle)
     const handle = renewed?.handle ?? decodeReceipt(receiptHandle)
-    if (!mayBeExpired && expiryMs(handle) <= clock.nowMs()) {
+    const isExpired = expiryMs(handle) <= clock.nowMs()
+    const consumer = deps.clients.find(context)?.registration?.consumer
+    // An acknowledgement can arrive before the settings of a consumer that has just reconnected.
+    const mayBeRenewedElsewhere =
+      consumer === undefined
+        ? isExpired && handle.invisibleMs === options.defaultInvisibleTimeMills
+        : consumer.consumeType === 'CONSUME_PASSIVELY' && (isExpired || renewed === undefined)
+    await metadata.checkBroker(topic, handle.brokerName, 'INVALID_RECEIPT_HANDLE')
+    const isInFlight = mayBeRenewedElsewhere && (await takeOver(deps, context, { topic, group, handle }))
+    if (isExpired && !isInFlight && !mayBeExpired) {
       renewed?.forget()
       throw proxyError('INVALID_RECEIPT_HANDLE', 'receipt handle is expired')
     }
-    await metadata.checkBroker(topic, handle.brokerName, 'INVALID_RECEIPT_HANDLE')
     const result = await action({ topic, group, handle })
     renewed?.forget()
     return result

@@ -1,12 +1,13 @@
 /**
- * Keeps the messages of push consumers invisible while they are processed (RocketMQ DefaultReceiptHandleManager). A
- * renewal replaces the receipt, but the consumer keeps using the one that it was given.
+ * Keeps the messages of push consumers invisible while they are processed (RocketMQ DefaultReceiptHandleManager). The
+ * consumer keeps using the receipt that it was given, which other gateways accept too (`broker/messaging/pop/renewals.ts`).
  */
 import type { ClientSession, RequestContext } from '../../broker/foundation/api/context.ts'
 import { liteOperations } from '../../broker/extensions/lite/operations.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { sessionOperations } from '../../broker/foundation/sessions/operations.ts'
 import type { Timer } from '../../lib/clock.ts'
+import { errorCode } from '../../lib/errors.ts'
 import { BudgetedMap } from '../../broker/foundation/limits/budgeted-map.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import { callBroker, type CallContext, type HandlerDeps } from './context.ts'
@@ -49,6 +50,28 @@ export async function changeInvisibility(
   return {
     ...handle,
     ...(await callBroker(deps, [handle.brokerName, popOperations.changeInvisibility], context, request)),
+  }
+}
+
+/**
+ * Has the broker renew what a push consumer has received through another gateway, because it is still working on that. Returns
+ * whether the broker confirms that this delivery is in flight.
+ */
+export async function takeOver(deps: HandlerDeps, context: RequestContext, message: InFlight): Promise<boolean> {
+  const { brokerName } = message.handle
+  const invisibleMs = deps.options.defaultInvisibleTimeMills
+  const lite = liteReceiptOf(message)
+  if (lite !== undefined) {
+    const request = { invisibleMs, isRenewal: true, includesLater: true, ...lite }
+    return (await callBroker(deps, [brokerName, liteOperations.changeLiteInvisibility], context, request)).isInFlight
+  }
+  try {
+    const request = { invisibleMs, isTakeover: true, ...ackRequest(message) }
+    await callBroker(deps, [brokerName, popOperations.changeInvisibility], context, request)
+    return true
+  } catch (error) {
+    if (errorCode(error) === 'BROKER_NO_MESSAGE' || errorCode(error) === 'BROKER_UNSUPPORTED') return false
+    throw error
   }
 }
 
@@ -144,8 +167,9 @@ export class Renewals {
       asked.get(key) ??
       callBroker(this.#deps, [handle.brokerName, sessionOperations.listConsumerIds], context, { group }).then(
         (ids) => ids.includes(clientId),
-        // The request fails for a group without consumers.
-        () => false,
+        // The request fails for a group without consumers. A gateway that cannot reach the leader has probably lost its
+        // consumers to another.
+        isUnavailable,
       )
     asked.set(key, answer)
     return answer

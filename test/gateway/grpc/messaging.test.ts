@@ -245,7 +245,9 @@ describe('ReceiveMessage', () => {
     const [slow] = await receiveAll(push, [topic, group], 2, { autoRenew: true })
     const wait = { longPollingTimeout: fromMs(INVISIBLE_MS + 2_000) }
     expect((await other.receive(topic, group, wait)).code).toBe('MESSAGE_NOT_FOUND')
-    // The original receipt has expired by now, except at the gateway that renews it.
+    // The time in the receipt has passed, but another gateway accepts it for as long as that delivery lasts.
+    expect((await other.settle('AckMessage', `${group}-other`, slow)).code).toBe('INVALID_RECEIPT_HANDLE')
+    expect((await other.settle('AckMessage', group, slow)).code).toBe('OK')
     expect((await other.settle('AckMessage', group, slow)).code).toBe('INVALID_RECEIPT_HANDLE')
     expect((await push.settle('AckMessage', group, slow)).code).toBe('OK')
     await push.call('NotifyClientTermination', { group: { name: group } })

@@ -22,6 +22,7 @@ import { type PopCheckpoints, checkpointKey, popChanges } from './checkpoints.ts
 import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
+import { PopRenewals } from './renewals.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
 export interface AckDeps {
@@ -60,6 +61,7 @@ export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
 
 export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
   const { topics, checkpoints, proposer, leadership, store, clock } = deps
+  const renewals = new PopRenewals(deps)
   /** The number of messages in unfinished acknowledgements, by queue key. */
   const acknowledging = new Map<string, number>()
 
@@ -101,6 +103,13 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       checkInvisibleTime(invisibleMs, 0)
       const { popTimeMs } = receipt
       const nowMs = clock.nowMs()
+      const renewal = { invisibleMs, owner: ownerOf(context) }
+      const unchanged = { receipt, invisibleMs: nowMs + invisibleMs - popTimeMs }
+      if (request.isTakeover === true) {
+        await leadership.readBarrier()
+        if (renewals.takeOver(queue, receipt, offset, renewal)) return unchanged
+        throw brokerError('BROKER_NO_MESSAGE', `the message at ${offset} is no longer in flight with this receipt`)
+      }
       if (receipt.ordered) {
         const visibleMs = nowMs + invisibleMs
         const { isRenewal } = request
@@ -108,20 +117,34 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
         await proposer.proposeFor(ownerOf(context), moved)
         // The queue may be unblocked sooner than its waiters expect.
         deps.polls.wake(queue.topic, queue.group)
-        return { receipt, invisibleMs: visibleMs - popTimeMs }
+        return unchanged
       }
-      const key = checkpointKey(queue, receipt.start, popTimeMs)
-      const isInFlight = (): boolean => checkpoints.get(key)?.pending.has(offset) === true
-      if (!isInFlight()) await leadership.readBarrier()
-      // The new checkpoint needs a key that differs from the old one.
-      const movedMs = Math.max(nowMs, popTimeMs + 1)
-      const isMoved =
-        isInFlight() &&
-        (await deps.acks.during(key, [offset], () =>
-          proposer.propose(popChanges.move(key, offset, movedMs, invisibleMs, isUncounted), ownerOf(context)),
-        )) === true
+      const find = () => renewals.find(queue, receipt, offset)
+      if (find() === undefined) await leadership.readBarrier()
+      if (request.isRenewal === true) {
+        const checkpoint = find()
+        if (checkpoint !== undefined) await renewals.renew(checkpoint, offset, renewal)
+        const renewed = find()
+        if (renewed === undefined) return unchanged
+        // A leader of release 0.2.0 would not find the checkpoint by the original receipt.
+        return {
+          receipt: { start: renewed.start, popTimeMs: renewed.popTimeMs, ordered: false },
+          invisibleMs: renewed.invisibleMs,
+        }
+      }
+      // The new checkpoint needs a key that differs from the old one, and from that of the pop before a renewal.
+      let movedMs = Math.max(nowMs, popTimeMs + 1)
+      if (checkpoints.get(checkpointKey(queue, offset, movedMs)) !== undefined) movedMs++
+      let isMoved = false
+      // A renewal that precedes the change in the log can move the message, but only once.
+      for (let attempt = 0; attempt < 2 && !isMoved; attempt++) {
+        const key = find()?.key
+        if (key === undefined) break
+        const change = popChanges.move(key, offset, movedMs, invisibleMs, isUncounted)
+        isMoved = (await deps.acks.during(key, [offset], () => proposer.propose(change, ownerOf(context)))) === true
+      }
       const created = isMoved ? checkpoints.get(checkpointKey(queue, offset, movedMs)) : undefined
-      const holder = { address: context.session.remoteAddress, isPostponed: request.isRenewal !== true }
+      const holder = { address: context.session.remoteAddress, isPostponed: true }
       if (created !== undefined) deps.deliveries.holders.set(created, holder)
       // A repeated request must return the receipt that the first one produced.
       const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
@@ -148,8 +171,8 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
     // A deposed leader does not know the messages that its successor delivered.
     if (inFlight().length < offsets.length) await leadership.readBarrier()
     const left = inFlight()
-    if (left.length === 0) return
     if (ordered) {
+      if (left.length === 0) return
       // The barrier resumes all receipts of a batch in one turn.
       if (left.length < offsets.length) await pace(clock, left.length * ORDERED_ACK_UNITS, owner)
       await Promise.all(left.map((offset) => proposer.proposeFor(owner, orderChanges.ack(queue, popTimeMs, offset))))
@@ -157,6 +180,13 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       // The acknowledgement may have unblocked the queue for the next ordered pop.
       return deps.polls.wake(queue.topic, queue.group)
     }
+    if (left.length > 0) await remove(queue, key, left, owner)
+    // This comes last, because a renewal may have preceded the acknowledgement in the log.
+    const renewed = checkpoints.renewedAmong(queue, popTimeMs, offsets)
+    if (renewed.length > 0) await Promise.all(renewed.map((row) => remove(queue, row.key, [row.start], owner)))
+  }
+
+  async function remove(queue: PopQueue, key: string, left: readonly number[], owner: string): Promise<void> {
     countAcknowledging(queue, left.length)
     try {
       await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))

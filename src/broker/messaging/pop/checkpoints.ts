@@ -67,6 +67,8 @@ interface Row extends Checkpoint {
 /** The checkpoints of one queue. */
 interface InFlight {
   readonly rows: Set<Row>
+  /** The number of rows with each `popTimeMs`, which spares most acknowledgements a lookup for each message. */
+  readonly popTimes: Map<number, number>
   /** Number of unacknowledged messages. */
   pending: number
 }
@@ -172,6 +174,15 @@ export class PopCheckpoints implements ReplicatedTable {
     return undefined
   }
 
+  /** The checkpoints to which renewals have moved these messages of the pop at `popTimeMs` (`renewals.ts`). */
+  renewedAmong(queue: PopQueue, popTimeMs: number, offsets: readonly number[]): Checkpoint[] {
+    if (this.#queues.get(queueKey(queue))?.popTimes.has(popTimeMs - 1) !== true) return []
+    return offsets.flatMap((offset) => {
+      const row = this.#rows.get(checkpointKey(queue, offset, popTimeMs - 1))
+      return row?.pending.size === 1 && row.pending.has(offset) ? row : []
+    })
+  }
+
   /** When the message was popped, in order or not, if it is unacknowledged. Scans the queue's checkpoints. */
   popTimeOf(queue: PopQueue, offset: number): number | undefined {
     return this.holding(queue, offset)?.popTimeMs ?? this.ordered.popTimeOf(queue, offset)
@@ -231,6 +242,13 @@ export class PopCheckpoints implements ReplicatedTable {
   /** The checkpoints of all groups in a queue. */
   ofQueue({ topic, queueId }: Omit<PopQueue, 'group'>): Checkpoint[] {
     return this.#rowsOf(topic, queueId)
+  }
+
+  *ofGroup(group: string): Generator<Checkpoint> {
+    for (const key of this.#indexes.group.get(group)) {
+      const row = this.#rows.get(key)
+      if (row !== undefined) yield row
+    }
   }
 
   /** Adds a checkpoint that comes with its queue from another broker group. */
@@ -379,8 +397,9 @@ export class PopCheckpoints implements ReplicatedTable {
   #index(row: Row): void {
     const key = queueKey(row)
     let inFlight = this.#queues.get(key)
-    if (inFlight === undefined) this.#queues.set(key, (inFlight = { rows: new Set(), pending: 0 }))
+    if (inFlight === undefined) this.#queues.set(key, (inFlight = { rows: new Set(), popTimes: new Map(), pending: 0 }))
     inFlight.rows.add(row)
+    inFlight.popTimes.set(row.popTimeMs, (inFlight.popTimes.get(row.popTimeMs) ?? 0) + 1)
     inFlight.pending += row.pending.size
   }
 
@@ -390,6 +409,9 @@ export class PopCheckpoints implements ReplicatedTable {
     const inFlight = this.#queues.get(key)
     if (inFlight === undefined) return
     inFlight.rows.delete(row)
+    const others = (inFlight.popTimes.get(row.popTimeMs) ?? 1) - 1
+    if (others === 0) inFlight.popTimes.delete(row.popTimeMs)
+    else inFlight.popTimes.set(row.popTimeMs, others)
     inFlight.pending -= row.pending.size
     if (inFlight.rows.size === 0) this.#queues.delete(key)
   }

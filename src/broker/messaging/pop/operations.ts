@@ -87,9 +87,15 @@ export const popOperations = defineOperations({
       invisibleMs: isInteger,
       /** The application has not processed the message, so its redelivery is not a retry (RocketMQ's `suspend`). */
       isUncounted: maybe(isBoolean),
-      /** A gateway extends the time for a consumer. Any other change ends the early release of an ordered pop. */
+      /** A gateway extends the time, and the receipt stays valid. Any other change ends the early release of an ordered pop. */
       isRenewal: maybe(isBoolean),
+      /**
+       * A gateway is about to settle a push consumer's message that it does not renew (`PopRenewals.takeOver`). Fails with
+       * `BROKER_NO_MESSAGE` if that delivery has ended.
+       */
+      isTakeover: maybe(isBoolean),
     }),
+    addedFields: ['isTakeover'],
     result: shape({ receipt: Receipt, /** Counted from the receipt's `popTimeMs`. */ invisibleMs: isInteger }),
     runsOn: 'leader',
     permissions: toConsume,

@@ -13,8 +13,8 @@ interface WaitingPop {
 
 export class PopExpiryTracker {
   readonly #clock: Pick<Clock, 'nowMs' | 'monotonicMs' | 'endOfTurn'>
-  /** When each pop was first seen (monotonic), and how old it was then. */
-  #seen = new Map<string, { readonly sinceMs: number; readonly ageMs: number }>()
+  /** When each pop or its latest renewal was first seen (monotonic), and how old it was then. */
+  #seen = new Map<string, { readonly sinceMs: number; readonly ageMs: number; readonly invisibleMs: number }>()
 
   constructor(clock: Pick<Clock, 'nowMs' | 'monotonicMs' | 'endOfTurn'>) {
     this.#clock = clock
@@ -27,7 +27,9 @@ export class PopExpiryTracker {
     return collectPaced(this.#clock, all, (pop) => {
       const { key, popTimeMs, invisibleMs } = pop
       const [nowMs, monotonicMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()]
-      const seen = known.get(key) ?? { sinceMs: monotonicMs, ageMs: nowMs - popTimeMs }
+      const last = known.get(key)
+      const seen =
+        last?.invisibleMs === invisibleMs ? last : { sinceMs: monotonicMs, ageMs: nowMs - popTimeMs, invisibleMs }
       this.#seen.set(key, seen)
       // The wall clock may have been ahead when the pop was first seen, and corrected since.
       const trackedMs = monotonicMs - seen.sinceMs

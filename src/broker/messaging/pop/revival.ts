@@ -108,10 +108,10 @@ export class PopRevival {
 
   async #revive(due: readonly DueMessage[]): Promise<void> {
     const { checkpoints, claims, acks, messageHomes, proposals, leadership, stats } = this.#deps
-    // Checked again, because acknowledgements may have been proposed or applied during the disk read.
+    // Checked again, because acknowledgements or renewals may have been proposed or applied during the disk read.
     const left = due.filter(({ checkpoint, offset }) => {
       if (this.#deps.isPopClosed(checkpoint)) return false
-      const isPending = checkpoints.get(checkpoint.key)?.pending.has(offset) === true
+      const isPending = checkpoints.get(checkpoint.key) === checkpoint && checkpoint.pending.has(offset)
       return isPending && !claims.has(messageKey(checkpoint.key, offset)) && !acks.has(checkpoint.key, offset)
     })
     if (left.length === 0 || !leadership.isReady) return

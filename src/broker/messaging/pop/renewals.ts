@@ -1,0 +1,138 @@
+/**
+ * Renews the deliveries of push consumers without voiding their receipts, so that any gateway can settle them.
+ *
+ * A message that shares its checkpoint moves to one of its own, dated one millisecond before the pop, and is renewed in place from
+ * then on. Every other change and every later delivery has a later time, so a receipt never leads to one of those.
+ */
+import { errorCode } from '../../../lib/errors.ts'
+import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { collectPaced } from '../../../lib/pacing.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { poppedTopicOf } from '../../../message/pop-retries.ts'
+import type { Receipt } from '../../foundation/api/shapes.ts'
+import type { Deliveries } from '../consume/deliveries.ts'
+import type { AcksInFlight } from './acks-in-flight.ts'
+import type { PopProposer } from './checkpoint-proposer.ts'
+import { type Checkpoint, checkpointKey, type PopCheckpoints, popChanges } from './checkpoints.ts'
+import { orderChanges } from './ordered-pops.ts'
+import type { PopQueue } from './pop-queue.ts'
+
+export interface PopRenewalsDeps {
+  readonly checkpoints: PopCheckpoints
+  readonly proposer: PopProposer
+  readonly acks: AcksInFlight
+  readonly deliveries: Pick<Deliveries, 'holders'>
+  readonly clock: Clock
+}
+
+interface Renewal {
+  /** Counted from now. */
+  readonly invisibleMs: number
+  readonly owner: string
+}
+
+/** How often per invisible time the messages of a consumer that has lost its gateway are renewed. */
+const ROUNDS = 6
+const SUBSCRIPTIONS_MAX = 10_000
+const MESSAGES_AT_A_TIME = 128
+
+const subscribedTopic = ({ topic, group }: PopQueue): string => poppedTopicOf(topic, group) ?? topic
+
+export class PopRenewals {
+  readonly #deps: PopRenewalsDeps
+  /** The latest round of `takeOver`, by group and topic. */
+  readonly #rounds = new Map<string, { readonly atMs: number; readonly popTimeMs: number }>()
+
+  constructor(deps: PopRenewalsDeps) {
+    this.#deps = deps
+  }
+
+  /** The checkpoint in which this delivery of an unordered message is unacknowledged. */
+  find(queue: PopQueue, { start, popTimeMs }: Omit<Receipt, 'ordered'>, offset: number): Checkpoint | undefined {
+    const { checkpoints } = this.#deps
+    const original = checkpoints.get(checkpointKey(queue, start, popTimeMs))
+    if (original?.pending.has(offset) === true) return original
+    return checkpoints.renewedAmong(queue, popTimeMs, [offset])[0]
+  }
+
+  /** Does nothing if the message has left the checkpoint. Rejects like `Proposals.command`. */
+  async renew(checkpoint: Checkpoint, offset: number, { invisibleMs, owner }: Renewal): Promise<void> {
+    const { checkpoints, proposer, acks, deliveries, clock } = this.#deps
+    const { key, start, pending, isUncounted } = checkpoint
+    const isInPlace = start === offset && pending.size === 1
+    const popTimeMs = checkpoint.popTimeMs - (isInPlace ? 0 : 1)
+    const renewedKey = checkpointKey(checkpoint, offset, popTimeMs)
+    if (!pending.has(offset) || (!isInPlace && checkpoints.get(renewedKey) !== undefined)) return
+    // It grows even if the clock went back, which is how `PopExpiryTracker` notices the renewal.
+    const totalMs = Math.max(clock.nowMs() + invisibleMs - popTimeMs, checkpoint.invisibleMs + 1)
+    const change = popChanges.move(key, offset, popTimeMs, totalMs, isUncounted)
+    await acks.during(key, [offset], () => proposer.propose(change, owner))
+    const renewed = checkpoints.get(renewedKey)
+    const holder = deliveries.holders.get(checkpoint)
+    if (renewed !== undefined && holder !== undefined) deliveries.holders.set(renewed, holder)
+  }
+
+  /**
+   * A consumer is settling a message that its gateway does not renew, so it may have more of them in its cache. Starts to renew
+   * those, and returns whether the delivery is still in flight.
+   */
+  takeOver(queue: PopQueue, receipt: Receipt, offset: number, renewal: Renewal): boolean {
+    const { ordered, popTimeMs } = receipt
+    const isInFlight = ordered
+      ? this.#deps.checkpoints.ordered.popTimeOf(queue, offset) === popTimeMs
+      : this.find(queue, receipt, offset) !== undefined
+    if (!isInFlight) return false
+    const round = ordered ? this.#renewOrdered(queue, popTimeMs, renewal) : this.#renewSince(queue, popTimeMs, renewal)
+    // The next round repeats what has failed. At worst, a message is delivered again.
+    round.catch((error: unknown) => {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+    })
+    return true
+  }
+
+  async #renewOrdered(queue: PopQueue, popTimeMs: number, { invisibleMs, owner }: Renewal): Promise<void> {
+    const { checkpoints, proposer, clock } = this.#deps
+    const visibleMs = clock.nowMs() + invisibleMs
+    if (checkpoints.ordered.unblocksAtMs(queue) > visibleMs - invisibleMs / ROUNDS) return
+    const changes = checkpoints.ordered.offsetsOf(queue, popTimeMs).flatMap((offset) => {
+      const delivery = checkpoints.ordered.deliveryOf(queue, offset)
+      if (delivery === undefined || delivery.isAcknowledged || delivery.isPostponed) return []
+      const isUncounted = delivery.nextAttempt === delivery.attempt
+      return [orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted, isRenewal: true })]
+    })
+    await Promise.all(changes.map((change) => proposer.proposeFor(owner, change)))
+  }
+
+  /**
+   * Checkpoints do not name their consumer. A cache is processed roughly in order, so this renews what the group has popped since
+   * shortly before `popTimeMs`. A message that nobody holds therefore reappears when the consumer has passed it or has finished.
+   */
+  async #renewSince(queue: PopQueue, popTimeMs: number, renewal: Renewal): Promise<void> {
+    const { checkpoints, deliveries, clock } = this.#deps
+    const { invisibleMs } = renewal
+    const periodMs = invisibleMs / ROUNDS
+    const topic = subscribedTopic(queue)
+    const key = `${queue.group} ${topic}`
+    const atMs = clock.monotonicMs()
+    const last = this.#rounds.get(key)
+    if (last !== undefined && atMs - last.atMs < periodMs && popTimeMs > last.popTimeMs - periodMs) return
+    evictOldest(this.#rounds.set(key, { atMs, popTimeMs }), SUBSCRIPTIONS_MAX)
+    const due = await collectPaced(clock, checkpoints.ofGroup(queue.group), (checkpoint) => {
+      const mayBeCached =
+        subscribedTopic(checkpoint) === topic &&
+        checkpoint.popTimeMs >= popTimeMs - invisibleMs &&
+        checkpoint.invisibleMs >= invisibleMs &&
+        deliveries.holders.get(checkpoint)?.isPostponed !== true
+      const remainingMs = checkpoint.popTimeMs + checkpoint.invisibleMs - clock.nowMs()
+      return mayBeCached && remainingMs < invisibleMs - periodMs ? checkpoint : undefined
+    })
+    const renewing: Promise<void>[] = []
+    for (const checkpoint of due) {
+      for (const offset of checkpoint.pending) {
+        renewing.push(this.renew(checkpoint, offset, renewal))
+        if (renewing.length === MESSAGES_AT_A_TIME) await Promise.all(renewing.splice(0))
+      }
+    }
+    await Promise.all(renewing)
+  }
+}
