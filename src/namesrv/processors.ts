@@ -219,6 +219,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     brokerAddr,
     brokerId,
     haServerAddr: header.haServerAddr ?? '',
+    directAddrs: directAddrsOf(header, connection),
     zoneName: call.fields.get(ZONE_NAME),
     heartbeatTimeoutMs: header.heartbeatTimeoutMillis,
     enableActingMaster: header.enableActingMaster,
@@ -256,11 +257,25 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     header: {
       haServerAddr: leader?.haServerAddr,
       masterAddr: leader?.address,
+      raftmqDirectAddrs: leader?.directAddrs?.join(';'),
       raftmqIdentified: isIdentified || undefined,
       raftmqStableAddr,
     },
     body: orders === undefined ? undefined : KvTable.encode({ table: orders }),
   }
+}
+
+/** The client port of a RaftMQ node at its `brokerIP2` and at the source of its registration, unless it advertises that. */
+function directAddrsOf(header: RegisterBrokerRequestHeader, { remoteHost }: Origin): string[] | undefined {
+  const { brokerAddr, haServerAddr = brokerAddr, raftmqComplete, raftmqListenPort } = header
+  if (raftmqComplete === undefined) return undefined
+  const port = raftmqListenPort ?? brokerAddr.slice(brokerAddr.lastIndexOf(':') + 1)
+  const hosts = [
+    haServerAddr.slice(0, haServerAddr.lastIndexOf(':')),
+    remoteHost.includes(':') ? `[${remoteHost}]` : remoteHost,
+  ]
+  const addresses = [...new Set(hosts)].map((host) => `${host}:${port}`).filter((address) => address !== brokerAddr)
+  return addresses.length === 0 ? undefined : addresses
 }
 
 function registerOrReport(

@@ -47,6 +47,8 @@ export interface Registration extends BrokerIdentity {
   /** 0 for the leader. */
   readonly brokerId: number
   readonly haServerAddr: string
+  /** See `BrokerData.raftmqDirectAddrs`. */
+  readonly directAddrs?: string[] | undefined
   readonly zoneName: string | undefined
   readonly heartbeatTimeoutMs: number | undefined
   /** Undefined for brokers without acting-master support (RocketMQ before 5.0, and RaftMQ). */
@@ -88,7 +90,7 @@ export type RegistrationOutcome =
    */
   | {
       readonly kind: 'registered'
-      readonly leader?: { readonly address: string; readonly haServerAddr: string }
+      readonly leader?: { readonly address: string } & Pick<Registration, 'haServerAddr' | 'directAddrs'>
       readonly conflicting?: ConflictingMaster
     }
   /** The registration was ignored. `newest` is the highest term seen for the group. */
@@ -132,6 +134,7 @@ interface LiveBroker {
   readonly logId: string | undefined
   readonly channel: Channel
   readonly haServerAddr: string
+  readonly directAddrs: string[] | undefined
   readonly dataVersion: DataVersion
   readonly filterServers: readonly string[]
   readonly heartbeatTimeoutMs: number
@@ -273,7 +276,13 @@ export class RouteTable {
   clusterInfo(view: AddressView = 'stock'): ClusterInfo {
     return {
       brokerAddrTable: new Map(
-        [...this.#groups].map(([name, group]) => [name, brokerDataOf(group, group.addresses, view)]),
+        [...this.#groups].map(([name, group]) => [
+          name,
+          {
+            ...brokerDataOf(group, group.addresses, view),
+            raftmqDirectAddrs: view === 'nodes' ? this.#directAddrs(group) : undefined,
+          },
+        ]),
       ),
       clusterAddrTable: this.#clusters(),
     }
@@ -304,6 +313,15 @@ export class RouteTable {
     const topicList = new Set([...this.#clusters()].flatMap(([cluster, names]) => [cluster, ...names]))
     const [first] = [...this.#groups.values()].flatMap((group) => [...group.addresses.values()])
     return { topicList: [...topicList], brokerAddr: first }
+  }
+
+  #directAddrs({ cluster: clusterName, addresses }: Group): BrokerData['raftmqDirectAddrs'] {
+    const found = new Map<string, string[]>()
+    for (const brokerAddr of addresses.values()) {
+      const direct = this.#live.get(keyOf({ clusterName, brokerAddr }))?.directAddrs
+      if (direct !== undefined) found.set(brokerAddr, direct)
+    }
+    return found.size === 0 ? undefined : found
   }
 
   /** Names of broker groups by cluster. */
@@ -461,7 +479,7 @@ export class RouteTable {
     const live =
       address === undefined ? undefined : this.#live.get(keyOf({ clusterName: group.cluster, brokerAddr: address }))
     if (address === undefined || live === undefined) return { kind: 'registered' }
-    return { kind: 'registered', leader: { address, haServerAddr: live.haServerAddr } }
+    return { kind: 'registered', leader: { address, haServerAddr: live.haServerAddr, directAddrs: live.directAddrs } }
   }
 
   #dropAll(matches: (live: LiveBroker) => boolean): BrokerIdentity[] {
@@ -532,6 +550,7 @@ function liveOf(registration: Registration, nowMs: number): LiveBroker {
     logId: registration.logId,
     channel: registration.channel,
     haServerAddr: registration.haServerAddr,
+    directAddrs: registration.directAddrs,
     dataVersion: registration.topics.dataVersion ?? noDataVersion,
     filterServers: registration.filterServers,
     heartbeatTimeoutMs: Math.min(registration.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS, HEARTBEAT_TIMEOUT_MS),
@@ -549,7 +568,15 @@ function brokerDataOf(group: Group, addresses: ReadonlyMap<number, string>, view
     brokerAddrs.set(LEADER_ID, stable.address)
   }
   const raftmqStableAddr = view === 'nodes' ? stable?.address : undefined
-  return { brokerAddrs, brokerName, cluster, enableActingMaster, raftmqStableAddr, zoneName }
+  return {
+    brokerAddrs,
+    brokerName,
+    cluster,
+    enableActingMaster,
+    raftmqDirectAddrs: undefined,
+    raftmqStableAddr,
+    zoneName,
+  }
 }
 
 function withActingLeader(addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> {

@@ -3,6 +3,7 @@ import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 import type { Operation } from '../broker/foundation/api/operation.ts'
 import type { OtherGroups } from '../broker/foundation/api/other-groups.ts'
 import { brokerError } from '../broker/foundation/common/errors.ts'
+import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import { controlsAccess } from '../broker/foundation/config/options-access.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { Leadership } from '../broker/foundation/replication/leadership.ts'
@@ -88,6 +89,7 @@ export class ClusterAccess {
       operations: this.#deps.operations,
       connectionLimitOf: this.#deps.connectionLimitOf,
       brokerName: options.brokerName,
+      address: formatAddress(options.advertised),
       nodeIdentity: nodeIdentityOf(options, parts),
       enforces: {
         authentication: options.authenticationEnabled || options.aclEnable,

@@ -13,6 +13,8 @@ export interface RegisteredSelf {
   readonly brokerName: string
   /** Advertised to clients, `host:port`. */
   readonly address: string
+  /** Set if `address` has another port. */
+  readonly listenPort?: number | undefined
   /** The group's load balancer, `host:port`. */
   readonly stableAddress?: string | undefined
   /** Advertised to peers, `host:port`. */
@@ -53,15 +55,14 @@ export interface Registration {
 const PARTIAL = '@partial'
 
 export function selfOf(options: BrokerOptions): RegisteredSelf {
-  const { role, brokerIP1, brokerIP2, haListenPort, peerListen } = options
+  const { role, brokerIP2, haListenPort, peerListen } = options
   return {
     clusterName: options.brokerClusterName,
     brokerName: options.brokerName,
     address: formatAddress(options.advertised),
+    listenPort: options.listenPort === options.advertised.port ? undefined : options.listenPort,
     stableAddress: options.stableAddress && formatAddress(options.stableAddress),
-    haAddress: formatAddress(
-      role === undefined ? { host: brokerIP1, port: peerListen.port } : { host: brokerIP2, port: haListenPort },
-    ),
+    haAddress: formatAddress({ host: brokerIP2, port: role === undefined ? peerListen.port : haListenPort }),
     followerId: followerId(options),
     isSlave: role === 'slave',
     get permission() {
@@ -108,6 +109,7 @@ export function registerRequest(self: RegisteredSelf, registration: Registration
     ...(self.stableAddress === undefined
       ? {}
       : { raftmqStableAddr: self.stableAddress, raftmqFollowerId: self.followerId }),
+    raftmqListenPort: self.listenPort,
     raftmqComplete: registration.isComplete,
     raftmqPage: registration.page,
     raftmqControlsAccess: registration.controlsAccess,

@@ -139,7 +139,7 @@ export class SlaveNode implements RunningBroker {
   async #joinMaster(): Promise<void> {
     const master = await this.#finder.find()
     const node = this.#node
-    node?.dialMaster(this.#options.haMasterAddress ?? master.haAddress)
+    node?.dialMaster(this.#options.haMasterAddress ?? this.#finder.replicationAddressOf(master))
     const id = await this.#finder.join(master, { id: node?.id, clusterId: node?.clusterId ?? undefined })
     if (node !== undefined || this.#isClosed) return
     this.#parts.log.info({ id, master: master.address }, 'joined the master')
@@ -151,7 +151,7 @@ export class SlaveNode implements RunningBroker {
       this.#ended.resolve(toError(error))
       return
     }
-    this.#node?.dialMaster(this.#options.haMasterAddress ?? master.haAddress)
+    this.#node?.dialMaster(this.#options.haMasterAddress ?? this.#finder.replicationAddressOf(master))
   }
 
   async #run(id: string): Promise<void> {

@@ -129,6 +129,7 @@ describe('body codec', () => {
           brokerName: 'b',
           cluster: 'c',
           enableActingMaster: false,
+          raftmqDirectAddrs: undefined,
           raftmqStableAddr: undefined,
           zoneName: undefined,
         },

@@ -55,7 +55,7 @@ function createFixture(responses: Readonly<Record<string, FakeResponse>>): Fixtu
   return { finder, requests }
 }
 
-const master = { address: '10.0.0.1:10911', haAddress: { host: '10.0.0.1', port: 10_912 } }
+const master = { address: '10.0.0.1:10911', haAddress: { host: '10.0.0.1', port: 10_912 }, directAddresses: [] }
 const masterFields = { masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' }
 
 test('a slave finds its master in the registration response of any name server', async () => {
@@ -94,4 +94,13 @@ test('a rejected join reports the reason from the master', async () => {
     code: 'BROKER_REJECTED',
     message: 'the master at 10.0.0.1:10911 rejected the join request: another cluster',
   })
+})
+
+test('with a stock name server, a slave joins at the brokerIP2 of a master whose brokerIP1 it cannot reach', async () => {
+  const { finder, requests } = createFixture({
+    'ns1:9876': { code: 0, fields: { ...masterFields, masterAddr: 'public:30911' } },
+    '10.0.0.1:10911': { code: 0, fields: { id: 'n1' } },
+  })
+  expect(await finder.join(await finder.find(), { id: undefined, clusterId: undefined })).toBe('n1')
+  expect(requests.at(-1)?.request.header).toMatchObject({ masterAddress: 'public:30911' })
 })

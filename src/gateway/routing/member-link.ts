@@ -24,6 +24,8 @@ export interface LinkDeps {
 export interface MemberLinkDeps extends LinkDeps {
   readonly brokerName: string
   readonly address: string
+  /** Where else to try a member that does not accept this proxy at its advertised address. */
+  readonly directAddressesOf?: (address: string) => readonly string[] | undefined
   /** For the requests that the node sends to clients. */
   readonly routes: readonly Route<unknown>[]
   /** `status` or `connection` has changed. */
@@ -34,6 +36,7 @@ const KEEP_ALIVE_MS = 2_000
 const REDIAL_MS = 200
 /** A stock broker may be replaced by a node at the same address. */
 const FOREIGN_REDIAL_MS = 30_000
+const DIRECT_ADDRESSES_MAX = 2
 const CONNECT_TIMEOUT_MS = 1_000
 /** A connection is closed after this long without input. An election is noticed without it. */
 const SILENCE_MS = 5_000
@@ -55,12 +58,15 @@ export class MemberLink {
   readonly #prover: ProvingClient
   /** Undefined while a HELLO is in flight. */
   #timer: Timer | undefined
+  /** The address of the current connection. */
+  #dialled: string
   #isClosed = false
 
   constructor(deps: MemberLinkDeps) {
     const { clock, log, sockets, changed } = deps
     this.#deps = deps
     this.address = deps.address
+    this.#dialled = deps.address
     const statusRoute = route({
       code: RelayCode.STATUS,
       request: EmptyHeader,
@@ -78,8 +84,9 @@ export class MemberLink {
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       limits: { frameBytesMax: RESPONSE_BYTES_MAX },
       router: new Router({ routes: [statusRoute, ...deps.routes], log }),
-      onConnection: (connection) =>
+      onConnection: (connection, address) =>
         connection.onClose(() => {
+          if (address !== this.#dialled) return
           this.status = undefined
           this.forwardsToTerm = 0
           if (this.#timer !== undefined) this.#helloAfter(REDIAL_MS)
@@ -91,7 +98,7 @@ export class MemberLink {
   }
 
   get connection(): Connection | undefined {
-    return this.#client.existing(this.address)
+    return this.#client.existing(this.#dialled)
   }
 
   close(): void {
@@ -101,24 +108,39 @@ export class MemberLink {
   }
 
   async #hello(): Promise<void> {
-    const { brokerName, address, log } = this.#deps
+    const { brokerName, address, directAddressesOf, log } = this.#deps
     this.#timer = undefined
-    try {
-      const request = { code: RelayCode.HELLO, header: { brokerName, ...this.#deps.requires } }
-      const { code, remark = '', fields } = await this.#prover.invoke(address, request, SILENCE_MS)
-      const isTransient = code === ResponseCode.SYSTEM_BUSY || code === ResponseCode.SERVICE_NOT_AVAILABLE
-      const refusal = code === ResponseCode.SUCCESS || isTransient ? undefined : remark.trim()
-      this.isForeign = refusal !== undefined && fields.get(REFUSED_BY_NODE) === undefined
-      if (refusal !== undefined && refusal !== this.refusal)
-        log[this.isForeign ? 'info' : 'error'](
-          { brokerName, address, reason: refusal },
-          'a broker node refuses this proxy',
-        )
-      this.refusal = refusal
-    } catch (error) {
-      log.debug({ brokerName, address, reason: errorMessage(error) }, 'a broker node is unreachable')
-      this.#client.closeIfUnresponsive(address, SILENCE_MS)
+    const candidates =
+      this.status === undefined
+        ? [address, ...(directAddressesOf?.(address) ?? []).slice(0, DIRECT_ADDRESSES_MAX)]
+        : [this.#dialled]
+    let verdict: Pick<MemberLink, 'refusal' | 'isForeign'> | undefined
+    for (const candidate of candidates) {
+      if (this.#isClosed) return
+      const previous = this.#dialled
+      this.#dialled = candidate
+      if (previous !== candidate) this.#client.disconnect(previous, 'trying another address')
+      // A direct address may belong to an unrelated node in this network, which must refuse even if its group has the same name.
+      const target = candidate === address ? { brokerName } : { member: `${brokerName} ${address}` }
+      try {
+        const request = { code: RelayCode.HELLO, header: { ...target, ...this.#deps.requires } }
+        const { code, remark = '', fields } = await this.#prover.invoke(candidate, request, SILENCE_MS)
+        const isTransient = code === ResponseCode.SYSTEM_BUSY || code === ResponseCode.SERVICE_NOT_AVAILABLE
+        if (code === ResponseCode.SUCCESS || isTransient) verdict = { refusal: undefined, isForeign: false }
+        else if (candidate === address)
+          verdict = { refusal: remark.trim(), isForeign: fields.get(REFUSED_BY_NODE) === undefined }
+        if (code === ResponseCode.SUCCESS) break
+      } catch (error) {
+        log.debug({ brokerName, address: candidate, reason: errorMessage(error) }, 'a broker node is unreachable')
+        this.#client.closeIfUnresponsive(candidate, SILENCE_MS)
+      }
+      if (this.status !== undefined) break
     }
+    const { refusal, isForeign } = verdict ?? this
+    if (refusal !== undefined && refusal !== this.refusal)
+      log[isForeign ? 'info' : 'error']({ brokerName, address, reason: refusal }, 'a broker node refuses this proxy')
+    this.refusal = refusal
+    this.isForeign = isForeign
     if (this.isForeign) return this.#helloAfter(FOREIGN_REDIAL_MS)
     this.#helloAfter(this.status === undefined && this.refusal === undefined ? REDIAL_MS : KEEP_ALIVE_MS)
   }

@@ -54,6 +54,8 @@ export interface RelayServerDeps {
   /** The operations of this build, by name. */
   readonly operations: ReadonlyMap<string, Operation>
   readonly brokerName: string
+  /** This node's advertised `host:port`. */
+  readonly address: string
   /** A user's connection quota, or Infinity. Proxies learn it from the response to each successful call. */
   readonly connectionLimitOf: (username: string) => number
   /** What a proxy must present. */
@@ -101,10 +103,10 @@ export class RelayServer {
 
   #hello(call: Call): Reply {
     const { connection } = call
-    const { brokerName } = this.#deps
+    const { brokerName, address } = this.#deps
     const rejection = this.#checkIdentity(call)
     if (rejection !== undefined) return rejection
-    if (call.fields.get('brokerName') !== brokerName)
+    if (call.fields.get('brokerName') !== brokerName && call.fields.get('member') !== `${brokerName} ${address}`)
       return { code: ResponseCode.SYSTEM_ERROR, remark: `this node belongs to ${brokerName}` }
     for (const [check, isEnforced] of Object.entries(this.#deps.enforces)) {
       if (isEnforced || call.fields.get(check) !== 'true') continue

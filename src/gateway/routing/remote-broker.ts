@@ -17,7 +17,7 @@ import { type Route, route } from '../../remoting/route.ts'
 import { BudgetedMap } from '../../broker/foundation/limits/budgeted-map.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
-import { type LinkDeps, MemberLink } from './member-link.ts'
+import { type LinkDeps, MemberLink, type MemberLinkDeps } from './member-link.ts'
 import {
   messageOf,
   outcomeOf,
@@ -28,7 +28,7 @@ import {
   MAY_FORWARD,
 } from './relay-protocol.ts'
 
-export interface RemoteBrokerDeps extends LinkDeps {
+export interface RemoteBrokerDeps extends LinkDeps, Pick<MemberLinkDeps, 'directAddressesOf'> {
   readonly brokerName: string
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
   /** Whether to call through a follower while the leader is unreachable from here. Reads may then be slightly behind. */

@@ -1,5 +1,5 @@
 /** Headers for RaftMQ's membership requests. */
-import { name, optional, required } from '../../net/shape.ts'
+import { flag, name, optional, required } from '../../net/shape.ts'
 import { defineHeader, type HeaderOf } from '../header.ts'
 
 /**
@@ -19,6 +19,10 @@ export const JoinMasterRequestHeader = defineHeader({
   peerAddress: required(name),
   id: optional(name),
   clusterId: optional(name),
+  /** The master's advertised address, if the request goes to another one. Any other node refuses it. */
+  masterAddress: optional(name),
+  /** The source of the request replaces the host of `peerAddress`. */
+  usesSourceHost: optional(flag),
 })
 export type JoinMasterRequestHeader = HeaderOf<typeof JoinMasterRequestHeader.fields>
 

@@ -45,12 +45,16 @@ export const RegisterBrokerRequestHeader = defineHeader({
   raftmqStableAddr: optional(name),
   /** With `raftmqStableAddr`: the id under which the node is listed even while it is the leader. */
   raftmqFollowerId: optional(integer),
+  /** The port on which the node listens, if `brokerAddr` has another. */
+  raftmqListenPort: optional(integer),
 })
 export type RegisterBrokerRequestHeader = HeaderOf<typeof RegisterBrokerRequestHeader.fields>
 
 export const RegisterBrokerResponseHeader = defineHeader({
   haServerAddr: optional(name),
   masterAddr: optional(name),
+  /** The master's `raftmqDirectAddrs`, separated by semicolons. */
+  raftmqDirectAddrs: optional(name),
   /** The name server verified the node identity. */
   raftmqIdentified: optional(flag),
   /** Echoes the request's `raftmqStableAddr`, so that the broker can detect a name server that ignores it. */

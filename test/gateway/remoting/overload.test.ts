@@ -46,6 +46,7 @@ function leader() {
     leadership: { isReady: true, isAlone: false, isReadOnly: false, isServing: true, term: 1, onChange() {} },
     operations: operationsByName,
     brokerName: 'broker-a',
+    address: '127.0.0.1:10911',
     connectionLimitOf: () => Infinity,
     nodeIdentity: 'none',
     enforces: { authentication: false, authorization: false },

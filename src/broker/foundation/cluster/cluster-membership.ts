@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { OtherGroups } from '../api/other-groups.ts'
+import { controlsAccess } from '../config/options-access.ts'
 import { brokerError } from '../common/errors.ts'
 import { brokerGroupCommands, type BrokerGroups } from './broker-groups.ts'
 import { clusterCommands } from './cluster-state.ts'
@@ -29,7 +30,9 @@ export interface ClusterMembershipDeps extends MetadataCopierDeps, GroupContacts
   readonly listGroups: () => Promise<GroupListing>
   readonly replica: OwnAddressesDeps['replica'] & { readonly clusterId: string | null }
   readonly identity: OwnAddressesDeps['identity']
-  readonly options: { readonly metadataBrokerName: string }
+  readonly options: { readonly metadataBrokerName: string; readonly role: string | undefined } & Parameters<
+    typeof controlsAccess
+  >[0]
   readonly uniqueId: () => string
   readonly clock: Clock
   readonly log: Log
@@ -39,6 +42,8 @@ export interface ClusterMembershipDeps extends MetadataCopierDeps, GroupContacts
 const LISTING_SETTLE_MS = 2_000
 /** Longer than two of the periods at which groups exchange their status. */
 const SOURCE_SILENCE_MS = 5_000
+/** How long a new master waits for listed groups that it cannot reach. It is much longer than an election. */
+const FOUNDING_WAIT_MS = 15_000
 
 export const unavailable = (message: string): Error => brokerError('BROKER_METADATA_UNAVAILABLE', message)
 
@@ -52,6 +57,8 @@ export class ClusterMembership {
   readonly #addresses: () => Promise<GroupAddresses>
   /** A position that another group has reported, and that was ahead of this group's although this one was the metadata group. */
   #supersededBy: Position | undefined
+  /** Since when a listed group has kept this one from founding a cluster. */
+  #blockedSinceMs: number | undefined
   #sourceHeardMs = -Infinity
   /**
    * The monotonic time from which the name servers can be assumed to list every running group. Undefined while all of them have responded.
@@ -261,7 +268,14 @@ export class ClusterMembership {
     const silent = [...names, options.metadataBrokerName].filter(
       (name) => name !== '' && name !== this.#name && !statuses.has(name) && !otherGroups.isForeign(name),
     )
+    this.#blockedSinceMs = silent.length === 0 ? undefined : (this.#blockedSinceMs ?? nowMs)
+    // RocketMQ's masters need not reach each other. With access control, a separate cluster would revive the initial users.
+    const isWaitOver =
+      options.role === 'master' &&
+      !controlsAccess(options) &&
+      nowMs - (this.#blockedSinceMs ?? nowMs) >= FOUNDING_WAIT_MS
     const decision = decide({
+      isWaitOver,
       ownName: this.#name,
       configuredSource: options.metadataBrokerName,
       clusterId: clusterState.position?.clusterId,
@@ -271,6 +285,11 @@ export class ClusterMembership {
     })
     if (decision.kind === 'wait') throw unavailable(`${this.#name} has not joined a cluster: ${decision.reason}`)
     if (decision.kind === 'join') return this.join(decision.holder, '')
+    if (isWaitOver)
+      this.#deps.log.warn(
+        { groups: silent },
+        'founding a separate cluster, because these groups do not respond; check brokerIP1, brokerIP2 and the cluster secret',
+      )
     await Promise.all([
       proposals.command(brokerGroupCommands.register({ name: this.#name, generation: 0, ...addresses })),
       proposals.command(clusterCommands.found(this.#name, uniqueId(), this.#logId)),

@@ -29,6 +29,8 @@ export interface Surroundings {
   readonly silent: ReadonlyMap<string, string>
   /** The name servers have been reachable for long enough to list every running group. */
   readonly isListingSettled: boolean
+  /** The silent groups count as down. */
+  readonly isWaitOver?: boolean
 }
 
 export type Decision =
@@ -52,7 +54,7 @@ export function decide({ ownName, configuredSource, clusterId, statuses, silent,
     return wait(`${configuredSource} (metadataBrokerName) ${silent.get(configuredSource) ?? 'has no cluster yet'}`)
   const remedy = `to found a cluster anyway, set metadataBrokerName=${ownName}`
   if (!rest.isListingSettled) return wait(`the name servers have not listed the running groups yet; ${remedy}`)
-  for (const [name, reason] of silent) return wait(`${name} ${reason}; ${remedy}`)
+  if (rest.isWaitOver !== true) for (const [name, reason] of silent) return wait(`${name} ${reason}; ${remedy}`)
   for (const [name, other] of statuses) {
     const founder = other.position?.metadataGroup ?? (other.configuredSource || (name < ownName ? name : ownName))
     if (founder !== ownName && !other.isRemoved) return wait(`${founder} is expected to found the cluster; ${remedy}`)

@@ -13,7 +13,7 @@ export const slaveOptions = {
   }),
   brokerIP2: optional(advertisedHost, {
     defaultDoc: 'brokerIP1',
-    doc: 'Host advertised for replication between a master and its slaves.',
+    doc: 'Host advertised for replication between a master and its slaves. Brokers and proxies also try it if they cannot reach brokerIP1.',
   }),
   haMasterAddress: optional(address, {
     doc: 'On a SLAVE, the replication address of its master. Overrides the `haServerAddr` returned by the name server.',

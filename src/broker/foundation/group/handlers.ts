@@ -48,12 +48,19 @@ export function groupHandlers(deps: GroupHandlersDeps): GroupHandlers {
       return deps.group.promotions.verify(promoted).then(() => members.change(change))
     },
 
-    joinMaster: ({ id, clusterId, peerAddress }) =>
-      deps.group.slaves.join({
+    joinMaster({ id, clusterId, peerAddress, masterAddress, usesSourceHost }, { session }) {
+      const { address } = deps.identity
+      if (masterAddress !== undefined && masterAddress !== address)
+        throw brokerError('BROKER_REJECTED', `this node is ${address}, not ${masterAddress}`)
+      const port = usesSourceHost === true ? parseAddress(peerAddress)?.port : undefined
+      return deps.group.slaves.join({
         id: id === undefined ? id : checkedId(id),
         clusterId,
-        peerAddress: checkedAddress(peerAddress),
-      }),
+        peerAddress: checkedAddress(
+          port === undefined ? peerAddress : formatAddress({ host: session.remoteHost, port }),
+        ),
+      })
+    },
   }
 }
 

@@ -63,7 +63,13 @@ export const groupOperations = defineOperations({
   }),
   /** Adds a slave to its master's group and returns its node id. */
   joinMaster: operation({
-    request: shape({ peerAddress: field.shortText, id: maybe(field.name), clusterId: maybe(field.name) }),
+    request: shape({
+      peerAddress: field.shortText,
+      id: maybe(field.name),
+      clusterId: maybe(field.name),
+      masterAddress: maybe(field.shortText),
+      usesSourceHost: maybe(isBoolean),
+    }),
     result: isString,
     runsOn: 'leader',
     permissions: onCluster('Update'),

@@ -150,6 +150,11 @@ test.each<[string, Partial<Surroundings>, string]>([
   ['is named by the other group', { statuses: new Map([['a', { ...unfounded, configuredSource: 'b' }]]) }, 'found'],
   ['names another group', { configuredSource: 'c' }, 'wait'],
   ['names itself', { configuredSource: 'b', isListingSettled: false }, 'found'],
+  [
+    'has waited long enough for a silent group',
+    { silent: new Map([['a', 'is unreachable']]), isWaitOver: true },
+    'found',
+  ],
   ['has begun to copy a cluster', { configuredSource: 'b', clusterId: 'id' }, 'wait'],
 ])('a new group that %s', (_title, overrides, kind) => {
   const alone = { ownName: 'b', configuredSource: '', clusterId: undefined, statuses: new Map(), silent: new Map() }

@@ -474,6 +474,24 @@ describe('master and slave configured by RocketMQ files', () => {
     await until('the message is consumed', () => received.includes('new'))
   })
 
+  test.each([{ brokerIP2: '127.0.0.1' }, {}])(
+    'brokers that cannot reach each other at brokerIP1 form one cluster, with %o',
+    async (more) => {
+      // Nothing listens on this loopback address.
+      const published = (raftAdvertisedPort: string) => ({ brokerIP1: '127.0.0.9', raftAdvertisedPort, ...more })
+      const master = await startNode('ASYNC_MASTER', published('1'))
+      await until('the master is ready', () => master.running?.status.isReady === true)
+      const slave = await startNode('SLAVE', published('2'))
+      const other = await startNode('ASYNC_MASTER', {
+        brokerName: 'broker-b',
+        metadataBrokerName: 'broker-a',
+        ...published('3'),
+      })
+      await until('the others are ready', () => [slave, other].every(({ running }) => running?.status.isReady === true))
+      await untilCommitted(master, slave)
+    },
+  )
+
   test('haMasterAddress overrides the address from the name server', async () => {
     // An unreachable documentation address (RFC 5737).
     const master = await startNode('ASYNC_MASTER', { brokerIP2: '192.0.2.1' })
