@@ -371,7 +371,8 @@ export class BrokerNode implements RunningBroker {
         core.replica.status().isSynced ||
         (leadership.view.leader === null && network.peers.rejections.some(({ reason }) => isNameMismatch(reason))),
       isWithdrawn: () => this.#isRemovedFromCluster,
-      logId: () => core.replica.clusterId,
+      // Under the original's id, a copy of a group would take over its routes as soon as it had a higher term.
+      logId: () => (network.isGroupDisplaced ? `${core.replica.clusterId}-moved` : core.replica.clusterId),
       topics: tables.topics,
       queueLocations: tables.queueLocations,
       changed: () => this.#publishStatus(),

@@ -128,6 +128,7 @@ export class NodeNetwork {
       }),
       addresses: this.#addresses.configured,
       hasRoute: (peer, advertised) => this.#addresses.hasRoute(peer, advertised),
+      recordedAddress: (peer) => this.#addresses.recorded(peer),
       listen: options.peerListen,
       auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
       network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: PEER_SOCKET_LIMITS }),
@@ -270,8 +271,21 @@ export class NodeNetwork {
 
   /** Updates the peer connections after a membership change. */
   membersChanged(current: MembershipEntry, committed: MembershipEntry): void {
+    const { options, parts } = this.#deps
+    const wasDisplaced = this.#addresses.isDisplaced
     this.#link(this.#addresses.membersChanged(current, committed))
+    if (this.#addresses.isDisplaced && !wasDisplaced)
+      parts.log.warn(
+        { recorded: this.#addresses.recorded(options.nodeId) },
+        'the log has another address for this node than dLegerPeers, so it dials its peers as dLegerPeers lists them; ' +
+          'record each new address with raftmq member move, and give a copy of a group its own name servers',
+      )
     this.#deps.groupClock.votersChanged(current.membership.voters)
+  }
+
+  /** See `PeerAddresses.isGroupDisplaced`. */
+  get isGroupDisplaced(): boolean {
+    return this.#addresses.isGroupDisplaced
   }
 
   /** Overrides the address of `peer`. Used when a slave discovers its master. */

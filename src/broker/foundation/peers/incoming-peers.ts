@@ -21,6 +21,9 @@ import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 export interface IncomingPeersDeps {
   readonly identity: () => Identity
   readonly members: () => KnownMembers
+  readonly recordedAddress: (peer: string) => string | undefined
+  /** Whether the process that sent `hello` still responds to this node. */
+  readonly isAlive: (hello: Hello) => boolean
   readonly auth: PeerAuth | undefined
   readonly log: Log
   readonly warnings: RateLimitedLogger
@@ -37,6 +40,7 @@ export interface IncomingPeersDeps {
 }
 
 interface InboundPeer {
+  readonly hello: Hello
   readonly from: string
   readonly linkKind: LinkKind
   /** The peer was permanently removed, so its Raft messages are ignored. */
@@ -147,17 +151,39 @@ export class IncomingPeers {
     const send = (kind: PeerFrameKind, response: Hello | Rejection): void =>
       void socket.send(kind, response, proofs === undefined ? [] : [proofs.ofAcceptor(response)])
     const { from, linkKind } = hello
-    const rejection = rejectionOf(own, hello, members)
+    const rejection = rejectionOf(own, hello, members) ?? this.#rejectionOfCopy(socket, hello)
     if (rejection !== undefined) return send(PeerFrameKind.rejection, rejection)
     if (!members.ids.has(from) && this.#connections.size >= CONNECTIONS_MAX) {
       return send(PeerFrameKind.rejection, { reason: 'too many peers are connected', isRemoved: false })
     }
     this.#closePrevious(from, linkKind)
-    this.#connections.set(socket, { from, linkKind, isRemoved: false })
+    this.#connections.set(socket, { hello, from, linkKind, isRemoved: false })
     this.#handshakes.delete(socket)
     socket.admit(linkKind === 'service')
     this.#deps.onHello(hello)
     send(PeerFrameKind.welcome, helloOf(own, from, linkKind))
+  }
+
+  /**
+   * A member cannot run in two places, so a process in another place does not replace one that still responds, unless only the
+   * new one is at the recorded address. A restart in place is never delayed.
+   */
+  #rejectionOfCopy({ remoteHost }: PeerSocket, { from, incarnation, peerAddress }: Hello): Rejection | undefined {
+    const { recordedAddress, isAlive, warnings } = this.#deps
+    for (const [socket, { hello }] of this.#connections) {
+      if (hello.from !== from || hello.incarnation === incarnation || !isAlive(hello)) continue
+      const mayReplace =
+        peerAddress === hello.peerAddress
+          ? remoteHost === socket.remoteHost
+          : peerAddress !== undefined && peerAddress === recordedAddress(from)
+      if (mayReplace) continue
+      warnings.warn({ peer: from, remoteHost }, 'rejected a second process with the id of a running member')
+      const reason =
+        `${from} is already running at ${hello.peerAddress ?? socket.remoteHost}: stop that node to move it; ` +
+        'on a copy, list only the copies in dLegerPeers and namesrvAddr'
+      return { reason, isRemoved: false }
+    }
+    return undefined
   }
 
   /**

@@ -6,7 +6,7 @@ import { formatAddress, parseAddress } from '../config/options-values.ts'
 import type { PeerAddress } from './peer-link.ts'
 import type { PeerMembers } from './peers.ts'
 
-type AddressOptions = Pick<BrokerOptions, 'nodeId' | 'peers' | 'dialPeers'>
+type AddressOptions = Pick<BrokerOptions, 'role' | 'nodeId' | 'peers' | 'dialPeers'>
 
 export class PeerAddresses {
   readonly #options: AddressOptions
@@ -14,6 +14,8 @@ export class PeerAddresses {
   readonly #overrides = new Map<string, PeerAddress>()
   /** The committed and the latest membership. Empty until the log provides them. */
   #members: readonly MembershipEntry[] = []
+  /** The addresses in the log when this process first read it. */
+  #inherited: Readonly<Record<string, string>> | undefined
   #own: string | undefined
 
   constructor(options: AddressOptions) {
@@ -21,9 +23,30 @@ export class PeerAddresses {
     this.#own = configuredPeerAddresses(options).get(options.nodeId)
   }
 
-  /** This node's advertised peer address, as `host:port`. */
+  /** This node's advertised peer address, as `host:port`. A displaced node has none, because its original may be there. */
   get own(): string | undefined {
-    return this.#own
+    return this.isDisplaced ? undefined : this.#own
+  }
+
+  /** Whether the file and the log disagree on where this member is: it has moved, or it runs on a copy of another machine. */
+  get isDisplaced(): boolean {
+    return this.#options.role === undefined && this.#differs(this.#options.nodeId)
+  }
+
+  /** Whether they disagree on every member of a group of several. */
+  get isGroupDisplaced(): boolean {
+    const members = this.#options.peers.filter(({ id }) => this.recorded(id) !== undefined)
+    return this.isDisplaced && members.length > 1 && members.every(({ id }) => this.#differs(id))
+  }
+
+  /** The address of a member in the latest membership. */
+  recorded(id: string): string | undefined {
+    return this.#members.at(-1)?.membership.addresses?.[id]
+  }
+
+  #differs(id: string): boolean {
+    const recorded = this.recorded(id)
+    return recorded !== undefined && recorded !== configuredPeerAddresses(this.#options).get(id)
   }
 
   /** The addresses to connect to, according to the configuration file. */
@@ -39,6 +62,7 @@ export class PeerAddresses {
    */
   membersChanged(current: MembershipEntry, committed: MembershipEntry): PeerMembers | undefined {
     this.#members = [committed, current]
+    if (current.index > 0) this.#inherited ??= current.membership.addresses
     return this.#linked()
   }
 
@@ -68,9 +92,11 @@ export class PeerAddresses {
         if (address === undefined) continue
         const fromConfig = dialled.get(id)
         // The file may override the route to a peer. If the log has a different address, either may be stale, so try
-        // both.
+        // both. A displaced node does not, because a copy would find the original group at the addresses that it has inherited.
+        const isFileOnly =
+          advertised === configured.get(id) || (this.isDisplaced && advertised === this.#inherited?.[id])
         if (fromConfig === undefined) addresses.set(id, address)
-        else addresses.set(id, advertised === configured.get(id) ? fromConfig : { ...address, fallback: fromConfig })
+        else addresses.set(id, isFileOnly ? fromConfig : { ...address, fallback: fromConfig })
         if (id === this.#options.nodeId) this.#own = advertised
       }
     }

@@ -174,6 +174,11 @@ export class PeerLink {
     if (this.#open && this.#incarnation !== incarnation) this.#socket?.close()
   }
 
+  /** Whether this process of the peer has responded recently. An idle link is pinged at every second check. */
+  isAnsweredBy(incarnation: string): boolean {
+    return this.#open && this.#incarnation === incarnation && this.#silentChecks <= 2
+  }
+
   /** Records a response to traffic on this link, which may have arrived over another connection. */
   markAlive(): void {
     this.#silentChecks = 0

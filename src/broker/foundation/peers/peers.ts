@@ -44,6 +44,8 @@ export interface PeersDeps {
   readonly addresses: ReadonlyMap<string, PeerAddress>
   /** See `PeerAddresses.hasRoute`. */
   readonly hasRoute?: (peer: string, advertised: string) => boolean
+  /** See `PeerAddresses.recorded`. */
+  readonly recordedAddress?: (peer: string) => string | undefined
   readonly listen: PeerAddress
   /** Undefined without a cluster secret. */
   readonly auth?: PeerAuth | undefined
@@ -103,6 +105,9 @@ export class Peers {
     this.#incoming = new IncomingPeers({
       identity: deps.identity,
       members: () => this.#members,
+      recordedAddress: (peer) => deps.recordedAddress?.(peer),
+      isAlive: ({ from, incarnation }) =>
+        [this.#links.raft(from), this.#links.service(from)].some((link) => link?.isAnsweredBy(incarnation)),
       auth: deps.auth,
       log: deps.log,
       warnings: this.#warnings,
