@@ -45,6 +45,7 @@ const chaos = [
   { name: 'chaos', args: ['--scenario', 'partition-follower-10min', '--scenario', 'flapping-10min', '--record'] },
   { name: 'haproxy', args: [] },
   { name: 'chaos-failover', args: [] },
+  { name: 'chaos-failover', args: ['--partial'] },
 ]
 
 const chaosModes = [

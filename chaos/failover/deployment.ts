@@ -11,7 +11,17 @@ import { CLIENT_HOST, createBridge, Host, peersOnPort } from './hosts.ts'
 import type { ClientName, FaultName } from './plan.ts'
 
 /** The namespaces are private, so the ports are free. */
-const PORT = { broker: 10_911, health: 10_914, peer: 40_911, proxy: 8_080, grpc: 8_081, namesrv: 9_876 } as const
+export const PORT = {
+  broker: 10_911,
+  health: 10_914,
+  peer: 40_911,
+  proxy: 8_080,
+  grpc: 8_081,
+  namesrv: 9_876,
+  mqtt: 1_883,
+  amqp: 5_672,
+  metrics: 5_557,
+} as const
 export const NAMESRV = `${CLIENT_HOST}:${PORT.namesrv}`
 
 /** A process on a host, which can be restarted. */
@@ -40,12 +50,12 @@ export class Server {
     else if (fault === 'pause') this.#child.kill('SIGCONT')
     else this.#child = this.#start()
   }
+}
 
-  passes(path: string): Promise<boolean> {
-    return fetch(`http://${this.host.address}:${PORT.health}${path}`, { signal: AbortSignal.timeout(1_000) })
-      .then((response) => response.text().then(() => response.ok))
-      .catch(() => false)
-  }
+export function passes({ address }: Host, path: string): Promise<boolean> {
+  return fetch(`http://${address}:${PORT.health}${path}`, { signal: AbortSignal.timeout(1_000) })
+    .then((response) => response.text().then(() => response.ok))
+    .catch(() => false)
 }
 
 export interface Deployment {

@@ -3,8 +3,9 @@ import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_proces
 import { once } from 'node:events'
 import { promisify } from 'node:util'
 
-const SUBNET = '10.77.0'
+export const SUBNET = '10.77.0'
 export const CLIENT_HOST = `${SUBNET}.1`
+export const CLIENT_LINK = 'host1'
 
 /** Why this machine cannot build the network, or undefined if it can. */
 export function missingNamespaces(): string | undefined {
@@ -14,15 +15,17 @@ export function missingNamespaces(): string | undefined {
     : 'needs root on Linux, iproute2 and util-linux, to create network namespaces'
 }
 
-async function shell(script: string, prefix: readonly string[] = []): Promise<string> {
+export async function shell(script: string, prefix: readonly string[] = []): Promise<string> {
   const [command, ...args] = [...prefix, 'sh', '-ec', script]
   return (await promisify(execFile)(command, args)).stdout
 }
 
+/** This host joins the bridge through a link like any other, so that faults can apply to it. Only that link answers ARP. */
 export const createBridge = (): Promise<unknown> =>
-  shell(
-    `ip link set lo up; ip link add br0 type bridge; ip addr add ${CLIENT_HOST}/24 dev br0; ip link set br0 address 02:00:00:00:00:01 up`,
-  )
+  shell(`
+    ip link set lo up; ip link add br0 type bridge; ip link set br0 arp off up
+    ip link add ${CLIENT_LINK} type veth peer name eth0; ip link set ${CLIENT_LINK} master br0 up
+    ip addr add ${CLIENT_HOST}/24 dev eth0; ip link set eth0 up`)
 
 /** The remote addresses of the established connections to `port`, as seen from the namespace that `prefix` enters. */
 export async function peersOnPort(port: number, prefix: readonly string[] = []): Promise<readonly string[]> {
@@ -34,12 +37,13 @@ export class Host {
   readonly address: string
   /** A command prefix that runs a program on this host, in the same process. */
   readonly prefix: readonly string[]
-  readonly #link: string
+  /** Its port on the bridge. */
+  readonly link: string
 
   private constructor(number: number, holder: ChildProcess) {
     this.address = `${SUBNET}.${number}`
     this.prefix = ['nsenter', '-t', String(holder.pid), '-n']
-    this.#link = `host${number}`
+    this.link = `host${number}`
   }
 
   /** The namespace lives until this process exits. */
@@ -48,7 +52,7 @@ export class Host {
     await once(holder.stdout, 'data')
     const host = new Host(number, holder)
     await shell(
-      `ip link add ${host.#link} type veth peer name eth0 netns ${holder.pid}; ip link set ${host.#link} master br0 up`,
+      `ip link add ${host.link} type veth peer name eth0 netns ${holder.pid}; ip link set ${host.link} master br0 up`,
     )
     await shell(`ip link set lo up; ip addr add ${host.address}/24 dev eth0; ip link set eth0 up`, host.prefix)
     return host
@@ -56,10 +60,10 @@ export class Host {
 
   /** Drops all packets in both directions. The link stays up, so neither side gets an error. */
   async unplug(): Promise<void> {
-    await shell(`ip link set ${this.#link} nomaster`)
+    await shell(`ip link set ${this.link} nomaster`)
   }
 
   async plug(): Promise<void> {
-    await shell(`ip link set ${this.#link} master br0`)
+    await shell(`ip link set ${this.link} master br0`)
   }
 }

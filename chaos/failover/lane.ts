@@ -2,67 +2,33 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
-import { errorMessage } from '../../src/lib/errors.ts'
 import { parseJson } from '../../testkit/json.ts'
 import { runRaftmq } from '../../testkit/raftmq-up.ts'
 import { startClient } from './clients.ts'
-import { deploy, type Deployment, NAMESRV, type Server } from './deployment.ts'
+import { deploy, type Deployment, NAMESRV, passes, type Server } from './deployment.ts'
+import { createTopic, isReached, laneMain, TIMEOUT_MS, until } from './lane-support.ts'
 import { Periods } from './periods.ts'
-import type { Case, ClientName, Lane, Sample } from './plan.ts'
+import type { Case, Lane, Sample } from './plan.ts'
 
 /** A fault lasts until the clients have recovered, but at most this long. */
 const FAULT_MS_MAX = 40_000
 /** A stock client refreshes its routes every 30 s, and the previous round ended just after a refresh. */
 const REFRESH_SPREAD_MS = 24_000
+const PAUSE_MS = 50
 const SETTLE_MS = 500
-/** Longer than a queue lock and the invisible time of a gRPC push consumer. */
-const TIMEOUT_MS = 150_000
-
-async function isReached(condition: () => boolean | Promise<boolean>, timeoutMs: number): Promise<boolean> {
-  for (const deadlineMs = clock.monotonicMs() + timeoutMs; !(await condition()); await sleep(clock, 50)) {
-    if (clock.monotonicMs() > deadlineMs) return false
-  }
-  return true
-}
-
-async function until(description: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-  if (!(await isReached(condition, TIMEOUT_MS))) throw new Error(`timed out waiting until ${description}`)
-}
-
-const succeeds = (attempt: Promise<unknown>): Promise<boolean> =>
-  attempt.then(
-    () => true,
-    () => false,
-  )
 
 async function untilHealthy({ nodes, proxies }: Deployment): Promise<void> {
-  for (const node of nodes) await until(`${node.host.address} is healthy`, () => node.passes('/health'))
-  for (const proxy of proxies) await until(`${proxy.host.address} is ready`, () => proxy.passes('/ready'))
+  for (const node of nodes) await until(`${node.host.address} is healthy`, () => passes(node.host, '/health'))
+  for (const proxy of proxies) await until(`${proxy.host.address} is ready`, () => passes(proxy.host, '/ready'))
 }
 
 async function findTarget(deployment: Deployment, { target }: Case): Promise<Server> {
   for (const deadlineMs = clock.monotonicMs() + TIMEOUT_MS; clock.monotonicMs() < deadlineMs; await sleep(clock, 50)) {
-    const leads = await Promise.all(deployment.nodes.map((node) => node.passes('/leader')))
+    const leads = await Promise.all(deployment.nodes.map((node) => passes(node.host, '/leader')))
     const server = target === 'leader' ? deployment.nodes[leads.indexOf(true)] : await deployment.connectedTo(target)
     if (server !== undefined) return server
   }
   throw new Error(`found no server for the target ${target}`)
-}
-
-/** With one queue, a plain send keeps the order of its key, and a stock client still retries it. */
-async function createTopic(topic: ClientName): Promise<void> {
-  const admin = new Admin({ namesrv: NAMESRV })
-  const isGrpc = topic.startsWith('grpc')
-  const create = async (): Promise<void> => {
-    await admin.createTopic({ topic, queues: 1, messageType: isGrpc ? 'FIFO' : undefined })
-    await admin.createGroup(topic)
-    if (!isGrpc) return
-    await runRaftmq(['group', 'set', '-n', NAMESRV, topic, 'consumeMessageOrderly=true'])
-    // Otherwise the group would start at the end of the queue as of its first receive.
-    await runRaftmq(['group', 'reset', '-n', NAMESRV, topic, '-t', topic, '--to-first', '--yes'])
-  }
-  await until(`the topic ${topic} exists`, () => succeeds(create()))
-  admin.close()
 }
 
 const faultsOf = ({ counts }: Periods): number => counts.reduce((sum, { lost, reordered }) => sum + lost + reordered, 0)
@@ -73,10 +39,18 @@ async function run(dir: string, { clients, cases, rounds }: Lane): Promise<reado
   const recorded = new Map(clients.map((name) => [name, new Periods()]))
   const stops: (() => void)[] = []
   for (const [name, periods] of recorded) {
-    await createTopic(name)
+    const admin = new Admin({ namesrv: NAMESRV })
+    await createTopic(name, admin, (args) => runRaftmq([...args, '-n', NAMESRV]))
+    admin.close()
     const address = deployment.addressFor(name)
     stops.push(
-      await startClient({ name, address, dir, onEvent: (event) => periods.record(event, clock.monotonicMs()) }),
+      await startClient({
+        name,
+        address,
+        pauseMs: PAUSE_MS,
+        dir,
+        onEvent: (event) => periods.record(event, clock.monotonicMs()),
+      }),
     )
     // One at a time: several JVMs that start together starve the servers of CPU.
     await until(`${name} has started`, periods.awaitProgress())
@@ -126,13 +100,4 @@ async function run(dir: string, { clients, cases, rounds }: Lane): Promise<reado
   return samples
 }
 
-// The parent holds standard input open, so this process does not outlive it.
-process.stdin.resume().on('end', () => process.exit(1))
-try {
-  const [dir = '', lane = ''] = process.argv.slice(2)
-  const samples = await run(dir, parseJson<Lane>(lane))
-  process.stdout.write(JSON.stringify(samples), () => process.exit(0))
-} catch (error) {
-  console.error(errorMessage(error))
-  process.exit(1)
-}
+await laneMain((dir, lane) => run(dir, parseJson<Lane>(lane)))

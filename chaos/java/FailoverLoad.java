@@ -1,4 +1,6 @@
 import java.io.PrintStream;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
@@ -10,7 +12,8 @@ import org.apache.rocketmq.common.message.MessageExt;
 
 /**
  * The workload of {@code chaos/failover/periods.ts} for the stock Java client with default settings. Arguments: NAMESRV
- * TOPIC KEYS PAUSE_MS. Prints {@code acknowledged|failed|received KEY SEQUENCE}. Any input stops the sends.
+ * TOPIC KEYS PAUSE_MS [USERNAME PASSWORD]. Prints {@code acknowledged|failed|received KEY SEQUENCE}.
+ * Any input stops the sends.
  */
 public final class FailoverLoad {
     private static final PrintStream OUT = System.out;
@@ -19,11 +22,12 @@ public final class FailoverLoad {
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
         String topic = args[1];
-        DefaultMQProducer producer = new DefaultMQProducer(topic + "-producer");
+        AclClientRPCHook signer = args.length > 4 ? new AclClientRPCHook(new SessionCredentials(args[4], args[5])) : null;
+        DefaultMQProducer producer = new DefaultMQProducer(topic + "-producer", signer);
         producer.setNamesrvAddr(args[0]);
         producer.start();
         retried(() -> producer.fetchPublishMessageQueues(topic));
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic);
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic, signer);
         consumer.setNamesrvAddr(args[0]);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");

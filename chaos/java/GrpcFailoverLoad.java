@@ -3,6 +3,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
+import org.apache.rocketmq.client.apis.StaticSessionCredentialsProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
 import org.apache.rocketmq.client.apis.consumer.FilterExpression;
 import org.apache.rocketmq.client.apis.producer.Producer;
@@ -16,7 +17,9 @@ public final class GrpcFailoverLoad {
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
         String topic = args[1];
-        ClientConfiguration configuration = ClientConfiguration.newBuilder().setEndpoints(args[0]).build();
+        var builder = ClientConfiguration.newBuilder().setEndpoints(args[0]);
+        if (args.length > 4) builder.setCredentialProvider(new StaticSessionCredentialsProvider(args[4], args[5]));
+        ClientConfiguration configuration = builder.build();
         retried(() -> PROVIDER.newPushConsumerBuilder()
             .setClientConfiguration(configuration)
             .setConsumerGroup(topic)

@@ -1,0 +1,167 @@
+/** The rows of the matrix of partial failures. The faulty node is always n0, which holds the balancer's connections. */
+import { randomBytes } from 'node:crypto'
+import { Producer } from '../../../src/client/index.ts'
+import { sleep, systemClock as clock } from '../../../src/lib/clock.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { ownOptions } from '../clients.ts'
+import { PORT } from '../deployment.ts'
+import { CLIENT_HOST, shell } from '../hosts.ts'
+import type { Query } from './dns.ts'
+import type { Impairment } from './links.ts'
+import type { Site } from './site.ts'
+
+/** Registers a step that ends the fault. */
+type OnRepair = (repair: () => unknown) => void
+
+export interface Cell {
+  readonly name: string
+  readonly title: string
+  /** The role of n0 when the fault begins. */
+  readonly role: 'leader' | 'follower'
+  /** The diagnosis must give one of these for n0. If there is none, it must blame no node. */
+  readonly causes: readonly string[]
+  /** No send may fail, and no election may happen. */
+  readonly isMild?: true
+  /** Replaces the target of 5 s where the fault leaves no healthy majority at first. */
+  readonly gapMsMax?: number
+  inject(site: Site, onRepair: OnRepair): Promise<void> | void
+}
+
+export const BULK_TOPIC = 'bulk'
+
+const ofBothRoles = (name: string, title: string, causes: readonly string[], inject: Cell['inject']): Cell[] =>
+  (['leader', 'follower'] as const).map((role) => ({
+    name: `${name}-${role}`,
+    title: `${title}, ${role}`,
+    role,
+    causes,
+    inject,
+  }))
+
+const mild = (name: string, title: string, inject: Cell['inject']): Cell => ({
+  name,
+  title: `Control: ${title}`,
+  role: 'leader',
+  causes: [],
+  isMild: true,
+  inject,
+})
+
+const hostsOf = ({ nodes }: Site) => nodes.map(({ host }) => host)
+const peersOf = (site: Site) => hostsOf(site).slice(1)
+
+const hang =
+  (what: 'flushes' | 'everything'): Cell['inject'] =>
+  ({ nodes: [{ disk }] }, onRepair) => {
+    disk.hang(what)
+    onRepair(() => disk.hang('nothing'))
+  }
+
+const impairPeerLinks =
+  (impairment: Impairment): Cell['inject'] =>
+  (site) =>
+    site.links.between(site.nodes[0].host, peersOf(site), impairment)
+
+/** The clients keep their DNS, because we cannot change how a stock client looks up names. */
+function silenceDns({ dns }: Site, onRepair: OnRepair, ignores: (query: Query) => boolean): void {
+  dns.ignores = (query) => query.from !== CLIENT_HOST && ignores(query)
+  onRepair(() => (dns.ignores = () => false))
+}
+
+async function exhaustDescriptors({ nodes: [{ broker }] }: Site, onRepair: OnRepair): Promise<void> {
+  const limit = await shell(`prlimit --pid ${broker.pid} --nofile --output SOFT --noheadings`)
+  // What is open stays open, but every free descriptor is above the limit.
+  await shell(`prlimit --pid ${broker.pid} --nofile=16:`)
+  onRepair(() => shell(`prlimit --pid ${broker.pid} --nofile=${limit.trim()}:`))
+}
+
+async function stallFlushes({ nodes }: Site): Promise<void> {
+  for (let stall = 0; stall < 3; stall++) {
+    for (const { disk } of nodes) disk.hang('flushes')
+    await sleep(clock, 400)
+    for (const { disk } of nodes) disk.hang('nothing')
+    await sleep(clock, 1_500)
+  }
+}
+
+async function sendLargeMessages(site: Site, onRepair: OnRepair): Promise<void> {
+  for (const host of hostsOf(site)) onRepair(await site.links.limitOutput(host, '50mbit'))
+  const producer = new Producer({ namesrv: site.addresses.own, log: silentLog, ...ownOptions(site.access) })
+  onRepair(() => producer.close())
+  await producer.start()
+  for (let sent = 0; sent < 6; sent++) {
+    await producer.send({ topic: BULK_TOPIC, body: randomBytes(4_000_000) })
+    await sleep(clock, 500)
+  }
+}
+
+export const CELLS: readonly Cell[] = [
+  mild('no-fault', 'no fault', () => undefined),
+  mild('fsync-stalls', 'every fsync stalls for 400 ms, three times', stallFlushes),
+  mild('large-sends', 'six 4 MB sends on 50 Mbit/s', sendLargeMessages),
+  mild('slight-loss', '0.5% loss between all nodes', (site) =>
+    site.links.oneWay(hostsOf(site), hostsOf(site), { lossRatio: 0.005 }),
+  ),
+  ...ofBothRoles('fsync-hang', 'fsync hangs', ['disk-slow'], hang('flushes')),
+  // A call that blocks the main thread silences the whole node.
+  ...ofBothRoles('disk-hang', 'All disk I/O hangs', ['disk-slow', 'unreachable'], hang('everything')),
+  ...ofBothRoles('disk-full', 'Disk full', ['disk-full'], ({ nodes: [{ disk }] }, onRepair) => {
+    onRepair(() => disk.free())
+    return disk.fill()
+  }),
+  ...ofBothRoles('mute', 'Packets to the peers dropped', ['peer-network'], (site) =>
+    site.links.oneWay([site.nodes[0].host], peersOf(site), { lossRatio: 1 }),
+  ),
+  ...ofBothRoles('deaf', 'Packets from the peers dropped', ['peer-network'], (site) =>
+    site.links.oneWay(peersOf(site), [site.nodes[0].host], { lossRatio: 1 }),
+  ),
+  ...ofBothRoles('lossy', '40% loss on the peer links', ['peer-network'], impairPeerLinks({ lossRatio: 0.4 })),
+  ...ofBothRoles(
+    'narrow',
+    '32 kbit/s on the peer links',
+    ['peer-network', 'catching-up'],
+    impairPeerLinks({ rate: '32kbit' }),
+  ),
+  ...ofBothRoles('peer-port-only', 'Only the peer port works', ['client-network'], (site) =>
+    site.links.between(site.nodes[0].host, [...peersOf(site), ...site.outside], {
+      lossRatio: 1,
+      sparedPort: PORT.peer,
+    }),
+  ),
+  ...ofBothRoles('peer-hosts-only', "Only the peers' hosts are reachable", ['client-network'], (site) =>
+    site.links.between(site.nodes[0].host, site.outside, { lossRatio: 1 }),
+  ),
+  ...ofBothRoles('descriptors', 'No file descriptors', ['descriptors'], exhaustDescriptors),
+  {
+    name: 'dns-unresolved',
+    title: 'A follower restarts and resolves only its own name',
+    role: 'follower',
+    causes: ['name-resolution'],
+    inject(site, onRepair) {
+      const [node] = site.nodes
+      silenceDns(site, onRepair, ({ from, name }) => from === node.host.address && name !== node.name)
+      return node.broker.restart()
+    },
+  },
+  {
+    name: 'dns-silent',
+    title: 'The followers have no DNS, and the leader restarts',
+    role: 'leader',
+    causes: [],
+    inject(site, onRepair) {
+      silenceDns(site, onRepair, ({ from }) => peersOf(site).some(({ address }) => address === from))
+      return site.nodes[0].broker.restart()
+    },
+  },
+  {
+    name: 'dns-slow',
+    title: 'Every lookup takes 5 s, and two nodes restart',
+    role: 'leader',
+    causes: [],
+    gapMsMax: 30_000,
+    async inject(site, onRepair) {
+      silenceDns(site, onRepair, ({ server }) => server === 0)
+      await Promise.all(site.nodes.slice(0, 2).map(({ broker }) => broker.restart()))
+    },
+  },
+]

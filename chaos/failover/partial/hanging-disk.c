@@ -1,0 +1,49 @@
+// Preloaded into a node, this blocks its calls on the file system at DISK_PATH in whichever thread makes them, as a hung
+// disk does. The first byte of the file DISK_CONTROL selects the calls: 'f' for flushes, 'a' for reads and writes too.
+// Unlike a frozen file system, it leaves nothing behind if the harness is killed.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+enum kind { READ, WRITE, FLUSH };
+
+static const volatile char *mode = "-";
+static dev_t device;
+
+__attribute__((constructor)) static void attach(void) {
+  struct stat disk;
+  int control = open(getenv("DISK_CONTROL"), O_RDONLY);
+  if (control < 0 || stat(getenv("DISK_PATH"), &disk) != 0) abort();
+  device = disk.st_dev;
+  mode = mmap(NULL, 1, PROT_READ, MAP_SHARED, control, 0);
+  close(control);
+}
+
+static void wait_for_disk(int fd, enum kind kind) {
+  struct stat file;
+  if (*mode == '-' || fstat(fd, &file) != 0 || file.st_dev != device) return;
+  int flushes = kind == FLUSH || (kind == WRITE && (fcntl(fd, F_GETFL) & O_DSYNC));
+  while (*mode == 'a' || (*mode == 'f' && flushes)) usleep(5000);
+}
+
+#define WRAP(kind, result, name, parameters, arguments) \
+  result name parameters {                              \
+    static result(*real) parameters;                    \
+    if (real == NULL) real = dlsym(RTLD_NEXT, #name);   \
+    wait_for_disk(fd, kind);                            \
+    return real arguments;                              \
+  }
+
+WRAP(FLUSH, int, fsync, (int fd), (fd))
+WRAP(FLUSH, int, fdatasync, (int fd), (fd))
+WRAP(WRITE, ssize_t, write, (int fd, const void *data, size_t size), (fd, data, size))
+WRAP(WRITE, ssize_t, writev, (int fd, const struct iovec *parts, int count), (fd, parts, count))
+WRAP(WRITE, ssize_t, pwrite64, (int fd, const void *data, size_t size, off64_t at), (fd, data, size, at))
+WRAP(WRITE, ssize_t, pwritev64, (int fd, const struct iovec *parts, int count, off64_t at), (fd, parts, count, at))
+WRAP(READ, ssize_t, read, (int fd, void *data, size_t size), (fd, data, size))
+WRAP(READ, ssize_t, pread64, (int fd, void *data, size_t size, off64_t at), (fd, data, size, at))
