@@ -213,6 +213,7 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly nameServerStates: HealthDeps['nameServerStates']
   readonly probeNameServer: GroupServicesDeps['probeNameServer']
   readonly hardStateSaves: GroupServicesDeps['hardStateSaves']
+  readonly balancerChecks: GroupServicesDeps['balancerChecks']
   readonly canOpenFile: GroupServicesDeps['canOpenFile']
   readonly listGroups: ClusterMembershipDeps['listGroups']
   readonly lookUpRoute: TopicQueuesDeps['lookUpRoute']

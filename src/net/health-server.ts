@@ -10,6 +10,7 @@ import type { HostPort, Listener, Sockets } from './sockets.ts'
 export interface HealthServerDeps extends HostPort {
   /** By path, such as `/health`. True is status 200, and false is 503. */
   readonly checks: ReadonlyMap<string, () => boolean>
+  readonly onConnection?: (remoteHost: string) => void
   readonly sockets: Sockets
   readonly listeners: Listeners
 }
@@ -21,6 +22,7 @@ const REQUEST_BYTES_MAX = 4_096
 /** Rejects with `REMOTING_LISTEN_FAILED`. */
 export async function listenForHealthChecks(deps: HealthServerDeps): Promise<Listener> {
   const accept = (inbound: Inbound): void => {
+    deps.onConnection?.(inbound.remoteHost)
     const socket = new MeteredSocket(inbound)
     let request = ''
     socket.on('data', (chunk: Buffer) => {

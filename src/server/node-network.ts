@@ -18,6 +18,7 @@ import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { INPUT_WAIT_MAX_MS } from '../lib/wait-limits.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
+import { isLoopback } from '../lib/hosts.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
 import { OVERDUE } from '../net/input-wait.ts'
 import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
@@ -97,6 +98,8 @@ export class NodeNetwork {
   readonly namesrvProbe: NamesrvProbe
   readonly #deps: NodeNetworkDeps
   readonly #addresses: PeerAddresses
+  /** Counts the health checks from other hosts, if the group has a stable address. */
+  balancerChecks = 0
   #healthListener: Listener | undefined
   #failed: (error: Error) => void = () => {}
   #namesrvLost: (address: string) => void = () => {}
@@ -247,6 +250,9 @@ export class NodeNetwork {
       host: options.bindAddress,
       port: options.healthCheckPort,
       sockets: parts.healthSockets ?? nodeSockets,
+      onConnection: (remoteHost) => {
+        if (options.stableAddress !== undefined && !isLoopback(remoteHost)) this.balancerChecks++
+      },
       checks: new Map([
         ['/health', this.#deps.isInService],
         ['/leader', () => leadership.isServing],

@@ -16,6 +16,8 @@ const Report = shape({
   fault: maybe(shape({ cause: stringOf(32), detail: stringOf(1_024) })),
   /** The name servers that answer the member. */
   nameServers: arrayOf(shape({ address: stringOf(300), isLocal: isBoolean })),
+  /** Whether a load balancer checks the member's health regularly. */
+  isChecked: maybe(isBoolean),
   /** The member to which this one has recently transferred leadership at the request of an administrator. */
   chosenLeader: maybe(stringOf(64)),
 })

@@ -20,6 +20,7 @@ import type { Peers } from '../peers/peers.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { StateMachine } from '../replication/state-machine.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { BalancerReach } from './balancer-reach.ts'
 import { FitnessReports, type FitnessReportsDeps, type Report } from './fitness-reports.ts'
 import { Lag } from './lag.ts'
 import { NameServerReach, type NameServerReachDeps } from './name-server-reach.ts'
@@ -37,6 +38,8 @@ export interface FitnessDeps extends StepDownDeps, NameServerReachDeps {
   readonly hardStateSaves: { readonly started: number; readonly completed: number }
   /** False while the process or the machine has no file descriptor left. */
   readonly canOpenFile: () => boolean
+  /** The number of health checks that the balancers of the stable address have made. */
+  readonly balancerChecks: () => number
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'committedIndex'>
   readonly replica: StepDownDeps['replica'] & Pick<Replica<unknown>, 'setHealth'>
   readonly leadership: Pick<Leadership, 'view' | 'isReady' | 'isServing' | 'isAlone' | 'isStale' | 'onChange'>
@@ -66,6 +69,7 @@ export class Fitness {
   readonly #limitMs: number
   readonly #reports: FitnessReports
   readonly #nameServers: NameServerReach
+  readonly #balancer: BalancerReach
   readonly #stepDown: StepDown
   readonly #pauses: PauseDetector
   readonly #task: PeriodicTask
@@ -100,6 +104,7 @@ export class Fitness {
       lifetimeMs: 2 * this.#limitMs,
     })
     this.#nameServers = new NameServerReach(deps, this.#limitMs)
+    this.#balancer = new BalancerReach(this.#limitMs)
     this.#stepDown = new StepDown(deps)
     this.#pauses = new PauseDetector(PERIOD_MS, clock.monotonicMs())
     this.#task = deps.tasks.every({ name: 'fitness-check', periodMs: PERIOD_MS }, () => this.#check())
@@ -210,7 +215,7 @@ export class Fitness {
     const isFollower = status.role !== 'leader' && !leadership.isAlone
     const isStale = isFollower && this.#isLeftBehind(status, ownFault)
     const cutOff = isFollower ? this.#cutOffFault(status) : undefined
-    const fault = ownFault ?? cutOff ?? (isStale ? this.#lagFault() : undefined) ?? this.#isolationFault()
+    const fault = ownFault ?? cutOff ?? (isStale ? this.#lagFault() : undefined) ?? this.#isolationFault(status)
     if (ownFault !== undefined || cutOff !== undefined) this.#isRecovering = true
     else if (this.#groupLag.isKnown && this.#groupLag.ms === 0) this.#isRecovering = false
 
@@ -251,6 +256,7 @@ export class Fitness {
 
     if (leader !== null) this.#hadLeaderAtMs = nowMs
     if (this.#deps.canOpenFile()) this.#hadDescriptorAtMs = nowMs
+    this.#balancer.update(this.#deps.balancerChecks(), nowMs)
     if (peers.ids.length > 0) this.#nameServers.check(this.#reports.fresh, nowMs)
   }
 
@@ -313,7 +319,9 @@ export class Fitness {
     return { cause: this.#writeLagMs >= CAUGHT_UP_MS ? 'disk-slow' : 'peer-network', detail }
   }
 
-  #isolationFault(): Fault | undefined {
+  #isolationFault({ members }: ReplicaStatus): Fault | undefined {
+    if (this.#balancer.isIsolated(this.#reports.fresh, majority(members.voters.length)))
+      return { cause: 'client-network', detail: "the load balancer's health checks reach only the other members" }
     const detail = 'it cannot reach the name servers that other members reach, so its clients probably cannot reach it'
     return this.#nameServers.isIsolated ? { cause: 'client-network', detail } : undefined
   }
@@ -362,6 +370,7 @@ export class Fitness {
       hasLeader: leadership.view.leader !== null,
       appliedIndex: machine.appliedIndex,
       nameServers: this.#nameServers.reached,
+      ...(this.#balancer.isChecked && { isChecked: true }),
       ...(this.#fault !== undefined && { fault: this.#fault }),
       ...(chosen !== undefined && this.#nowMs < chosen.untilMs && { chosenLeader: chosen.id }),
     }

@@ -35,7 +35,7 @@ import type { Tasks } from '../tasks/tasks.ts'
 import { Fitness, type FitnessDeps } from './fitness.ts'
 
 export interface GroupServicesDeps
-  extends Pick<FitnessDeps, 'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile'> {
+  extends Pick<FitnessDeps, 'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks'> {
   readonly options: BrokerOptions
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
     FitnessDeps['state'] & { readonly log: CommitLog; readonly stableStore: StableStore }

@@ -29,6 +29,8 @@ class Node {
   unwrittenEntries = 0
   nameServers = IDS
   hasDescriptors = true
+  isChecked = true
+  checks = 0
   isSuspect = false
   isSynced = true
   level = 3
@@ -75,6 +77,7 @@ class Node {
         reserve: this.reserve,
         log: { isDiskFull: false, byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES },
       },
+      balancerChecks: () => (this.isChecked ? ++this.checks : this.checks),
       canOpenFile: () => this.hasDescriptors,
       nameServers: () => IDS,
       probeNameServer: (address) =>
@@ -149,6 +152,21 @@ async function group(configure?: (node: Node) => void) {
   await wait(1_000)
   return { ...started, all: [...nodes.values()], clock, wait }
 }
+
+test('a leader transfers leadership if the balancer checks only the others, but not if the balancer restarts', async () => {
+  const { leader, follower, other, all, wait } = await group()
+  await wait(3_000)
+  for (const node of all) node.isChecked = false
+  await wait(10_000)
+  for (const node of [follower, other, leader]) {
+    node.isChecked = true
+    await wait(1_000)
+  }
+  expect([leader.transfers, leader.unfit]).toEqual([[], []])
+  leader.isChecked = false
+  await wait(2_500)
+  expect([leader.transfers, leader.unfit]).toEqual([['n1'], ['n0 client-network']])
+})
 
 describe.each<[string, string, (node: Node, nowMs: number) => unknown]>([
   ['a hung fsync', 'disk-slow', (node, nowMs) => node.slowDisk.syncStarted(nowMs)],
