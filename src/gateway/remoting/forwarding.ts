@@ -152,9 +152,10 @@ export class CallForwarder {
 
   /**
    * `isChecked`: this node has authenticated the call, so it can be charged to its user. The leader authenticates it again.
-   * `failure` is set if the call has just failed on this node because leadership moved.
+   * `failure` is set if the call has just failed on this node because leadership moved. `runsOn` overrides the policy
+   * of its operation.
    */
-  forward(call: Call, isChecked: boolean, failure?: Error): void {
+  forward(call: Call, isChecked: boolean, failure?: Error, runsOn?: 'leader'): void {
     const { forwarder, retrier, servesHere, dispatch } = this.#deps
     const { code, fields, connection } = call
     const policy = present(policyOf(code), 'only requests with a binding are forwarded')
@@ -175,7 +176,7 @@ export class CallForwarder {
       request,
       respond,
       (attempt, current, done) => {
-        const isHere = servesHere(policy, call)
+        const isHere = servesHere(runsOn === undefined ? policy : { ...policy, runsOn }, call)
         const settle: Callback<Reply> = (...outcome) => {
           if (outcome[0] !== undefined) return done(isHere ? afterDelivery(policy, outcome[0]) : outcome[0])
           // `forwarded` signals to the RaftMQ producer that its route is stale. Stock clients ignore it.

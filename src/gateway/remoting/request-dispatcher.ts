@@ -139,8 +139,9 @@ export class RequestDispatcher {
     for (const call of this.#waiting.splice(0)) call.respond(this.#stopping(call))
   }
 
-  /** Forwards a call that failed with `BROKER_NOT_LEADER`. False: the caller must respond. */
+  /** Forwards a call that failed here, but that the leader may serve. False: the caller must respond. */
   readonly recover = (error: unknown, call: Call): boolean => {
+    if (errorCode(error) === 'BROKER_SUBSCRIPTION_NOT_EXIST') return this.#pullFromLeader(call)
     if (errorCode(error) !== 'BROKER_NOT_LEADER' || call instanceof AttemptedCall) return false
     if (!needsLeader(policyOf(call.code)?.runsOn) || this.#isClosed) return false
     this.#forward(call, toError(error))
@@ -158,6 +159,18 @@ export class RequestDispatcher {
     // Recovery may take minutes, so one-way requests count towards flow control as well.
     call.hold()
     this.#waiting.push(call)
+  }
+
+  /**
+   * A consumer that a balancer has moved to this follower may send it no heartbeat for 30 s. The leader knows the
+   * subscription from the other members.
+   */
+  #pullFromLeader(call: Call): boolean {
+    const { isReady, isAlone, isReadOnly, isLeaderless } = this.#deps.leadership
+    if (isReady || isAlone || isReadOnly || isLeaderless === true) return false
+    if (this.#deps.hasStableAddress !== true || this.#isClosed || call instanceof AttemptedCall) return false
+    this.#forwarder.forward(call, this.#access !== undefined, undefined, 'leader')
+    return true
   }
 
   #stopping({ version, language, connection }: Call): Reply {

@@ -64,6 +64,20 @@ function responseWithoutLeader({
   return replies[0]
 }
 
+test('a follower behind a stable address forwards a pull whose subscription it does not know', () => {
+  const { forwarder, retrier, forwarded, elect } = forwardingNode()
+  const leadership = { isReady: false, isAlone: false, isReadOnly: false }
+  const deps = { leadership, forwarder, retrier, clock: new ManualClock(), log: silentLog }
+  const dispatcher = new RequestDispatcher({ hasStableAddress: true, ...deps })
+  dispatcher.open([])
+  elect('n1', 1)
+  const error = brokerError('BROKER_SUBSCRIPTION_NOT_EXIST', 'unknown group')
+  expect(dispatcher.recover(error, callOf({ code: RequestCode.PULL_MESSAGE }))).toBe(true)
+  expect(forwarded).toMatchObject([{ peer: 'n1' }])
+  leadership.isReady = true
+  expect(dispatcher.recover(error, callOf({ code: RequestCode.PULL_MESSAGE }))).toBe(false)
+})
+
 describe('a request without a leader', () => {
   test('is rejected as not stored after the timeout', () => {
     const reply = responseWithoutLeader()
