@@ -22,6 +22,8 @@ export interface Cell {
   readonly causes: readonly string[]
   /** No send may fail, and no election may happen. */
   readonly isMild?: true
+  /** The diagnosis is checked when the nodes have had time to start. */
+  readonly restarts?: true
   /** Replaces the target of 5 s where the fault leaves no healthy majority at first. */
   readonly gapMsMax?: number
   inject(site: Site, onRepair: OnRepair): Promise<void> | void
@@ -134,6 +136,7 @@ export const CELLS: readonly Cell[] = [
   ...ofBothRoles('descriptors', 'No file descriptors', ['descriptors'], exhaustDescriptors),
   {
     name: 'dns-unresolved',
+    restarts: true,
     title: 'A follower restarts and resolves only its own name',
     role: 'follower',
     causes: ['name-resolution'],
@@ -145,6 +148,7 @@ export const CELLS: readonly Cell[] = [
   },
   {
     name: 'dns-silent',
+    restarts: true,
     title: 'The followers have no DNS, and the leader restarts',
     role: 'leader',
     causes: [],
@@ -155,6 +159,7 @@ export const CELLS: readonly Cell[] = [
   },
   {
     name: 'dns-slow',
+    restarts: true,
     title: 'Every lookup takes 5 s, and two nodes restart',
     role: 'leader',
     causes: [],

@@ -6,6 +6,11 @@ import { PORT } from '../deployment.ts'
 import type { Cell } from './cells.ts'
 import type { Site } from './site.ts'
 
+/** The default of Prometheus. */
+const SCRAPE_TIMEOUT_MS = 10_000
+
+const ENTRIES_IN_FLIGHT_MAX = 50
+
 interface Blame {
   readonly member: string
   readonly cause: string
@@ -16,7 +21,7 @@ const blamesIn = (output: string): Blame[] =>
 
 /** The blames in the metrics of the nodes that respond. */
 async function scrape({ nodes, access }: Site): Promise<Blame[]> {
-  const options = { ca: readFileSync(access.caFile), agent: false, signal: AbortSignal.timeout(3_000) }
+  const options = { ca: readFileSync(access.caFile), agent: false, signal: AbortSignal.timeout(SCRAPE_TIMEOUT_MS) }
   const pageOf = (name: string): Promise<string> =>
     new Promise((resolve, reject) => {
       get(`https://${name}:${PORT.metrics}/metrics`, options, (response) => resolve(text(response))).on('error', reject)
@@ -26,6 +31,17 @@ async function scrape({ nodes, access }: Site): Promise<Blame[]> {
     member: /\bmember="(.*?)"/.exec(labels)?.[1] ?? '',
     cause: /\bcause="(.*?)"/.exec(labels)?.[1] ?? '',
   }))
+}
+
+/** Whether the leader gives the expected diagnosis. Until a restarted node has started, it is rightly called unreachable. */
+export async function isDiagnosedByLeader({ nodes, admin }: Site, { causes }: Cell): Promise<boolean> {
+  const infos = await Promise.all(
+    nodes.map(({ name }) => admin.runtimeInfo(`${name}:${PORT.broker}`).catch(() => undefined)),
+  )
+  const unfit = infos.find((info) => info?.get('raftmq.role') === 'leader')?.get('raftmq.unfitMembers')
+  if (causes.length > 0) return causes.some((cause) => unfit?.includes(cause) === true)
+  const applied = infos.map((info) => Number(info?.get('raftmq.appliedIndex')))
+  return unfit === '[]' && Math.max(...applied) - Math.min(...applied) < ENTRIES_IN_FLIGHT_MAX
 }
 
 export async function checkDiagnosis(site: Site, { name, causes }: Cell, logFile: string) {

@@ -9,7 +9,7 @@ import { passes, PORT } from '../deployment.ts'
 import { createTopic, isReached, laneMain, TIMEOUT_MS, until } from '../lane-support.ts'
 import { type ClientEvent, Periods } from '../periods.ts'
 import { BULK_TOPIC, type Cell, CELLS } from './cells.ts'
-import { checkDiagnosis } from './diagnosis.ts'
+import { checkDiagnosis, isDiagnosedByLeader } from './diagnosis.ts'
 import { type CellResult, type PartialClient, type PartialPlan, rowOf } from './results.ts'
 import { createSite, type Site } from './site.ts'
 
@@ -87,6 +87,8 @@ async function measure(run: Run, cell: Cell): Promise<CellResult> {
   if (stalled.length > 0) problems.push(`stalled: ${stalled.join(', ')}`)
   if (cell.causes.length === 0 && !isSmoke && !(await isReached(() => isHealthy(site), RECOVERY_MS_MAX)))
     problems.push('a node stays unhealthy')
+  if (cell.restarts === true && !isSmoke && problems.length === 0)
+    await isReached(() => sleep(clock, 500).then(() => isDiagnosedByLeader(site, cell)), RECOVERY_MS_MAX)
   const diagnosed = isSmoke ? undefined : await checkDiagnosis(site, cell, join(dir, 'diagnoses.log'))
   problems.push(...(diagnosed?.problems ?? []))
   for (const repair of repairs) await repair()
