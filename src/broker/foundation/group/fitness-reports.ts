@@ -16,6 +16,10 @@ const Report = shape({
   fault: maybe(shape({ cause: stringOf(32), detail: stringOf(1_024) })),
   /** The name servers that answer the member. */
   nameServers: arrayOf(shape({ address: stringOf(300), isLocal: isBoolean })),
+  /** The member has all but lost its link to the leader of `term`. */
+  isLeaderFaint: maybe(isBoolean),
+  /** The member lacks CPU time, which explains late answers. */
+  isStarved: maybe(isBoolean),
   /** Whether a load balancer checks the member's health regularly. */
   isChecked: maybe(isBoolean),
   /** The member to which this one has recently transferred leadership at the request of an administrator. */
@@ -38,6 +42,10 @@ interface Member {
   /** When the oldest request since the last response was made. */
   askedAtMs: number | undefined
   isAsking: boolean
+  /** How long its last answer took. */
+  roundTripMs: number
+  /** When its last request arrived. */
+  calledAtMs: number
 }
 
 const METHOD = 'fitness'
@@ -51,6 +59,7 @@ export class FitnessReports {
     this.#deps = deps
     deps.peers.handle(METHOD, (from, meta) => {
       this.#record(from, fromPeer(Report, meta, 'fitness report'))
+      this.#memberOf(from).calledAtMs = deps.nowMs()
       return Promise.resolve({ meta: deps.own() })
     })
   }
@@ -80,6 +89,17 @@ export class FitnessReports {
     return nowMs - (this.#members.get(id)?.askedAtMs ?? nowMs)
   }
 
+  /** Like `unansweredMs`, but a late answer counts until a prompt one follows. */
+  delayMs(id: string): number {
+    return this.isOutdated(id) ? 0 : Math.max(this.unansweredMs(id), this.#members.get(id)?.roundTripMs ?? 0)
+  }
+
+  /** For how long the member has made no request. Its requests use a connection that forwarded work does not fill. */
+  quietMs(id: string): number {
+    const nowMs = this.#deps.nowMs()
+    return nowMs - (this.#members.get(id)?.calledAtMs ?? nowMs)
+  }
+
   /** Starts an exchange with each of `ids` that has none in flight, and forgets the former members. */
   poll(ids: readonly string[]): void {
     const linked = this.#deps.peers.ids
@@ -91,12 +111,15 @@ export class FitnessReports {
     const { peers, own, nowMs, lifetimeMs } = this.#deps
     const member = this.#memberOf(id)
     member.askedAtMs = this.isOutdated(id) ? undefined : (member.askedAtMs ?? nowMs())
-    if ((peers.supportedLevelOf(id) ?? 1) < METHOD_LEVEL) return
+    // A member that cannot connect to this one can still answer, and say why.
+    if ((peers.supportedLevelOf(id, true) ?? 1) < METHOD_LEVEL) return
+    const sentAtMs = nowMs()
     member.isAsking = true
     peers.request(id, { method: METHOD, meta: own(), timeoutMs: lifetimeMs }, (_error, response) => {
       member.isAsking = false
       if (Report(response?.meta)) {
         member.askedAtMs = undefined
+        member.roundTripMs = nowMs() - sentAtMs
         this.#record(id, response.meta)
       }
     })
@@ -111,7 +134,14 @@ export class FitnessReports {
   #memberOf(id: string): Member {
     let member = this.#members.get(id)
     if (member === undefined) {
-      member = { report: undefined, reportedAtMs: 0, askedAtMs: undefined, isAsking: false }
+      member = {
+        report: undefined,
+        reportedAtMs: 0,
+        askedAtMs: undefined,
+        isAsking: false,
+        roundTripMs: 0,
+        calledAtMs: this.#deps.nowMs(),
+      }
       this.#members.set(id, member)
     }
     return member

@@ -21,6 +21,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { StateMachine } from '../replication/state-machine.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 import { BalancerReach } from './balancer-reach.ts'
+import { FaintLeader } from './faint-leader.ts'
 import { FitnessReports, type FitnessReportsDeps, type Report } from './fitness-reports.ts'
 import { Lag } from './lag.ts'
 import { NameServerReach, type NameServerReachDeps } from './name-server-reach.ts'
@@ -43,7 +44,7 @@ export interface FitnessDeps extends StepDownDeps, NameServerReachDeps {
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'committedIndex'>
   readonly replica: StepDownDeps['replica'] & Pick<Replica<unknown>, 'setHealth'>
   readonly leadership: Pick<Leadership, 'view' | 'isReady' | 'isServing' | 'isAlone' | 'isStale' | 'onChange'>
-  readonly peers: FitnessReportsDeps['peers'] & Pick<Peers, 'sendRequest' | 'dialFailureOf'>
+  readonly peers: FitnessReportsDeps['peers'] & Pick<Peers, 'sendRequest' | 'dialFailureOf' | 'ignoreRaftOf'>
   readonly tasks: Pick<Tasks, 'every'>
 }
 
@@ -70,6 +71,7 @@ export class Fitness {
   readonly #reports: FitnessReports
   readonly #nameServers: NameServerReach
   readonly #balancer: BalancerReach
+  readonly #faintLeader: FaintLeader
   readonly #stepDown: StepDown
   readonly #pauses: PauseDetector
   readonly #task: PeriodicTask
@@ -89,6 +91,7 @@ export class Fitness {
   /** The lag stems from a restart or from a fault that has ended, so it does not point to the network. */
   #isRecovering = true
   #isShedding = false
+  #starvedAtMs = -Infinity
   #fault: Fault | undefined
   #chosenLeader: { readonly id: string; readonly untilMs: number } | undefined
   #isSuspect = false
@@ -105,6 +108,7 @@ export class Fitness {
     })
     this.#nameServers = new NameServerReach(deps, this.#limitMs)
     this.#balancer = new BalancerReach(this.#limitMs)
+    this.#faintLeader = new FaintLeader(deps, this.#reports, this.#limitMs)
     this.#stepDown = new StepDown(deps)
     this.#pauses = new PauseDetector(PERIOD_MS, clock.monotonicMs())
     this.#task = deps.tasks.every({ name: 'fitness-check', periodMs: PERIOD_MS }, () => this.#check())
@@ -211,6 +215,7 @@ export class Fitness {
     const { replica, leadership, log } = this.#deps
     const status = replica.status()
     this.#measure(status)
+    this.#faintLeader.check(status, this.#nowMs)
     const ownFault = this.#ownFault()
     const isFollower = status.role !== 'leader' && !leadership.isAlone
     const isStale = isFollower && this.#isLeftBehind(status, ownFault)
@@ -234,6 +239,7 @@ export class Fitness {
     const { checkedAtMs } = this.#pauses
     this.#pauses.check(clock.monotonicMs())
     if (this.#pauses.isStarved) {
+      this.#starvedAtMs = nowMs
       // A process that is paused, or starved of CPU, learns late that a write has ended.
       state.slowDisk.processPaused(checkedAtMs, clock.monotonicMs())
       this.#logWriteLag.reset()
@@ -288,14 +294,17 @@ export class Fitness {
   /** Set if this node cannot forward to a leader, although the other voters may have one. */
   #cutOffFault({ id, leader, members }: ReplicaStatus): Fault | undefined {
     const reports = this.#reports
-    if (leader !== null)
-      return reports.unansweredMs(leader) >= 2 * this.#limitMs ? this.#linkFault([leader]) : undefined
-    if (!this.#isLeaderless) return undefined
     // A refused connection shows that the voter's process has stopped. A silent voter may be serving.
     const mayServe = (voter: string): boolean =>
       this.#deps.peers.dialFailureOf(voter)?.code !== 'ECONNREFUSED' &&
       (reports.freshOf(voter)?.hasLeader ?? !reports.isOutdated(voter))
     const others = members.voters.filter((voter) => voter !== id && mayServe(voter))
+    // Over a lossy or narrow link, the leader comes and goes. Slow answers from a majority point to this node regardless.
+    const slow = others.filter((voter) => reports.delayMs(voter) >= this.#limitMs / (this.#isShedding ? 2 : 1))
+    if (slow.length >= majority(members.voters.length)) return this.#linkFault(slow)
+    if (leader !== null)
+      return reports.unansweredMs(leader) >= 2 * this.#limitMs ? this.#linkFault([leader]) : undefined
+    if (!this.#isLeaderless) return undefined
     const isLedElsewhere = others.some(
       (voter) => reports.freshOf(voter) !== undefined && reports.unansweredMs(voter) < CAUGHT_UP_MS,
     )
@@ -370,6 +379,8 @@ export class Fitness {
       hasLeader: leadership.view.leader !== null,
       appliedIndex: machine.appliedIndex,
       nameServers: this.#nameServers.reached,
+      ...(this.#faintLeader.isFaint && { isLeaderFaint: true }),
+      ...(this.#nowMs - this.#starvedAtMs < this.#limitMs && { isStarved: true }),
       ...(this.#balancer.isChecked && { isChecked: true }),
       ...(this.#fault !== undefined && { fault: this.#fault }),
       ...(chosen !== undefined && this.#nowMs < chosen.untilMs && { chosenLeader: chosen.id }),

@@ -87,6 +87,7 @@ export class Peers {
   /** The last heartbeat or empty append from a leader. */
   #heartbeat: Envelope['message'] | undefined
   #isRemoved = false
+  #ignored: string | undefined
   #members: KnownMembers
   #raft: RaftReceiver | undefined
   #listener: PeerListener | undefined
@@ -213,6 +214,14 @@ export class Peers {
     else this.#links.raft(to)?.send(PeerFrameKind.fixedLayout, encoded, payload, lease)
   }
 
+  /** Drops the Raft messages from `peer` until the next call, as a partition would. */
+  ignoreRaftOf(peer: string | undefined): void {
+    this.#ignored = peer
+    if (peer === undefined) return
+    this.#heartbeat = undefined
+    this.#raft?.peerLost(peer)
+  }
+
   /** Whether `peer` has an inbound connection to this node. */
   isConnected(peer: string): boolean {
     return this.#incoming.isConnected(peer)
@@ -245,9 +254,11 @@ export class Peers {
     this.#links.service(peer)?.send(PeerFrameKind.oneway, { method, meta }, payload)
   }
 
-  /** The highest feature level that `peer` supports. Undefined unless it is connected. */
-  supportedLevelOf(peer: string): number | undefined {
-    return this.isConnected(peer) ? this.#hellos.get(peer)?.supportedLevel : undefined
+  /** The highest feature level that `peer` supports. Undefined unless it is connected, or with `orReachable` reachable. */
+  supportedLevelOf(peer: string, orReachable = false): number | undefined {
+    return this.isConnected(peer) || (orReachable && this.isReachable(peer))
+      ? this.#hellos.get(peer)?.supportedLevel
+      : undefined
   }
 
   /** The largest maxUnflushedBytes among `members`. Peers that never connected count as `own`. */
@@ -331,6 +342,7 @@ export class Peers {
   }
 
   #raftFrame(from: string, frame: PeerFrame): void {
+    if (from === this.#ignored) return
     const { kind, meta } = frame
     const isFixedLayout = kind === PeerFrameKind.fixedLayout && meta instanceof Uint8Array
     if (!isFixedLayout && kind !== PeerFrameKind.raft) return

@@ -31,6 +31,7 @@ class Node {
   hasDescriptors = true
   isChecked = true
   checks = 0
+  readonly ignored: (string | undefined)[] = []
   isSuspect = false
   isSynced = true
   level = 3
@@ -52,6 +53,7 @@ class Node {
       ids: IDS.filter((peer) => peer !== id),
       handle: (method, handler) => void this.handlers.set(method, handler),
       supportedLevelOf: (peer) => (peers.dialFailureOf(peer) ? undefined : Math.min(this.level, nodeOf(peer).level)),
+      ignoreRaftOf: (peer) => void this.ignored.push(peer),
       dialFailureOf: (peer) => {
         const code = this.linkError ?? nodeOf(peer).linkError
         return code === undefined ? undefined : { code, message: code }
@@ -166,6 +168,35 @@ test('a leader transfers leadership if the balancer checks only the others, but 
   leader.isChecked = false
   await wait(2_500)
   expect([leader.transfers, leader.unfit]).toEqual([['n1'], ['n0 client-network']])
+})
+
+describe('links that carry only heartbeats', () => {
+  test("make the followers ignore the leader for a moment, if they are the leader's", async () => {
+    const { leader, follower, other, wait } = await group()
+    leader.linkError = 'ETIMEDOUT'
+    await wait(2_500)
+    expect([follower.ignored, other.ignored, follower.fitness.isInService]).toEqual([['n0'], ['n0'], true])
+    leader.linkError = undefined
+    await wait(5_000)
+    expect(follower.ignored).toEqual(['n0', undefined])
+  })
+
+  test('make a follower shed its clients, whether or not it knows a leader', async () => {
+    const { follower, wait } = await group()
+    follower.linkError = 'ETIMEDOUT'
+    await wait(2_500)
+    expect(follower.unfit).toEqual(['n1 peer-network'])
+    follower.follow(null)
+    await wait(500)
+    expect([follower.unfit, follower.ignored]).toEqual([['n1 peer-network'], []])
+  })
+
+  test('cause no election if all members have them', async () => {
+    const { all, wait } = await group()
+    for (const node of all) node.linkError = 'ETIMEDOUT'
+    await wait(10_000)
+    expect(all.flatMap(({ ignored }) => ignored)).toEqual([])
+  })
 })
 
 describe.each<[string, string, (node: Node, nowMs: number) => unknown]>([
