@@ -97,21 +97,16 @@ export class LogBacklog {
   /** Whether `bytes` arriving now are expected to be stored in time. */
   admits(bytes: number, nowMs: number): boolean {
     if (!this.#isBacklogged(nowMs) || this.#options.queueWaitMs === Infinity || this.isExempt(bytes)) return true
-    const limitBytes = this.limitBytes(nowMs)
+    const limitBytes = this.#drainableIn(this.#limitMs(BACKLOG_MAX_MS))
     // A request that exceeds the limit by itself must not be refused for ever.
     return this.bytes + Math.min(bytes, limitBytes / 2) <= limitBytes
-  }
-
-  /** The unresolved bytes that a backlogged log can store in time. */
-  limitBytes(nowMs: number): number {
-    return this.#drainableIn(this.#limitMs(BACKLOG_MAX_MS), nowMs)
   }
 
   /** The number of bytes that may be appended now, if the oldest queued request has waited for `queuedForMs`. */
   capacity(queuedForMs: number, nowMs: number): number {
     const ms = (RESPONSE_DEADLINE_MS - Math.min(queuedForMs, QUEUE_WAIT_MAX_MS)) / 2
     const keepsUp = nowMs - this.#saturatedAtMs > OVERLOAD_MEMORY_MS && !this.#isBacklogged(nowMs)
-    return Math.max(this.#drainableIn(ms, nowMs), keepsUp ? ASSUMED_BYTES_PER_MS * ms : 0) - this.#loggedBytes
+    return Math.max(this.#drainableIn(ms), keepsUp ? ASSUMED_BYTES_PER_MS * ms : 0) - this.#loggedBytes
   }
 
   /** Records one request. */
@@ -142,7 +137,7 @@ export class LogBacklog {
     this.#rate.drained(bytes, nowMs)
     if (largeBytes === 0) return
     this.#largeDrainedMs = nowMs
-    this.#largeBytesPerMs = this.#rate.perMs(nowMs) ?? Infinity
+    this.#largeBytesPerMs = this.#rate.perMs ?? Infinity
   }
 
   /** Records how long an entry has been in the log, which held `depthBytes` once the entry was appended. */
@@ -198,8 +193,8 @@ export class LogBacklog {
     this.#rate.skip(nowMs - this.#emptySinceMs)
   }
 
-  #drainableIn(ms: number, nowMs: number): number {
-    return Math.max(MIN_BYTES, (this.#rate.perMs(nowMs) ?? 0) * ms)
+  #drainableIn(ms: number): number {
+    return Math.max(MIN_BYTES, (this.#rate.perMs ?? 0) * ms)
   }
 }
 
@@ -218,7 +213,7 @@ interface Mark {
  * Measures the log's throughput over the last `SPAN_MS` in which it had a backlog. Bytes drain in bursts, because one
  * flush completes everything before it, so time is measured between bursts and never within one.
  */
-export class DrainRate {
+class DrainRate {
   #marks: Mark[] = []
   #totalBytes = 0
 
@@ -241,15 +236,11 @@ export class DrainRate {
     while (this.#marks.length > 2 && (this.#marks[1]?.atMs ?? nowMs) <= nowMs - SPAN_MS) this.#marks.shift()
   }
 
-  /**
-   * Bytes per millisecond, or undefined before the first burst. A gap longer than the measured span lowers the rate.
-   */
-  perMs(nowMs: number): number | undefined {
+  /** Bytes per millisecond, or undefined before the first burst. */
+  get perMs(): number | undefined {
     const first = this.#marks[0]
     const last = this.#marks.at(-1)
     if (first === undefined || last === undefined || last === first) return undefined
-    const spanMs = last.atMs - first.atMs
-    const gapMs = nowMs - last.atMs
-    return (last.totalBytes - first.totalBytes) / (gapMs > spanMs ? spanMs + gapMs : spanMs)
+    return (last.totalBytes - first.totalBytes) / (last.atMs - first.atMs)
   }
 }

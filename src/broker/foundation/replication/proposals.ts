@@ -18,7 +18,7 @@
  */
 import { assert, present } from '../../../lib/assert.ts'
 import { type Clock, type Timer, oncePerTurn } from '../../../lib/clock.ts'
-import { FairShares, SOLE_SHARE } from '../../../lib/fair-shares.ts'
+import { FairShares } from '../../../lib/fair-shares.ts'
 import { Histogram } from '../../../lib/histogram.ts'
 import { TransitMap } from '../../../lib/transit-map.ts'
 import { everyUnlessPaused } from '../../../lib/pause-detector.ts'
@@ -299,7 +299,6 @@ export class LocalProposals implements Proposals {
       return busy(`${shares.of(owner)} bytes of ${owner} are waiting for the log`, 'logBacklog')
     // Commands are rare and other requests depend on them, so they bypass the backlog limit.
     if (isCommand || this.#backlog.admits(bytes, nowMs) || this.#isLight(owner, bytes, nowMs)) return undefined
-    if (shares.owners > 1 && shares.fits(owner, bytes, this.#backlog.limitBytes(nowMs) / SOLE_SHARE)) return undefined
     this.#backlog.refused(nowMs)
     return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`, 'logBacklog')
   }
