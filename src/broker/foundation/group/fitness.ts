@@ -106,7 +106,9 @@ export class Fitness {
       nowMs: () => this.#nowMs,
       lifetimeMs: 2 * this.#limitMs,
     })
-    this.#nameServers = new NameServerReach(deps, this.#limitMs)
+    // A sole member has no successor, so it probes nothing.
+    const nameServers = (): readonly string[] => (peers.ids.length === 0 ? [] : deps.nameServers())
+    this.#nameServers = new NameServerReach({ nameServers, probeNameServer: deps.probeNameServer }, this.#limitMs)
     this.#balancer = new BalancerReach(this.#limitMs)
     this.#faintLeader = new FaintLeader(deps, this.#reports, this.#limitMs)
     this.#stepDown = new StepDown(deps)
@@ -234,7 +236,7 @@ export class Fitness {
   }
 
   #measure({ term, leader, lastIndex, stableIndex, commitIndex }: ReplicaStatus): void {
-    const { clock, state, machine, leadership, hardStateSaves, peers } = this.#deps
+    const { clock, state, machine, leadership, hardStateSaves } = this.#deps
     const nowMs = (this.#nowMs += PERIOD_MS)
     const { checkedAtMs } = this.#pauses
     this.#pauses.check(clock.monotonicMs())
@@ -263,7 +265,7 @@ export class Fitness {
     if (leader !== null) this.#hadLeaderAtMs = nowMs
     if (this.#deps.canOpenFile()) this.#hadDescriptorAtMs = nowMs
     this.#balancer.update(this.#deps.balancerChecks(), nowMs)
-    if (peers.ids.length > 0) this.#nameServers.check(this.#reports.fresh, nowMs)
+    this.#nameServers.check(this.#reports.fresh, nowMs)
   }
 
   /** A fault of this node's own machine. */
