@@ -54,6 +54,8 @@ export default defineConfig({
         exclude: [...separate, ...withoutCoverage],
         // To a broker, a hidden stall looks like a jump of its wall clock, and these clusters tolerate short stalls.
         ...hideStalls(500),
+        // The longest of these needs two minutes beside the other steps of `.ci/run`.
+        testTimeout: 600_000,
         // These tests spend half of their time waiting for elections, delays and retries.
         maxWorkers: Math.min(8, 2 * availableParallelism()),
         sequence: { groupOrder: 1 },
