@@ -64,10 +64,9 @@ test('a proxy that cannot reach the leader calls through a follower, and returns
   const { cluster, host, run, leader, terms, wait } = await group()
   const { clock, random } = host
   const sockets = cluster.network.socketsOf({ host: CLIENT_HOST, clock })
-  const namesrvs = (): string[] => namesrvAddr.split(';')
   const proxy = new ClusterClient({
     budgets: standaloneBudgets(),
-    namesrvs,
+    namesrvs: () => namesrvAddr.split(';'),
     clusterSecret: undefined,
     sockets,
     clock,

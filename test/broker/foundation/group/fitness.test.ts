@@ -13,6 +13,7 @@ import { testTasks } from '../../../support/tasks.ts'
 const IDS = ['n0', 'n1', 'n2']
 const ENTRY_BYTES = 100_000
 const payload = Buffer.alloc(0)
+const never = (): Promise<never> => new Promise(() => {})
 
 /** A node whose Raft state the test sets. It shares its host with a name server, which has the node's id as its address. */
 class Node {
@@ -40,7 +41,6 @@ class Node {
 
   constructor(id: string, clock: ManualClock, nodes: ReadonlyMap<string, Node>) {
     this.id = id
-    const never = (): Promise<never> => new Promise(() => {})
     this.leadership = new Leadership({
       readIndex: never,
       whenApplied: never,
