@@ -4,7 +4,7 @@
  *
  * - A node with a *fault* avoids leadership, and a leader with one transfers it to a member without.
  * - A follower is *stale* if the group has gone on without it. It leaves reads and credentials to the leader.
- * - A follower that is stale, or cut off from a majority that may be serving, *sheds* its clients.
+ * - A node that is stale, or cut off from a majority that may be serving, *sheds* its clients.
  *
  * Every step compares this node with the other members, so a fault that all share takes none of them out of service.
  * Time is counted in checks, so that a pause of this process is not mistaken for a fault.
@@ -77,6 +77,8 @@ export class Fitness {
   readonly #task: PeriodicTask
   readonly #listeners: (() => void)[] = []
   readonly #logWriteLag = new Lag()
+  /** The commit index behind what this node has stored. */
+  readonly #commitLag = new Lag()
   readonly #hardStateLag = new Lag()
   /** The applied index behind this node's commit index. */
   readonly #applyLag = new Lag()
@@ -221,8 +223,8 @@ export class Fitness {
     const ownFault = this.#ownFault()
     const isFollower = status.role !== 'leader' && !leadership.isAlone
     const isStale = isFollower && this.#isLeftBehind(status, ownFault)
-    const cutOff = isFollower ? this.#cutOffFault(status) : undefined
-    const fault = ownFault ?? cutOff ?? (isStale ? this.#lagFault() : undefined) ?? this.#isolationFault(status)
+    const cutOff = isFollower ? this.#cutOffFault(status) : this.#leaderCutOffFault(status)
+    const fault = ownFault ?? cutOff ?? (isStale ? this.#lagFault(status) : undefined) ?? this.#isolationFault(status)
     if (ownFault !== undefined || cutOff !== undefined) this.#isRecovering = true
     else if (this.#groupLag.isKnown && this.#groupLag.ms === 0) this.#isRecovering = false
 
@@ -246,8 +248,10 @@ export class Fitness {
       state.slowDisk.processPaused(checkedAtMs, clock.monotonicMs())
       this.#logWriteLag.reset()
       this.#hardStateLag.reset()
+      this.#commitLag.reset()
     }
     this.#logWriteLag.update(lastIndex, stableIndex, nowMs)
+    this.#commitLag.update(stableIndex, commitIndex, nowMs)
     this.#hardStateLag.update(hardStateSaves.started, hardStateSaves.completed, nowMs)
     this.#applyLag.update(machine.committedIndex, machine.appliedIndex, nowMs)
 
@@ -316,6 +320,17 @@ export class Fitness {
     )
   }
 
+  /** Set if the others may have replaced this leader. Old replies that trickle in keep Raft from noticing that. */
+  #leaderCutOffFault({ id, members }: ReplicaStatus): Fault | undefined {
+    if (this.#commitLag.ms < this.#limitMs / 2 && !this.#isShedding) return undefined
+    const isSlow = (voter: string): boolean =>
+      this.#reports.delayMs(voter) >= this.#limitMs &&
+      this.#reports.freshOf(voter, Infinity)?.isStarved !== true &&
+      this.#deps.peers.dialFailureOf(voter)?.code !== 'ECONNREFUSED'
+    const slow = members.voters.filter((voter) => voter !== id && isSlow(voter))
+    return slow.length >= majority(members.voters.length) ? this.#linkFault(slow) : undefined
+  }
+
   #linkFault(silent: readonly string[]): Fault {
     const failure = silent.map((peer) => this.#deps.peers.dialFailureOf(peer)).find((one) => one !== undefined)
     const reason = failure === undefined ? '' : `: ${failure.message.slice(0, 500)}`
@@ -323,8 +338,10 @@ export class Fitness {
     return { cause: /^(?:ENOTFOUND|EAI_)/.test(failure?.code ?? '') ? 'name-resolution' : 'peer-network', detail }
   }
 
-  #lagFault(): Fault {
+  #lagFault({ leader }: ReplicaStatus): Fault {
     const detail = `it is ${seconds(this.#groupLag)} behind the group`
+    const isLinkSlow = leader === null || this.#reports.delayMs(leader) >= this.#limitMs / 2
+    if (this.#fault?.cause === 'peer-network' && isLinkSlow) return { cause: 'peer-network', detail }
     if (this.#isRecovering) return { cause: 'catching-up', detail }
     if (this.#pauses.isStarved || this.#applyLag.ms >= CAUGHT_UP_MS) return { cause: 'apply-lag', detail }
     return { cause: this.#writeLagMs >= CAUGHT_UP_MS ? 'disk-slow' : 'peer-network', detail }

@@ -28,6 +28,7 @@ class Node {
   readonly hardStateSaves = { started: 0, completed: 0 }
   readonly transfers: string[] = []
   unwrittenEntries = 0
+  uncommittedEntries = 0
   nameServers = IDS
   hasDescriptors = true
   isChecked = true
@@ -92,7 +93,7 @@ class Node {
             isSynced: this.isSynced,
             members: { voters: IDS, outgoing: [], learners: [] },
             commitIndex: this.machine.committedIndex,
-            stableIndex: this.machine.committedIndex,
+            stableIndex: this.machine.committedIndex + this.uncommittedEntries,
             lastIndex: this.machine.committedIndex + this.unwrittenEntries,
             progress: Object.fromEntries(
               this.leadership.isReady ? peers.ids.map((peer) => [peer, nodeOf(peer).progress]) : [],
@@ -179,6 +180,16 @@ describe('links that carry only heartbeats', () => {
     leader.linkError = undefined
     await wait(5_000)
     expect(follower.ignored).toEqual(['n0', undefined])
+  })
+
+  test('make the leader shed its clients once its commits are late too', async () => {
+    const { leader, wait } = await group()
+    leader.linkError = 'ETIMEDOUT'
+    await wait(2_500)
+    expect(leader.fitness.isInService).toBe(true)
+    leader.uncommittedEntries = 1
+    await wait(1_500)
+    expect([leader.fitness.isInService, leader.unfit[0]]).toEqual([false, 'n0 peer-network'])
   })
 
   test('make a follower shed its clients, whether or not it knows a leader', async () => {
