@@ -56,6 +56,8 @@ class Service {
   }
 }
 
+const raftmqOn = (host: Host): string[] => [...host.prefix, process.execPath, raftmqProgram()]
+
 export type Site = Awaited<ReturnType<typeof createSite>>
 
 /** The processes and mounts end with the namespaces of this process. */
@@ -75,7 +77,6 @@ export async function createSite(dir: string, clients: readonly PartialClient[])
   const names = machines.map(({ name }) => name)
   const out = join(dir, 'config')
   await runRaftmq(['init', '--hosts', names.join(), '--tls-names', STABLE_NAME, '--out', out])
-  const raftmqOn = (host: Host): string[] => [...host.prefix, process.execPath, raftmqProgram()]
   const installed = ({ name, disk }: (typeof machines)[number], file: string): string =>
     readFileSync(join(out, 'hosts', name, file), 'utf8')
       .replaceAll('/etc/raftmq', join(out, 'hosts', name))
@@ -146,7 +147,7 @@ export async function createSite(dir: string, clients: readonly PartialClient[])
     } satisfies Record<PartialClient, string>,
     /** Runs a command on the operator's host. Its priority is lower, because a real one shares no CPU with the servers. */
     raftmq(args: readonly string[]): Promise<{ readonly hasFailed: boolean; readonly output: string }> {
-      const [program = '', ...rest] = ['nice', '-n', '5', ...raftmqOn(operator), ...args]
+      const [program, ...rest] = ['nice', '-n', '5', ...raftmqOn(operator), ...args]
       return new Promise((resolve) => {
         execFile(program, rest, { env: adminEnv, timeout: 90_000 }, (error, stdout, stderr) =>
           resolve({ hasFailed: error !== null, output: stdout + stderr }),
