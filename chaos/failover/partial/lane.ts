@@ -43,20 +43,24 @@ async function settle(run: Run): Promise<void> {
   if (stalled.length > 0) throw new Error(`${stalled.join(', ')} made no progress although all nodes are healthy`)
 }
 
-/** Gives n0 its role, and the connections of the balancer. */
-async function prepare(run: Run, { role }: Cell): Promise<void> {
+/** Gives n0 its role, and the connections of the balancer. Returns false if the previous fault has undone that. */
+async function prepare(run: Run, { role }: Cell): Promise<boolean> {
   const { nodes, admin, haproxy } = run.site
   const elect = ({ id, host }: Site['nodes'][number]): Promise<void> =>
     until(`${id} leads`, async () => {
       if (!(await passes(host, '/leader'))) await admin.transferLeader({ broker: 'broker-a', to: id })
       return passes(host, '/leader')
     })
+  const isConnected = async (): Promise<boolean> =>
+    (await run.site.balancedTo()).every((address) => address === nodes[0].host.address)
   await elect(nodes[0])
-  if ((await run.site.balancedTo()).some((address) => address !== nodes[0].host.address)) await haproxy.restart()
+  if (!(await isConnected())) await haproxy.restart()
   await settle(run)
   if (role === 'follower') await elect(nodes[1])
   await sleep(clock, 1_000)
   await settle(run)
+  // A starved machine may move the leader or a connection at any time.
+  return run.isSmoke || ((await isConnected()) && passes(nodes[role === 'leader' ? 0 : 1].host, '/leader'))
 }
 
 /** Asks n2, which is never faulty. */
@@ -146,7 +150,7 @@ async function runPlan(dir: string, plan: PartialPlan): Promise<readonly CellRes
       CELLS.find((one) => one.name === name),
       'a known cell',
     )
-    await prepare(run, cell)
+    await until(`n0 is the ${cell.role}`, () => prepare(run, cell))
     const result = await measure(run, cell)
     results.push(result)
     console.error(`  ${rowOf(result).slice(1).join(' | ')}`)

@@ -21,6 +21,7 @@ export class FaintLeader {
   readonly #reports: FitnessReports
   readonly #limitMs: number
   #term = 0
+  #termSinceMs = 0
   #ignoredUntilMs: number | undefined
 
   constructor(deps: FaintLeaderDeps, reports: FitnessReports, limitMs: number) {
@@ -35,6 +36,7 @@ export class FaintLeader {
     const slowMs = this.#limitMs / 2
     const isNewTerm = term !== this.#term
     this.#term = term
+    if (isNewTerm) this.#termSinceMs = nowMs
     if (this.#ignoredUntilMs !== undefined) {
       if (nowMs < this.#ignoredUntilMs && !isNewTerm) return
       this.#ignoredUntilMs = undefined
@@ -45,7 +47,10 @@ export class FaintLeader {
     // The load that starves a leader would starve its successor too.
     if (leader === null || leader === id || reports.freshOf(leader, Infinity)?.isStarved === true) return
     this.isFaint = reports.delayMs(leader) >= slowMs && (wasFaint || reports.quietMs(leader) >= slowMs)
-    if (!this.isFaint || reports.delayMs(leader) < 1.5 * slowMs) return
+    // Its appends go on arriving after it has stepped down. Early in a term, such a report may be the candidate's.
+    const latest = reports.freshOf(leader, nowMs - this.#termSinceMs - this.#limitMs)
+    const hasSteppedDown = latest?.term === term && !latest.hasLeader
+    if (!hasSteppedDown && (!this.isFaint || reports.delayMs(leader) < 1.5 * slowMs)) return
     const agrees = (voter: string): boolean => {
       const report = reports.freshOf(voter)
       if (report?.term !== term || reports.delayMs(voter) >= slowMs / 2) return false

@@ -162,7 +162,9 @@ export class Fitness {
     if (leader === null) return 'no leader'
     if (leader === id) return leadership.isServing ? undefined : 'this node was elected but is not serving yet'
     if (!isSynced || !trusted) return 'initial sync in progress'
-    if (this.#isShedding && this.#fault !== undefined) return `this node is unfit: ${this.#fault.detail}`
+    // A balancer that checks only ready nodes could otherwise never end a fault of the client network.
+    if (this.#isShedding && this.#fault !== undefined && this.#fault.cause !== 'client-network')
+      return `this node is unfit: ${this.#fault.detail}`
     const request = { method: CAUGHT_UP_METHOD, timeoutMs: CAUGHT_UP_TIMEOUT_MS }
     const response = await peers.sendRequest(leader, request).catch(() => undefined)
     if (response === undefined) return 'the leader is not responding'
@@ -224,14 +226,17 @@ export class Fitness {
     const isFollower = status.role !== 'leader' && !leadership.isAlone
     const isStale = isFollower && this.#isLeftBehind(status, ownFault)
     const cutOff = isFollower ? this.#cutOffFault(status) : this.#leaderCutOffFault(status)
-    const fault = ownFault ?? cutOff ?? (isStale ? this.#lagFault(status) : undefined) ?? this.#isolationFault(status)
+    // The balancer's resets do not arrive either, so its dead connections would go on holding messages.
+    const isUnbalanced = this.#balancer.isIsolated(this.#reports.fresh, majority(status.members.voters.length))
+    const fault =
+      ownFault ?? cutOff ?? (isStale ? this.#lagFault(status) : undefined) ?? this.#isolationFault(isUnbalanced)
     if (ownFault !== undefined || cutOff !== undefined) this.#isRecovering = true
     else if (this.#groupLag.isKnown && this.#groupLag.ms === 0) this.#isRecovering = false
 
     if (fault === undefined && this.#fault !== undefined) log.info({}, 'this node is fit again')
     if (fault !== undefined && fault.cause !== this.#fault?.cause) log.warn(fault, 'this node is unfit')
     this.#fault = fault
-    this.#setStanding(isStale, isStale || cutOff !== undefined)
+    this.#setStanding(isStale, isStale || cutOff !== undefined || (isFollower && isUnbalanced))
     this.#reportHealth()
     if (fault !== undefined) void this.#stepDown.attempt(`this leader is unfit (${fault.cause})`)
     if (this.#nowMs % REPORT_PERIOD_MS === 0) this.#reports.poll(status.members.voters)
@@ -347,8 +352,8 @@ export class Fitness {
     return { cause: this.#writeLagMs >= CAUGHT_UP_MS ? 'disk-slow' : 'peer-network', detail }
   }
 
-  #isolationFault({ members }: ReplicaStatus): Fault | undefined {
-    if (this.#balancer.isIsolated(this.#reports.fresh, majority(members.voters.length)))
+  #isolationFault(isUnbalanced: boolean): Fault | undefined {
+    if (isUnbalanced)
       return { cause: 'client-network', detail: "the load balancer's health checks reach only the other members" }
     const detail = 'it cannot reach the name servers that other members reach, so its clients probably cannot reach it'
     return this.#nameServers.isIsolated ? { cause: 'client-network', detail } : undefined

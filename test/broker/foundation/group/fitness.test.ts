@@ -169,6 +169,9 @@ test('a leader transfers leadership if the balancer checks only the others, but 
   leader.isChecked = false
   await wait(2_500)
   expect([leader.transfers, leader.unfit]).toEqual([['n1'], ['n0 client-network']])
+  for (const node of all) node.follow('n1')
+  await wait(1_500)
+  expect([leader.fitness.isShedding, await leader.fitness.notReadyReason()]).toEqual([true, undefined])
 })
 
 describe('links that carry only heartbeats', () => {
@@ -200,6 +203,14 @@ describe('links that carry only heartbeats', () => {
     follower.follow(null)
     await wait(500)
     expect([follower.unfit, follower.ignored]).toEqual([['n1 peer-network'], []])
+  })
+
+  test('do not keep a follower with a leader that has stepped down', async () => {
+    const { leader, follower, wait } = await group()
+    await wait(2_000)
+    leader.follow(null)
+    await wait(1_000)
+    expect(follower.ignored).toEqual(['n0'])
   })
 
   test('cause no election if all members have them', async () => {
