@@ -11,7 +11,7 @@ const FIXES: ReadonlyMap<string, string> = new Map([
   ['name-resolution', 'Check the DNS resolvers of its host, and the names in dLegerPeers'],
   ['client-network', 'Check the network between its host and the name servers and clients'],
   ['catching-up', 'Restart no other node until it has caught up'],
-  ['unreachable', 'Start it, or check its host and network'],
+  ['unreachable', 'Start it. If it is running, check for a hung disk, a paused process or a network fault'],
 ])
 
 /** Every rolling restart passes through these. */
@@ -19,6 +19,7 @@ const ORDINARY_CAUSES: ReadonlySet<string> = new Set(['catching-up', 'unreachabl
 
 interface Node {
   readonly brokerName: string
+  readonly errorCode?: string | undefined
   readonly runtime?: ReadonlyMap<string, string> | undefined
 }
 
@@ -30,8 +31,12 @@ export function fitnessFindings(nodes: readonly Node[]): Finding[] {
     for (const { member, cause, detail } of unfit) {
       const name = `${brokerName} ${member}`
       if (findings.has(name) && member !== runtime?.get('raftmq.nodeId')) continue
+      // A stopped node refuses connections, whereas the kernel accepts them for one whose main thread is blocked.
+      const isFrozen =
+        cause === 'unreachable' &&
+        nodes.some((node) => node.brokerName === brokerName && node.errorCode === 'CLIENT_TIMEOUT')
       findings.set(name, {
-        severity: ORDINARY_CAUSES.has(cause) ? 'warning' : 'error',
+        severity: ORDINARY_CAUSES.has(cause) && !isFrozen ? 'warning' : 'error',
         problem: `${name} is unfit (${cause}): ${detail}`,
         fix: `${FIXES.get(cause) ?? 'Read its log'} (docs/operations/runbook.md#raftmqmemberunfit).`,
       })
