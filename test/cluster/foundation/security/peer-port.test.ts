@@ -163,12 +163,10 @@ test('an admitted peer cannot crash or poison a group', async () => {
     7,
   ]
   const methods = ['view', FORWARD_METHOD, 'clients.report', 'clients.oneway', 'clients.invoke']
+  using admin = new Admin({ namesrv: cluster.namesrv })
+  const clusterId = (await admin.nodes()).map(({ runtime }) => runtime?.get('raftmq.clusterId')).find(Boolean)
   for (const [to, port] of ports) {
-    const from = to === 'n0' ? 'n1' : 'n0'
-    // Any member can learn the cluster id. The intruder then uses an unused id, so that the real member does not
-    // displace it.
-    const { meta: welcome } = await new Intruder(port).greet(from, to, 'service')
-    const clusterId = String(Reflect.get(Object(welcome), 'clusterId'))
+    // The intruder uses an unused id, because it cannot take the place of a running member.
     const service = new Intruder(port)
     expect((await service.greet('n9', to, 'service', clusterId)).kind).toBe(PeerFrameKind.welcome)
     for (const command of commands) {
