@@ -78,7 +78,13 @@ export class ClusterAccess {
     return new RelayServer({
       broker: this.#verifying(local),
       forwarding: {
-        broker: this.#verifying(network.forwarder),
+        broker: this.#verifying({
+          // What one group reads from another can decide a deletion, so reads go to the leader too.
+          call: (operation, context, request, done) =>
+            operation.runsOn === 'replica' && !leadership.isServing
+              ? network.forwarder.forward(operation, context, request, done)
+              : network.forwarder.call(operation, context, request, done),
+        }),
         term() {
           const { leader, term } = leadership.view
           return leader !== null && network.peers.isReachable(leader) && !network.listeners.isShedding

@@ -1,6 +1,6 @@
 /** Scripted cases beside the liveness scope, which covers sends and deliveries while a fault lasts. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { addressOf, BROKER, CLIENT_HOST } from '../../sim/node/machine.ts'
+import { addressOf, BROKER, CLIENT_HOST, type Machine } from '../../sim/node/machine.ts'
 import { namesrvAddr } from '../../sim/node/name-server.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { callAsync } from '../../src/broker/foundation/api/broker-api.ts'
@@ -12,8 +12,10 @@ import { present } from '../../src/lib/assert.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { idleGroup, sendHeader } from './scripted-requests.ts'
+import { callAsync as callByName } from '../../testkit/operations.ts'
 
 const TOPIC = 'orders'
+const apiOf = ({ process }: Machine) => present(process?.broker, 'a running node').api
 
 async function group(properties = {}) {
   const harness = await idleGroup({ nodes: 3 }, (cluster) => (cluster.propertiesOf = () => properties))
@@ -47,8 +49,7 @@ test('disks that all hang cause no election, and take no node out of service', a
 describe("an administrator's transfer away from the preferred leader", () => {
   test('holds until that node has restarted', async () => {
     const { cluster, run, leader, wait } = await group({ preferredLeaderId: 'n0;n1' })
-    const { api } = present(leader.process?.broker, 'a running node')
-    await run(callAsync(api, groupOperations.transferLeadership, gatewayContext(), { to: 'n2' }))
+    await run(callAsync(apiOf(leader), groupOperations.transferLeadership, gatewayContext(), { to: 'n2' }))
     await wait(30_000)
     expect([leader.id, cluster.leader?.id]).toEqual(['n0', 'n2'])
     cluster.kill(leader)
@@ -84,4 +85,17 @@ test('a proxy that cannot reach the leader calls through a follower, and returns
   await wait(3_000)
   for (const machine of cluster.machines) if (machine !== leader) partitions.isolate(machine.host, [CLIENT_HOST])
   expect([(await call()).broker, cluster.terms]).toEqual([BROKER, terms])
+})
+
+test('cluster-wide changes reach a group whose leader has no link to the leader of the metadata group', async () => {
+  const { cluster, run, leader, wait } = await group()
+  for (const machine of cluster.addGroup('broker-b', 1)) cluster.boot(machine)
+  await wait(6_000)
+  const other = present(cluster.leaderOf('broker-b'), 'a second leader')
+  cluster.network.partitions.isolate(leader.host, [other.host])
+  await wait(10_000)
+  await run(callByName(apiOf(leader), 'createUser', gatewayContext(), { username: 'eve', password: 'a long password' }))
+  await wait(5_000)
+  const digestOf = (machine: Machine) => run(callByName(apiOf(machine), 'digestClusterMetadata', gatewayContext(), {}))
+  expect(await digestOf(other)).toEqual(await digestOf(leader))
 })

@@ -265,9 +265,6 @@ export class ClusterClient implements ClusterApi {
     const remote = new RemoteBroker({
       ...this.#deps,
       brokerName,
-      // What one group reads from another can decide a deletion, so it must come from the leader.
-      mayUseFollower: this.#deps.own === undefined,
-      directAddressesOf: (address) => this.#directory.groups.get(brokerName)?.raftmqDirectAddrs?.get(address),
       onLeader: () => retrier.retry(),
       onConnectionLimit: (username, limit) => {
         if (limit === this.connectionLimitOf(username)) return

@@ -31,8 +31,6 @@ import {
 export interface RemoteBrokerDeps extends LinkDeps, Pick<MemberLinkDeps, 'directAddressesOf'> {
   readonly brokerName: string
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
-  /** Whether to call through a follower while the leader is unreachable from here. Reads may then be slightly behind. */
-  readonly mayUseFollower?: boolean
   /** Calls can be made to a new leader. */
   readonly onLeader: () => void
   /** Reports a user's connection quota, or Infinity, after each of its successful calls. */
@@ -225,8 +223,8 @@ export class RemoteBroker implements BrokerApi {
 
   /** A member that follows a leader which this process cannot reach, preferably the member that is already in use. */
   #followerInsteadOf(leader: MemberLink | undefined): MemberLink | undefined {
-    const { clock, mayUseFollower } = this.#deps
-    const links = mayUseFollower === true ? Array.from(this.#members.values(), ({ link }) => link) : []
+    const { clock } = this.#deps
+    const links = Array.from(this.#members.values(), ({ link }) => link)
     const followers = links.filter(({ forwardsToTerm }) => forwardsToTerm > Math.max(0, termOf(leader)))
     const nowMs = clock.monotonicMs()
     // The members repeat their status with every keep-alive, so this needs no timer.
