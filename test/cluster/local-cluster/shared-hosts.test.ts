@@ -34,14 +34,7 @@ test.runIf(hasLoopbackRange)(
     )
     const admin = opened(new Admin({ namesrv }))
     await admin.createTopic({ topic: 'orders', queues: 1 })
-    for (const broker of names) {
-      await until('the leader is on the first host', () =>
-        admin.transferLeader({ broker, to: 'n0' }).then(
-          () => true,
-          () => false,
-        ),
-      )
-    }
+    // The first node founds each group and leads it. Balancing would respect a transfer by the test for ten minutes.
     const leaderHosts = async () => new Set((await Promise.all(groups.map(leaderAmong))).map(({ host }) => host))
     await until('the leaders are on different hosts', async () => (await leaderHosts()).size === 2, 70_000)
     const producer = opened(new Producer({ namesrv, log: silentLog, ...PATIENT_SENDS }))
