@@ -10,7 +10,7 @@ tests:
       - series: 'raftmq_jms_full_queues{cluster="c",node_id="a",node="n0"}'
         values: 0x20 1x30
       - series: 'raftmq_member_unfit{cluster="c",node_id="a",node="n0",member="n1",cause="disk-slow"}'
-        values: _x20 1x30
+        values: _x21 1x30
       - series: 'raftmq_task_failing{cluster="c",node_id="a",node="n0",task="pop-redelivery"}'
         values: 0x20 1x30
       - series: 'raftmq_mirror_lag_seconds{cluster="c",node_id="a",node="n0",mirror="m"}'
@@ -209,7 +209,7 @@ tests:
       - series: 'raftmq_broker_group_info{cluster="c",node_id="b",state="active",metadata_group="a"}'
         values: 1x51
       - series: 'raftmq_broker_group_info{cluster="c",node_id="d",state="joining",metadata_group=""}'
-        values: _x20 1x30
+        values: _x21 1x30
       - series: 'raftmq_broker_group_info{cluster="c",node_id="e",state="draining",metadata_group="a"}'
         values: 1x1450
       - series: 'raftmq_metadata_version{cluster="c",node_id="a"}'
