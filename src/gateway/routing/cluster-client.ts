@@ -265,6 +265,7 @@ export class ClusterClient implements ClusterApi {
     const remote = new RemoteBroker({
       ...this.#deps,
       brokerName,
+      directAddressesOf: (address) => this.#directory.groups.get(brokerName)?.raftmqDirectAddrs?.get(address),
       onLeader: () => retrier.retry(),
       onConnectionLimit: (username, limit) => {
         if (limit === this.connectionLimitOf(username)) return
