@@ -29,7 +29,7 @@ test('the options page matches the option tables', async () => {
     'values. RocketMQ keys keep their meaning and units. Invalid safety settings stop startup, and other invalid RocketMQ',
     'settings fall back with a warning; see [configuration files](../compatibility.md#configuration-files).',
     '',
-    '- *replicated*: the group has [one value](../concepts/deletion.md#settings). Change it with `raftmq config set`, or in the files of all members.',
+    '- *replicated*: the group has [one value](../concepts/deletion.md#settings). Change it with `raftmq config set` or, unless it then keeps fewer messages, in the files of all members.',
     '- *group*: must be the same on all nodes of a broker group. The leader warns about differences.',
     '- *process*: can differ between nodes.',
     '- *live*: can be changed at runtime with `raftmq config set --broker NAME KEY=VALUE`. Omit `--broker` for name servers.',

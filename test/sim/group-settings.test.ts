@@ -95,7 +95,7 @@ describe.each([1, 2])('at feature level %i', (level) => {
     expect([await deletes(), await delivered('Early')]).toEqual([false, false])
     expect(await valuesOf('defaultMessageRequestMode')).toEqual(['PULL'])
     expect(trace.join('\n')).toMatch(
-      /n0 logs: using the group's settings: fileReservedTime is 72, but 0 in this node's file/,
+      /n0 logs: using the group's settings: fileReservedTime is 72, but 0 in this node's file.* run: raftmq config set fileReservedTime=0 defaultMessageRequestMode=POP --broker broker-a/,
     )
     const rows = await run(host.admin.runtimeInfo(addressOf(node(0))))
     expect(JSON.parse(rows.get('raftmq.overriddenSettings') ?? '')).toMatchObject({ fileReservedTime: '0' })
@@ -103,7 +103,8 @@ describe.each([1, 2])('at feature level %i', (level) => {
     await restart([node(1)], edit)
     expect(await valuesOf('fileReservedTime')).toEqual(['72'])
     await restart([node(2)], edit)
-    expect([await deletes(), await delivered('Late')]).toEqual([true, true])
+    // At level 1, the files are the only record of the retention.
+    expect([await deletes(), await delivered('Late')]).toEqual([level === 1, true])
     expect(await valuesOf('defaultMessageRequestMode')).toEqual(['POP'])
   })
 
@@ -116,17 +117,19 @@ describe.each([1, 2])('at feature level %i', (level) => {
   })
 })
 
-test('a change at run time survives restarts and the replacement of every node, until every file is edited', async () => {
-  const { set, operator, run, node, running, restart, valuesOf, wait } = await groupWith(2)
+test('new files can lengthen the retention, and only a change at run time shortens it', async () => {
+  const file = { fileReservedTime: 48, cleanFileForciblyEnable: 'false' }
+  const { set, operator, run, node, running, restart, valuesOf, wait, deletes } = await groupWith(2, [file, file, file])
   await set({ fileReservedTime: '720' })
   await restart(running())
   for (const at of [0, 1, 2]) await run(operator.replace(node(at)))
   await wait(3_000)
-  expect(await valuesOf('fileReservedTime')).toEqual(['720'])
-  await restart(running(), { fileReservedTime: 100 })
-  expect(await valuesOf('fileReservedTime')).toEqual(['100'])
-  await restart(running(), {})
-  expect(await valuesOf('fileReservedTime')).toEqual(['72'])
+  expect([await valuesOf('fileReservedTime'), await valuesOf('cleanFileForciblyEnable')]).toEqual([['720'], ['false']])
+  await restart(running(), { fileReservedTime: 1_000 })
+  await restart(running(), SHORT)
+  expect([await valuesOf('fileReservedTime'), await deletes()]).toEqual([['1000'], false])
+  await set({ fileReservedTime: '0' })
+  expect(await deletes()).toBe(true)
 })
 
 test('a change on a follower applies to the group, and to a node that was down', async () => {
@@ -141,10 +144,9 @@ test('a change on a follower applies to the group, and to a node that was down',
 
 test('repairing a differing file does not undo a change at run time', async () => {
   const { set, node, restart, valuesOf } = await groupWith(2, [{}, {}, { fileReservedTime: 500 }])
-  expect(await valuesOf('fileReservedTime')).toEqual(['72'])
-  await set({ fileReservedTime: '720' })
+  await set({ fileReservedTime: '24' })
   await restart([node(2)], {})
-  expect(await valuesOf('fileReservedTime')).toEqual(['720'])
+  expect(await valuesOf('fileReservedTime')).toEqual(['24'])
 })
 
 test('a longer retention in the files of the running majority holds while the last node is down', async () => {

@@ -4,6 +4,7 @@ import { parseAddress } from '../../broker/foundation/config/options-values.ts'
 import { pendingUpgrade } from '../../client/admin/brokers/pending-upgrade.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
+import { commandText } from '../../lib/platform.ts'
 import type { CpuPressure } from '../../net/metrics/cpu-pressure.ts'
 import { FollowerList } from '../../remoting/bodies/members.ts'
 import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
@@ -471,9 +472,10 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
     const isUpgrading = new Set(members.map((node) => row(node, 'version'))).size > 1
     for (const [key, values] of inEffect) {
       const option = Object.hasOwn(table, key) ? table[key] : undefined
+      const value = members.find(({ brokerId }) => brokerId === 0)?.config?.get(key)
       const fix =
-        option?.isLive === true
-          ? `Run "raftmq config set ${key}=VALUE --broker ${group}".`
+        option?.isLive === true && option.isSecret !== true && value !== undefined
+          ? `Run "${commandText(['raftmq', 'config', 'set', `${key}=${value}`, '--broker', group])}" to give all nodes the leader's value.`
           : 'Set the same value on all nodes and restart them one at a time.'
       yield (option?.scope === 'group' ? error : warning)(
         `${key} differs within ${group}, so behavior changes with the leader: ${values}`,

@@ -75,7 +75,7 @@ export function* retention({
     yield* listed(report.overlong, ({ topic, maxAgeMs }) =>
       warning(
         `${broker} keeps its whole log for ${formatDuration(maxAgeMs)}, longer than fileReservedTime, because that is the maximum age of ${topic}`,
-        `Raise fileReservedTime to match, or lower the topic's --max-age ${GUIDE}.`,
+        `Run "raftmq config set fileReservedTime=${Math.ceil(maxAgeMs / 3_600_000)} --broker ${broker}", or lower the topic's --max-age ${GUIDE}.`,
       ),
     )
     if (report.pinnedBy !== undefined)

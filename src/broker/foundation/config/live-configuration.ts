@@ -210,6 +210,8 @@ export function shownSettings(text: string): Readonly<Record<string, string>> {
 export const isValidSetting = (key: string, value: string): boolean =>
   !replicatedKeys.has(key) || table[key]?.fromText(value) !== undefined
 
+export const isLiveSetting = (key: string): boolean => table[key]?.isLive === true
+
 function optionOf(key: string): Option<unknown> {
   const option = Object.hasOwn(table, key) ? table[key] : undefined
   if (option?.isLive === true) return option

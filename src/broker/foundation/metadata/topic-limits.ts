@@ -160,8 +160,9 @@ export class RetentionPolicy {
     const { options, identity } = this.#deps
     return (
       `${identity.brokerName} keeps its log for ${options.fileReservedTime} hours, so it cannot keep topic ${topic.topicName} for ` +
-      `${hoursOf(neededMs)} hours; choose a shorter retention, set fileReservedTime=${Math.ceil(neededMs / HOUR_MS)} ` +
-      `(raftmq config set)${isLiteTopic(topic) ? '; a LITE topic cannot be tiered' : ', or use tiered storage'}`
+      `${hoursOf(neededMs)} hours; choose a shorter retention, or run ` +
+      `"raftmq config set fileReservedTime=${Math.ceil(neededMs / HOUR_MS)} --broker ${identity.brokerName}"` +
+      (isLiteTopic(topic) ? '; a LITE topic cannot be tiered' : ', or use tiered storage')
     )
   }
 }

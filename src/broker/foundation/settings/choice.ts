@@ -1,4 +1,7 @@
-/** Chooses the value of a replicated option from its row and from the configuration files of the voters. */
+/**
+ * Chooses the value of a replicated option from its row and from the configuration files of the voters. Files never
+ * make a group keep fewer messages, because an edit cannot be told from the new files of restored or replaced nodes.
+ */
 import type { FileSetting } from '../config/live-configuration.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import { afterSurvey, type FileSurvey, type SettingRow } from '../metadata/settings-table.ts'
@@ -12,6 +15,8 @@ const RANKS: Readonly<Record<string, (value: string) => number>> = {
   tierBackupHoldHours: Number,
   compactionScheduleInternal: Number,
   minLiteTTl: Number,
+  liteTtlCheckInterval: Number,
+  liteSubscriptionCheckTimeoutMills: Number,
   mqttMaxSessionExpirySeconds: Number,
   transactionTimeOut: Number,
   transactionCheckInterval: Number,
@@ -25,8 +30,6 @@ export interface Evidence {
   /** Of the voters that have answered, including this node if it is one. */
   readonly files: readonly FileSetting[]
   readonly voters: number
-  /** The group is or was at feature level 1, where one file may be the only record of a change at run time. */
-  readonly hasLocalChanges: boolean
 }
 
 export interface Choice {
@@ -44,23 +47,23 @@ function safest(key: string, values: readonly string[]): string | undefined {
 }
 
 /** An edit of every file counts before it is in the log, so that a restarted group never acts on the value that it replaces. */
-export function choose({ key, row, own, files, voters, hasLocalChanges }: Evidence): Choice {
+export function choose({ key, row, own, files, voters }: Evidence): Choice {
   const values = files.map(({ value }) => value)
   const common = values.find((value) => values.filter((other) => other === value).length > voters / 2)
   const isComplete = voters > 0 && files.length === voters
   const isUnanimous = isComplete && values.every((value) => value === common)
   const seen = { key, files: isComplete ? textsOf(files) : [], isUnanimous }
   if (row === undefined) {
-    const preferred = hasLocalChanges ? (safest(key, values) ?? common) : (common ?? safest(key, values))
-    const value = own.isChanged === true ? own.value : (preferred ?? own.value)
+    const value = own.isChanged === true ? own.value : (safest(key, values) ?? common ?? own.value)
     return { value, survey: isComplete || common !== undefined ? { value, ...seen } : undefined }
   }
+  const safer = safest(key, [row.value, common ?? row.value])
   if (!isComplete) {
     // The voter that is missing may have the same edit, so the messages that it would keep are not deleted meanwhile.
-    const mayBeEdit = common !== undefined && textsOf(files).every((text) => !row.files.includes(text))
-    return { value: (mayBeEdit ? safest(key, [row.value, common]) : undefined) ?? row.value, survey: undefined }
+    const mayBeEdit = textsOf(files).every((text) => !row.files.includes(text))
+    return { value: (mayBeEdit ? safer : undefined) ?? row.value, survey: undefined }
   }
-  const survey = { value: common ?? row.value, ...seen }
+  const survey = { value: safer ?? common ?? row.value, ...seen }
   const next = afterSurvey(row, survey)
   return { value: next.value, survey: next === row ? undefined : survey }
 }

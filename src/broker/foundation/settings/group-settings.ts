@@ -7,14 +7,20 @@ import type { Log } from '../../../lib/log.ts'
 import type { Replica } from '../../../raft/driver/replica.ts'
 import type { Lifecycle } from '../api/feature.ts'
 import type { Proposals } from '../common/ports.ts'
-import { type FileSetting, type LiveConfiguration, replicatedKeys } from '../config/live-configuration.ts'
+import {
+  type FileSetting,
+  isLiveSetting,
+  type LiveConfiguration,
+  replicatedKeys,
+} from '../config/live-configuration.ts'
 import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { Draft } from '../replication/proposal-flight.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
-import { choose, textsOf } from './choice.ts'
+import { type Choice, choose, type Evidence, textsOf } from './choice.ts'
 import { MemberFiles, type MemberFilesDeps } from './member-files.ts'
 import { type FileSurvey, settingCommands, type SettingsTable } from '../metadata/settings-table.ts'
+import { commandText } from '../../../lib/platform.ts'
 
 export interface GroupSettingsDeps extends Pick<MemberFilesDeps, 'peers'> {
   readonly clock: Clock
@@ -39,7 +45,6 @@ export class GroupSettings implements Lifecycle {
   /** What the current values were chosen from. */
   #seen = { version: -1, level: 0, voters: '' }
   #surveys: readonly FileSurvey[] = []
-  #wasAtLevel1 = false
   #isKnown = false
   #overridden: Readonly<Record<string, string>> = {}
   #warning = ''
@@ -128,34 +133,36 @@ export class GroupSettings implements Lifecycle {
     const voters = this.#voters()
     const answers = this.#filesOf(voters)
     this.#seen = { version: table.version, level: this.#level, voters: voters.join() }
-    this.#wasAtLevel1 ||= this.#level === 1
     const choices = [...configuration.file].flatMap(([key, own]) => {
       if (!replicatedKeys.has(key)) return []
       const files = answers.flatMap((file) => file.get(key) ?? [])
-      const evidence = {
-        key,
-        own,
-        files,
-        row: table.get(key),
-        voters: voters.length,
-        hasLocalChanges: this.#wasAtLevel1,
-      }
+      const evidence = { key, own, files, row: table.get(key), voters: voters.length }
       return { ...evidence, ...choose(evidence) }
     })
     configuration.adopt(new Map(choices.map(({ key, value }) => [key, value])))
     this.#isKnown = answers.length > voters.length / 2 || choices.every(({ row }) => row !== undefined)
     const overridden = choices.filter(({ own, value }) => own.value !== value)
     this.#overridden = Object.fromEntries(overridden.map(({ key, own }) => [key, own.value]))
-    this.#warn(overridden.map(({ key, own, value }) => `${key} is ${value}, but ${own.value} in this node's file`))
+    this.#warn(overridden)
     this.#surveys = this.isReplicated ? choices.flatMap(({ survey }) => survey ?? []) : []
     if (this.#surveys.length > 0 && leadership.isReady) clock.endOfTurn(() => void this.#recorder.run())
   }
 
-  #warn(differences: readonly string[]): void {
-    const text = differences.join('; ')
+  #warn(overridden: readonly (Evidence & Choice)[]): void {
+    const { configuration, log } = this.#deps
+    const text = overridden
+      .map(
+        ({ key, own, value }) =>
+          `${key} is ${value}, but ${own.value} ${own.isDefault ? 'by default' : "in this node's file"}`,
+      )
+      .join('; ')
     if (text !== '' && text !== this.#warning) {
-      const remedy = "change them with raftmq config set, or edit every member's file"
-      this.#deps.log.warn({}, `using the group's settings: ${text}; ${remedy}`)
+      const changes = overridden.flatMap(({ key, own }) =>
+        own.isDefault || !isLiveSetting(key) ? [] : `${key}=${own.value}`,
+      )
+      const command = commandText(['raftmq', 'config', 'set', ...changes, '--broker', configuration.options.brokerName])
+      const remedy = changes.length === 0 ? 'see docs/concepts/deletion.md' : `if the file is right, run: ${command}`
+      log.warn({}, `using the group's settings: ${text}; ${remedy}`)
     }
     this.#warning = text
   }
