@@ -19,6 +19,7 @@ export const GROUP_STATES = [
   'inFlight',
   'filtered',
   'consumed',
+  'committed',
   'retrying',
   'deadLettered',
   'expired',
@@ -36,8 +37,9 @@ export const GROUP_REASONS = [
   'resent',
   'held',
   'removed',
-  // For `unknown`.
+  // For `committed`.
   'passed',
+  // For `unknown`.
   'reset',
   'uncommitted',
   'broadcasting',

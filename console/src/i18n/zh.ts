@@ -275,7 +275,7 @@ export const zh = {
   'JMS message groups': 'JMS 消息组',
   'JMS subscriptions': 'JMS 订阅',
   'It has been removed since': '它此后已被删除',
-  'It was delivered, but a retry of it could not be traced': '已投递，但无法追踪它的重试',
+  'It may have a retry that could not be traced': '它可能有无法追踪的重试',
   'Its latest retry may be of another message that has the same ID': '最近一次重试可能属于另一条 ID 相同的消息',
   'JavaScript function': 'JavaScript 函数',
   Joining: '加入中',
@@ -613,8 +613,8 @@ export const zh = {
   'The node leaves the group and exits, and its ID cannot be reused. A group of two tolerates no failure.':
     '该节点将离开组并退出，其 ID 不能再使用。两个节点的组无法容忍任何故障。',
   'The offset is past it after a reset': '重置后位点已越过它',
-  'The offset is past it and it has no retry, but no running node remembers delivering it':
-    '位点已越过它且没有重试，但运行中的节点都没有它的投递记录',
+  'The offset is past it with no retry or dead letter: consumed, unless the group filtered or skipped it':
+    '位点已越过它，且没有重试或死信：除非被该组过滤或跳过，否则已消费',
   'The oldest message': '最早的消息',
   'The original message was not found.': '未找到原始消息。',
   'The other nodes connect to the new address at once.': '其他节点会立即连接新地址。',

@@ -150,7 +150,7 @@ describe('in one node', { timeout }, () => {
     await app.reaches('o2', 'scripted', { state: 'consumed' })
     await app.reaches('o1', 'slow', { state: 'inFlight', client: slow.clientId })
     await app.reaches('o2', 'idle', { state: 'waiting', reason: 'noConsumer', ahead: 1 })
-    await app.reaches('o1', 'late', { state: 'unknown', reason: 'passed' })
+    await app.reaches('o1', 'late', { state: 'committed' })
     await app.reaches('o1', 'moved', { state: 'unknown', reason: 'reset' })
     await app.reaches('o1', 'everyone', { state: 'unknown', reason: 'broadcasting' })
     for (const id of ['o1', messageId, offsetMessageId]) {
@@ -283,7 +283,7 @@ describe('in one node', { timeout }, () => {
     const options = { namesrv: cluster.namesrv, group: 'agents', topic: 'chats', closeTimeoutMs: 100 } as const
     await opened(new LiteConsumer(options)).run(({ body }) => String(body) === 'busy' && deferred().promise)
     await app.reaches('busy', 'agents', { state: 'inFlight', attempt: 1 })
-    await app.reaches('done', 'agents', { state: 'unknown', reason: 'passed' })
+    await app.reaches('done', 'agents', { state: 'committed' })
   })
 
   test('shows the newest messages of a key, and escapes what clients have chosen', async () => {
@@ -356,7 +356,7 @@ describe('in one node', { timeout }, () => {
   })
 })
 
-test('keeps its answer through a leadership transfer, and claims less after a crash', { timeout }, async () => {
+test('keeps its answer through a leadership transfer, and reports the commit after a crash', { timeout }, async () => {
   const cluster = opened(await startCluster({ nodes: 3, flush: 'async' }))
   const app = await Application.start(cluster, 'orders')
   await app.send('good')
@@ -377,7 +377,7 @@ test('keeps its answer through a leadership transfer, and claims less after a cr
   await app.reaches('good', 'g', { state: 'consumed' })
 
   cluster.kill(first)
-  await app.reaches('good', 'g', { state: 'unknown', reason: 'passed' })
+  await app.reaches('good', 'g', { state: 'committed' })
   cluster.kill(await until('a leader', () => cluster.leader()))
   const { out, notes } = await app.run('message status bad -t orders')
   expect(out).toMatch(/g +dead-lettered/)

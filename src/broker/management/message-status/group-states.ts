@@ -232,15 +232,17 @@ export class GroupStates {
     const isRemoved = queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)
     if (isRemoved || (latest === subject.message && subject.record === undefined)) return unknown('removed')
     const isGiven = witness && this.#isGiven(subject, position, witness)
-    if (isGiven === undefined) return unknown(offsets.isMoved(topic, group, queueId) ? 'reset' : 'passed')
-    if (!isGiven) return { state: 'filtered' }
+    if (isGiven === undefined && offsets.isMoved(topic, group, queueId)) return unknown('reset')
+    if (isGiven === false) return { state: 'filtered' }
     const mayLackCopies =
       subject.id === undefined ||
       latest.offset < store.logStart ||
       isSurvivor(latest) ||
       (groups.get(group)?.retryQueueNums ?? 1) <= 0 ||
       messageHomes.homeOfRetries(subject.topic) !== undefined
-    return mayLackCopies ? unknown('untraceable') : { state: 'consumed', client: this.#holderOf(position, witness) }
+    if (mayLackCopies) return unknown('untraceable')
+    // Without a witness, replicated state still proves that the group is done with it. Tools show that as `committed`.
+    return isGiven === undefined ? unknown('passed') : { state: 'consumed', client: this.#holderOf(position, witness) }
   }
 
   /** Whether the read that covered the record gave it to the application. Undefined if there was none, or its filter is in doubt. */

@@ -117,8 +117,8 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
     const copies = others.flatMap(({ groups }) => groups)
     const isComplete = [...unavailable, ...stale].every((name) => name === broker)
     const groups = message.groups.map((own): GroupStatus => {
-      const status = copies.filter(({ group }) => group === own.group).reduce(later, own)
-      return isComplete || status.state !== 'consumed'
+      const status = [own, ...copies.filter(({ group }) => group === own.group)].map(withCommitted).reduce(later)
+      return isComplete || !isFinished(status.state)
         ? status
         : { group: own.group, state: 'unknown', reason: 'incomplete' }
     })
@@ -133,9 +133,16 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
   }
 }
 
-/** The clocks of two broker groups may differ, so `consumed` wins only if it is clearly the later one. */
+/** Brokers send `committed` as `unknown`, because the tools of 0.2.0 reject a state that they do not know. */
+const withCommitted = (status: GroupStatus): GroupStatus =>
+  status.reason === 'passed' ? { ...status, state: 'committed' } : status
+
+/** These states claim that no broker group has a later retry or dead letter. */
+const isFinished = (state: GroupStatus['state']): boolean => state === 'consumed' || state === 'committed'
+
+/** The clocks of two broker groups may differ, so a finished state wins only if it is clearly the later one. */
 const rank = ({ state, reason, copiedAtMs = 0 }: GroupStatus): number =>
-  reason === 'incomplete' ? Infinity : copiedAtMs - (state === 'consumed' ? STATUS_SKEW_MS : 0)
+  reason === 'incomplete' ? Infinity : copiedAtMs - (isFinished(state) ? STATUS_SKEW_MS : 0)
 
 const later = (a: GroupStatus, b: GroupStatus): GroupStatus => (rank(b) > rank(a) ? b : a)
 
