@@ -14,6 +14,7 @@ import {
 import type { MessageStore } from '../../../store/index.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
+import { onTopic } from '../../foundation/api/permissions.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { withAuthorizedOrigin } from '../../messaging/produce/returned-messages.ts'
 import { type JmsHandlers, jmsOperations } from './operations.ts'
@@ -90,8 +91,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
   const { validator } = writePath
 
   const handlers = {
-    openDestination: async ({ topic }, context) => {
+    openDestination: async ({ topic, toSend }, context) => {
       const { writeQueueNums, attributes } = await existingOrCreated(topic, ownerOf(context))
+      if (!toSend) checkBrowser(topic, context)
       return {
         brokerName: deps.options.brokerName,
         writeQueueNums,
@@ -266,9 +268,10 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await proposals.command(chargedTo(ownerOf(context), destinationCommands.settle({ settlements })))
     },
 
-    browseQueue: async ({ topic, selector, positions, maxCount }) => {
+    browseQueue: async ({ topic, selector, positions, maxCount }, context) => {
       await leadership.readBarrier()
       checkReadable(topic, groupOf({ kind: 'queue', topic, name: '' }))
+      checkBrowser(topic, context)
       return deliveries.browse(topic, selector, positions, maxCount)
     },
 
@@ -435,6 +438,14 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     const config = await deps.autoCreate.topicOfSend({ topic, ...template }, owner)
     if (config !== undefined) return config
     throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist, and autoCreateTopicEnable is false`)
+  }
+
+  /** Any other user than the creator of a temporary topic needs the same permissions as with another protocol. */
+  function checkBrowser(topic: string, context: RequestContext): void {
+    if (!isTemporaryTopic(topic)) return
+    const creator = table.leases.get(table.temporaries.get(topic) ?? '')?.username
+    if (creator !== context.principal.username)
+      deps.authorizer.require(jmsOperations.browseQueue, context, onTopic(topic, 'Sub'))
   }
 
   function checkReadable(topic: string, group: string): void {

@@ -2,7 +2,7 @@
 import * as field from '../../foundation/api/fields.ts'
 import { arrayOf, isBoolean, isCount, isInteger, isString, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
-import { byHandler, onNamed, onSomeTopic, onTopic, toSend } from '../../foundation/api/permissions.ts'
+import { byHandler, onSomeTopic, onTopic, type Permission, toSend } from '../../foundation/api/permissions.ts'
 import { none, SendStatus } from '../../foundation/api/shapes.ts'
 import {
   LeaseRequest,
@@ -21,13 +21,17 @@ const byLease = byHandler('a secret id, which only an authorized request obtains
 const ofLease = shape({ lease: secretId, atHolder })
 const ofTemporary = shape({ lease: secretId, topic: field.name })
 
+/** Only the lease that created a temporary topic gets a consumer of it, and `browseQueue` checks that lease's user. */
+const toReceive = ({ topic }: { readonly topic: string }): Permission[] =>
+  onTopic(topic, 'Sub').map((permission) => ({ checksCreator: true, ...permission }))
+
 export const jmsOperations = defineOperations({
   /** Creates the topic of a destination if it is missing and auto-creation allows it. */
   openDestination: operation({
     request: shape({ topic: field.name, toSend: isBoolean, atHolder }),
     result: shape({ brokerName: isString, writeQueueNums: isInteger, hasPriorities: isBoolean }),
     runsOn: 'leader',
-    permissions: ({ topic, ...request }) => onTopic(topic, request.toSend ? 'Pub' : 'Sub'),
+    permissions: ({ topic, ...request }) => (request.toSend ? onTopic(topic, 'Pub') : toReceive({ topic })),
   }),
   /**
    * Opens the lease that owns a connection's consumers and temporary topics. A client id that is in use fails with `BROKER_BUSY` until the
@@ -43,7 +47,7 @@ export const jmsOperations = defineOperations({
   /** Every operation on a lease that has ended fails with `BROKER_CONSUMER_OFFLINE`. */
   renewLease: operation({ request: ofLease, result: none, runsOn: 'leader', ...byLease }),
   closeLease: operation({ request: ofLease, result: none, runsOn: 'leader', ...byLease }),
-  createTemporary: operation({ request: ofTemporary, result: none, runsOn: 'leader', permissions: onNamed('Sub') }),
+  createTemporary: operation({ request: ofTemporary, result: none, runsOn: 'leader', permissions: toReceive }),
   deleteTemporary: operation({ request: ofTemporary, result: none, runsOn: 'leader', ...byLease }),
   /** Adds a consumer to a subscription, which is created or replaced if necessary. Conflicts fail as in `openLease`. */
   openConsumer: operation({
@@ -58,7 +62,7 @@ export const jmsOperations = defineOperations({
     result: none,
     runsOn: 'leader',
     repeated: (request, waitedMs) => ({ ...request, waitedMs }),
-    permissions: ({ definition }) => onTopic(definition.topic, 'Sub'),
+    permissions: ({ definition }) => toReceive(definition),
   }),
   /** Releases the messages that the consumer still holds. */
   closeConsumer: operation({
@@ -78,7 +82,7 @@ export const jmsOperations = defineOperations({
     request: shape({ name: SubscriptionDefinition.fields.name, topic: field.name }),
     result: none,
     runsOn: 'leader',
-    permissions: onNamed('Sub'),
+    permissions: toReceive,
     audit: (request) => ['durable subscription deleted', request],
   }),
   /** Waits up to `waitMs` until a take is worthwhile, and returns whether it is. */
@@ -86,7 +90,7 @@ export const jmsOperations = defineOperations({
     request: shape({ consumer: secretId, topic: field.name, received: isInteger, waitMs: isInteger }),
     result: isBoolean,
     runsOn: 'leader',
-    permissions: onNamed('Sub'),
+    permissions: toReceive,
   }),
   /** Gives messages to a consumer until it settles them or closes. */
   takeDeliveries: operation({
@@ -94,7 +98,7 @@ export const jmsOperations = defineOperations({
     result: Deliveries,
     runsOn: 'leader',
     isUnsafeToRetry: true,
-    permissions: onNamed('Sub'),
+    permissions: toReceive,
     records: ({ messages }) => messages.map(({ record }) => record),
   }),
   /** Messages that their consumer no longer holds are ignored. */
@@ -114,7 +118,7 @@ export const jmsOperations = defineOperations({
     }),
     result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
     runsOn: 'leader',
-    permissions: onNamed('Sub'),
+    permissions: toReceive,
     records: ({ messages }) => messages.map(({ record }) => record),
   }),
   /** Stores sends and settles deliveries in one log entry. Repeating it is harmless. */

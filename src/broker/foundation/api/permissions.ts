@@ -13,6 +13,8 @@ export interface Permission {
   readonly actions: readonly Action[]
   /** Any one resource whose name starts with `name` is sufficient. */
   readonly isPrefix?: true
+  /** The handler serves a temporary topic only to its creator (`auth/contained-topics.ts`). */
+  readonly checksCreator?: true
 }
 
 /** A retry topic counts as its group, and the queue of a lite topic as its parent. */

@@ -24,7 +24,7 @@ import type { Users } from './users.ts'
 import { AclPolicy } from './acl-policy.ts'
 import type { PlainAcl } from './plain-acl.ts'
 import { parseResource, type Resource } from './resource.ts'
-import { forMessage, forSharedTopic, isShared, needsMessageCheck } from './contained-topics.ts'
+import { forMessage, forSharedTopic, mayReachOthers, needsMessageCheck } from './contained-topics.ts'
 
 export interface AuthorizerDeps {
   readonly users: Pick<Users, 'get'>
@@ -245,7 +245,7 @@ export class Authorizer {
     if (!this.isEnforced) return undefined
     const required = (): readonly Permission[] => {
       const permissions = named()
-      if (!permissions.some(({ name }) => isShared(name))) return permissions
+      if (!permissions.some(mayReachOthers)) return permissions
       const restricted = this.restrictedTopics(requester.principal.username)
       // A request can name a topic thousands of times.
       const distinct = new Map(permissions.map((one) => [`${one.type} ${one.actions.join()} ${one.name}`, one]))

@@ -4,6 +4,7 @@
  * | Topic | Reading it also needs |
  * | --- | --- |
  * | Timers, delays, half messages and other state of the broker | The permission on every topic |
+ * | A temporary topic, except by its creator through JMS | The same; likewise for every other action but sending |
  * | The trace topic | No `Deny` on any topic |
  * | `MQTT` | No `Deny` on any MQTT topic; likewise for sending |
  * | A retry topic | The permission on the topic of each message that is returned |
@@ -16,7 +17,14 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { PROPERTIES_BYTES_MAX, type RecordDraft } from '../../../message/record.ts'
 import { UNKNOWN_SENDER } from '../../../message/retry-properties.ts'
-import { isDlqTopic, isRetryTopic, isSendForbidden, MQTT_TOPIC, SystemTopic } from '../../../message/topic-name.ts'
+import {
+  isDlqTopic,
+  isRetryTopic,
+  isSendForbidden,
+  isTemporaryTopic,
+  MQTT_TOPIC,
+  SystemTopic,
+} from '../../../message/topic-name.ts'
 import { type Action, onTopic, type Permission } from '../api/permissions.ts'
 import { covers, type Resource } from './resource.ts'
 
@@ -24,8 +32,15 @@ import { covers, type Resource } from './resource.ts'
 type Restricted = () => readonly Resource[]
 
 /** Whether the messages of many users are mixed in the topic. */
-export const isShared = (topic: string): boolean =>
+const isShared = (topic: string): boolean =>
   isSendForbidden(topic) || topic === MQTT_TOPIC || topic === SystemTopic.trace
+
+/** Temporary topics have random names, so the rule that lets a user have its own covers those of all others too. */
+const mayBeForeign = ({ name, actions, checksCreator }: Permission): boolean =>
+  isTemporaryTopic(name) && checksCreator !== true && !actions.includes('Pub')
+
+/** False if `forSharedTopic` adds nothing. */
+export const mayReachOthers = (permission: Permission): boolean => isShared(permission.name) || mayBeForeign(permission)
 
 /** A rule that covers `topic` too has been overridden by the rule that allows it. */
 const within = (topic: string, restricted: Restricted): Resource[] =>
@@ -36,16 +51,19 @@ const nameOf = ({ pattern, name }: Resource): string => (pattern === 'literal' ?
 /** Release 0.1.0 left out RETRY_TOPIC if it did not fit, which can happen only above this size. */
 const FULL_PROPERTIES_BYTES = PROPERTIES_BYTES_MAX - 512
 
-/** What `permission` also needs if it is for a shared topic. */
-export function forSharedTopic({ type, name, actions }: Permission, restricted: Restricted): Permission[] {
+/** What `permission` also needs if it is for a shared or temporary topic. */
+export function forSharedTopic(permission: Permission, restricted: Restricted): Permission[] {
+  const { type, name, actions } = permission
   const isMqtt = name === MQTT_TOPIC
-  if (type !== 'Topic' || !(actions.includes('Sub') || (isMqtt && actions.includes('Pub'))) || !isShared(name))
-    return []
+  const usesShared = isShared(name) && (actions.includes('Sub') || (isMqtt && actions.includes('Pub')))
+  if (type !== 'Topic' || !(usesShared || mayBeForeign(permission))) return []
   const names = within(name, restricted)
     .map(nameOf)
     .filter((other) => !isMqtt || other.startsWith(`${MQTT_TOPIC}/`))
   // Only the rules for all topics match the name `*`.
-  return [...(isSendForbidden(name) ? ['*'] : []), ...names].flatMap((other) => onTopic(other, ...actions))
+  return [...(isSendForbidden(name) || isTemporaryTopic(name) ? ['*'] : []), ...names].flatMap((other) =>
+    onTopic(other, ...actions),
+  )
 }
 
 /** Whether each message that is read through `topic` must be authorized. */

@@ -19,6 +19,7 @@ export const WORKFLOWS = [
   'lock',
   'reply',
   'jms',
+  'temporary',
   'mqtt',
   'lite',
   'lmq',
@@ -139,9 +140,10 @@ export class Tenant {
     await this.call('heartbeat', { ...client, producerGroups: [PRODUCER_GROUP], consumers })
     if (workflows.includes('mqtt')) await this.#mqttConnect()
     if (workflows.includes('lite')) await this.#subscribeLite('add', ['key0', 'key1'])
-    if (!workflows.includes('jms')) return
+    if (!workflows.includes('jms') && !workflows.includes('temporary')) return
     const lease = this.#secret('lease')
     await this.call('openLease', { lease, clientId: CLIENT_ID, replaces: false, durationMs: 600_000, waitedMs: 0 })
+    if (workflows.includes('temporary')) await this.call('createTemporary', { lease, topic: `JMS_TEMP_${topic}` })
     const rest = { name: 'subscription', isShared: false, selector: '', excludedOrigin: '' }
     const definition = { topic, address: topic, kind: 'durable', ...rest } as const
     await this.call('openConsumer', { lease, consumer: this.#secret('consumer'), definition, waitedMs: 0 })
@@ -173,6 +175,8 @@ export class Tenant {
         return choice < 2 ? this.#request(random) : choice < 4 ? this.#pull(topic) : this.#reply(random)
       case 'jms':
         return choice < 2 ? this.#send(random) : choice < 4 ? this.#take() : this.#settleJms(random)
+      case 'temporary':
+        return choice < 3 ? this.#send(random, '', false, `JMS_TEMP_${topic}`) : this.browse(`JMS_TEMP_${topic}`)
       case 'lite':
         if (choice < 2)
           return this.#send(random, `__LITE_TOPIC\u0001key${choice}\u0002`, false, liteOf(this.#options).topic)
@@ -201,6 +205,11 @@ export class Tenant {
       (await this.call('getTopic', { topic }))?.config,
     ]
     this.history.push(JSON.stringify(settings))
+  }
+
+  async browse(topic: string): Promise<void> {
+    const result = await this.call('browseQueue', { topic, selector: '', positions: [], maxCount: 32 })
+    this.#received(result?.messages.map(({ record }) => record))
   }
 
   #secret(kind: string): string {

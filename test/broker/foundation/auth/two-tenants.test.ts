@@ -36,7 +36,7 @@ const ATTACKER = { username: 'bank2', topic: 'bank2', group: 'tellers2', marker:
 /** Its send-back topic has the name of the victim's POP retry topic. */
 const COLLIDING_GROUP = 'tellers_bank'
 
-type Rule = readonly [resource: string, actions: readonly ('All' | 'Sub' | 'Get')[], decision?: 'Deny']
+type Rule = readonly [resource: string, actions: readonly ('All' | 'Pub' | 'Sub' | 'Get')[], decision?: 'Deny']
 const owned = (tenant: typeof VICTIM): Rule[] =>
   [
     ...[tenant, liteOf(tenant)].flatMap(({ topic, group }) => [
@@ -46,6 +46,7 @@ const owned = (tenant: typeof VICTIM): Rule[] =>
     ]),
     `Topic:MQTT/${tenant.topic}/*`,
     `Topic:%LMQ%${tenant.topic}`,
+    'Topic:JMS_TEMP_*',
   ].map((name) => [name, ['All']])
 const ACLS: Readonly<Record<string, readonly Rule[]>> = {
   own: owned(ATTACKER),
@@ -71,6 +72,7 @@ const TOPICS = [
     `%RETRY%${group}+${VICTIM.topic}`,
     `${topic}-lite`,
     `%LMQ%${topic}`,
+    `JMS_TEMP_${topic}`,
     `%LMQ%$${topic}-lite$key0`,
   ]),
   ...Object.values(SystemTopic),
@@ -211,7 +213,8 @@ async function createBroker(acl: readonly Rule[]) {
   const { log, topics, groups } = harness
   for (const [{ username, ...tenant }, rules] of [
     [VICTIM, owned(VICTIM)],
-    [ATTACKER, acl],
+    // Sending to another's temporary queue is how a reply works, and would change the victim's history.
+    [ATTACKER, [...acl, ['Topic:JMS_TEMP_bank', ['Pub'], 'Deny']]],
   ] as const) {
     await log.command(
       userCommands.create({ username, password: SECRET, userType: 'Normal', userStatus: 'enable' }, true),
@@ -333,6 +336,7 @@ async function readEverything(attacker: Tenant, records: readonly Buffer[]): Pro
     const queue = { topic, queueId, group: ATTACKER.group, maxCount: 32 }
     await attacker.call('pull', { ...queue, queueOffset, filter: { expression: '*' } })
     await attacker.call('peek', queue)
+    await attacker.browse(topic)
     await attacker.call('viewMessage', { offset })
     await attacker.call('sendBack', { group: ATTACKER.group, offset, delayLevel: -1 })
     await attacker.call('queryMessages', { topic, by: 'key', key: 'key0', maxCount: 32, beginMs: 0, endMs: 2 ** 50 })
