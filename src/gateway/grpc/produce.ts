@@ -26,6 +26,7 @@ import type { Metadata } from './metadata.ts'
 import { Code, type Message, type Status, TransactionResolution, TransactionSource } from './protocol.ts'
 import { byBrokerName, writeCount } from './routes.ts'
 import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
+import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 
 interface Queue {
   readonly brokerName: string
@@ -193,7 +194,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       if (['BROKER_NOT_LEADER', 'BROKER_DISK_FULL', 'BROKER_DRAINING'].includes(errorCode(error) ?? '')) {
         avoidedUntilMs.set(brokerName, clock.monotonicMs() + AVOID_MS)
       }
-      throw unknownOutcomes.errorFor(topic, first.properties, toError(error))
+      throw unknownOutcomes.errorFor(topic, first.properties, toError(error), ownerOf(context))
     })
     const { queueOffset, recallHandle } = result
     const transactionId =

@@ -6,13 +6,16 @@
  * client's subscriptions is notified too.
  */
 import { errorCode } from '../../lib/errors.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
+import { evictFairly } from '../../lib/evict-oldest.ts'
 import { LiteSubscriptionCtlRequestBody } from '../../remoting/bodies/lite.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Call, Origin, Reply } from '../../remoting/route.ts'
+import { usernameOf } from './bindings/binding.ts'
 
 /** Clients repeat their subscriptions every 30 s, so an evicted client is notified after its next repetition. */
 const CLIENTS_MAX = 20_000
+/** Without authentication, a request can name a user of any length. */
+const OWNER_LENGTH_MAX = 255
 /** Bounds the work of decoding a body a second time. It has room for the default quota of 2,000 keys. */
 const BODY_BYTES_MAX = 256 * 1024
 
@@ -20,17 +23,18 @@ const BODY_BYTES_MAX = 256 * 1024
 const keyOf = (group: string | undefined, clientId: string | undefined): string => JSON.stringify([group, clientId])
 
 export class LiteNotifier {
-  readonly #connections = new Map<string, WeakRef<Origin>>()
+  readonly #connections = new Map<string, { readonly origin: WeakRef<Origin>; readonly owner: string }>()
 
   /** Call it with the response to a LITE_SUBSCRIPTION_CTL. Only a success shows that the request was authorized and valid. */
-  subscribed({ body, connection, oneway }: Call, { code }: Reply): void {
+  subscribed({ body, connection, fields, oneway }: Call, { code }: Reply): void {
     if (oneway || code !== ResponseCode.SUCCESS || body.length > BODY_BYTES_MAX) return
     const change = changeIn(body)
     if (change === undefined) return
     const key = keyOf(change.group, change.clientId)
+    const owner = structuredClone(usernameOf({ fields }).slice(0, OWNER_LENGTH_MAX)) || connection.remoteHost
     this.#connections.delete(key)
-    if (change.action !== 'COMPLETE_REMOVE') this.#connections.set(key, new WeakRef(connection))
-    evictOldest(this.#connections, CLIENTS_MAX)
+    if (change.action !== 'COMPLETE_REMOVE') this.#connections.set(key, { origin: new WeakRef(connection), owner })
+    evictFairly(this.#connections, CLIENTS_MAX)
   }
 
   /** Call it with the response to a POP_LITE_MESSAGE. */
@@ -38,7 +42,7 @@ export class LiteNotifier {
     const lost = header?.['raftmqUnsubscribed']
     if (typeof lost !== 'string') return
     const client = { consumerGroup: fields.get('consumerGroup'), clientId: fields.get('clientId') }
-    const subscribing = this.#connections.get(keyOf(client.consumerGroup, client.clientId))?.deref()
+    const subscribing = this.#connections.get(keyOf(client.consumerGroup, client.clientId))?.origin.deref()
     for (const target of new Set([connection, subscribing ?? connection]))
       for (const liteTopic of lost.split(','))
         target.invokeOneway({ code: RequestCode.NOTIFY_UNSUBSCRIBE_LITE, header: { liteTopic, ...client } })

@@ -3,7 +3,7 @@ import { createHmac, randomBytes } from 'node:crypto'
 import { clientErrors } from '../../client/core/errors.ts'
 import type { ClientOptions } from '../../client/core/options.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
+import { evictFairly } from '../../lib/evict-oldest.ts'
 import type { Log } from '../../lib/log.ts'
 import { AuthThrottle } from '../../net/auth-throttle.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
@@ -18,6 +18,7 @@ export interface LoginsDeps {
 }
 
 interface Login {
+  readonly owner: string
   readonly client: ConsoleClient
   usedAtMs: number
   checkedAtMs: number
@@ -40,7 +41,10 @@ export class Logins {
   readonly #salt = randomBytes(32)
   /** By a digest of the credentials. */
   readonly #logins = new Map<string, Login>()
-  readonly #sessions = new Map<string, { readonly client: ConsoleClient; readonly endsAtMs: number }>()
+  readonly #sessions = new Map<
+    string,
+    { readonly owner: string; readonly client: ConsoleClient; readonly endsAtMs: number }
+  >()
   readonly #keys = new WeakMap<ConsoleClient, string>()
   readonly #verifying = new Map<string, Promise<ConsoleClient>>()
   readonly #sweeper: Timer
@@ -95,8 +99,12 @@ export class Logins {
   /** Returns the session's token. */
   openSession(client: ConsoleClient): string {
     const token = randomBytes(32).toString('base64url')
-    this.#sessions.set(token, { client, endsAtMs: this.#deps.clock.monotonicMs() + SESSION_MS })
-    evictOldest(this.#sessions, SESSIONS_MAX)
+    this.#sessions.set(token, {
+      owner: client.user ?? '',
+      client,
+      endsAtMs: this.#deps.clock.monotonicMs() + SESSION_MS,
+    })
+    evictFairly(this.#sessions, SESSIONS_MAX)
     return token
   }
 
@@ -134,10 +142,9 @@ export class Logins {
       throw error
     }
     const nowMs = this.#deps.clock.monotonicMs()
-    this.#logins.set(key, { client, usedAtMs: nowMs, checkedAtMs: nowMs })
+    this.#logins.set(key, { owner: username, client, usedAtMs: nowMs, checkedAtMs: nowMs })
     this.#keys.set(client, key)
-    const [leastRecent = ''] = this.#logins.keys()
-    if (this.#logins.size > LOGINS_MAX) this.#drop(leastRecent)
+    for (const login of evictFairly(this.#logins, LOGINS_MAX)) void login.client.close()
     return client
   }
 

@@ -70,6 +70,7 @@ export const liteFeature = defineFeature({
     })
     const recipients = new PopRecipients(deps, {
       index: deps.liteKeys.holds,
+      ownerOf: ({ rows: [row] }) => deps.owners.ownerOf('liteKeys', row?.id ?? ''),
       confirm: ({ holder }) => liteProposer.propose(liteChanges.confirm(holder)),
       release: async ({ holder }, nowMs) => (await liteProposer.propose(liteChanges.release(holder, nowMs))) === true,
     })

@@ -73,7 +73,7 @@ export function keyRouting(deps: KeyRoutingDeps): Interceptor[] {
       const home = search && (await search)
       return await (home === undefined ? store() : passOn(name, home, request, context))
     } catch (error) {
-      throw unknownOutcomes.errorFor(topic, properties, toError(error))
+      throw unknownOutcomes.errorFor(topic, properties, toError(error), ownerOf(context))
     } finally {
       release()
       leave()

@@ -38,6 +38,8 @@ import {
 import type { LiteDelivery } from './operations.ts'
 import type { LiteMessage } from './scan.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import { evictFairly } from '../../../lib/evict-oldest.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 
 export interface LitePopsDeps extends DispatcherDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
@@ -47,6 +49,7 @@ export interface LitePopsDeps extends DispatcherDeps {
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly messageHomes: Pick<MessageHomes, 'place'>
   readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly responses: ResponseBacklog
   readonly tasks: Pick<Tasks, 'every'>
 }
@@ -99,7 +102,7 @@ export class LitePops implements Lifecycle {
   readonly #listeners = new Map<string, Set<Dispatcher>>()
   readonly #shared: SharedLimits = { copyableBytes: COPIED_BYTES_MAX }
   /** The keys of recent pops that returned messages, by group and attempt id. */
-  readonly #attempts = new Map<string, string[]>()
+  readonly #attempts = new Map<string, { readonly ids: string[]; readonly owner: string }>()
   /** The messages whose dead letters have been proposed. */
   readonly #burials: Claims<string>
   #term = -1
@@ -136,7 +139,8 @@ export class LitePops implements Lifecycle {
     let dispatcher = this.find(binding)
     if (dispatcher?.isWildcard !== isWildcard(config)) {
       this.#close(this.#dispatchers.get(group))
-      const onRow = ({ id, flight }: KeyRow): void => this.#served(group, flight?.attemptId ?? '', id)
+      const onRow = ({ id, flight }: KeyRow): void =>
+        this.#served(group, flight?.attemptId ?? '', id, this.#deps.owners.ownerOf('liteKeys', id))
       dispatcher = new Dispatcher(this.#deps, this.#shared, binding, isWildcard(config), onRow)
       this.#dispatchers.set(group, dispatcher)
       if (!dispatcher.isWildcard) this.#listeners.set(topic, (this.#listeners.get(topic) ?? new Set()).add(dispatcher))
@@ -178,7 +182,7 @@ export class LitePops implements Lifecycle {
    * takes the messages over, even if they were released.
    */
   repeat(binding: Binding, attemptId: string, holder?: PopRecipient): Promise<Popped> | undefined {
-    const ids = attemptId === '' ? undefined : this.#attempts.get(`${binding.group} ${attemptId}`)
+    const ids = attemptId === '' ? undefined : this.#attempts.get(`${binding.group} ${attemptId}`)?.ids
     return ids && this.#repeat(binding, attemptId, ids, holder)
   }
 
@@ -217,7 +221,7 @@ export class LitePops implements Lifecycle {
       const failures = numbersOf(await liteProposer.propose(liteChanges.pop(dispatcher, pop, reads), owner))
       const delivered = reads.flatMap(({ id, key, messages }, at) => {
         if (failures[at] === REJECTED || messages.length === 0) return []
-        this.#served(dispatcher.group, attemptId, id)
+        this.#served(dispatcher.group, attemptId, id, owner)
         return { key, messages, failures: failures[at] ?? 0 }
       })
       return poppedOf(popTimeMs, delivered)
@@ -343,16 +347,13 @@ export class LitePops implements Lifecycle {
     )
   }
 
-  #served(group: string, attemptId: string, id: string): void {
+  #served(group: string, attemptId: string, id: string, owner: string): void {
     if (attemptId === '') return
     const name = `${group} ${attemptId}`
-    if (this.#attempts.get(name)?.push(id) === undefined) this.#attempts.set(name, [id])
+    if (this.#attempts.get(name)?.ids.push(id) === undefined) this.#attempts.set(name, { ids: [id], owner })
     if (++this.#attemptKeys <= ATTEMPT_KEYS_MAX) return
-    // Finding the oldest entry is slow after many deletions, so many are evicted at once.
-    for (const [oldest, { length }] of this.#attempts) {
-      this.#attempts.delete(oldest)
-      if ((this.#attemptKeys -= length) <= 0.9 * ATTEMPT_KEYS_MAX) return
-    }
+    const evicted = evictFairly(this.#attempts, ATTEMPT_KEYS_MAX, ({ ids }) => ids.length)
+    this.#attemptKeys -= sumOf(evicted, ({ ids }) => ids.length)
   }
 
   #closeWhere(shouldClose: (dispatcher: Dispatcher) => boolean): void {

@@ -69,7 +69,7 @@ export const popFeature = defineFeature({
     void new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer })
     // Lite topics add theirs.
     const popRecipients: Keeper[] = [
-      listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls))),
+      listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls, deps.owners))),
     ]
     const popRetention = new PopRetention(given)
     deps.logHolds.addInFlight(popRetention)

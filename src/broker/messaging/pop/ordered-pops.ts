@@ -409,7 +409,7 @@ function visibleAt(row: Row, at: number): number {
   return changed > 0 ? changed : row.popTimeMs + row.invisibleMs
 }
 
-function keyOf(queue: PopQueue): string {
+export function keyOf(queue: PopQueue): string {
   return PREFIX + queueKey(queue)
 }
 

@@ -5,7 +5,7 @@
  */
 import { Lease } from '../../../lib/buffer-pool.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { evictFairly } from '../../../lib/evict-oldest.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { MESSAGE_TYPE, PRIORITY_FACTOR } from '../../../lib/topic-flags.ts'
 import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
@@ -131,7 +131,7 @@ const ATTEMPT_ID_LENGTH_MAX = 128
 export class Pops {
   readonly #deps: PopsDeps
   /** Attempt ids of recent ordered pops that returned messages, and their groups. */
-  readonly #servedAttempts = new Map<string, true>()
+  readonly #servedAttempts = new Map<string, { readonly owner: string }>()
 
   constructor(deps: PopsDeps) {
     this.#deps = deps
@@ -351,11 +351,11 @@ export class Pops {
     return checkpoints.ordered.isBlocked(queue, clock.nowMs(), attemptId)
   }
 
-  #onServed({ ordered, group, queueId, attemptId = '' }: PopRequest): void {
+  #onServed({ ordered, group, queueId, owner, attemptId = '' }: PopRequest): void {
     // The id of a pop for a single queue is not remembered, because its client may use the same id for other queues.
     if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
-    this.#servedAttempts.set(`${group} ${attemptId}`, true)
-    evictOldest(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
+    this.#servedAttempts.set(`${group} ${attemptId}`, { owner })
+    evictFairly(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
   }
 
   #isFull(queue: PopQueue): boolean {

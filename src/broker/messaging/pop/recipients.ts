@@ -9,10 +9,11 @@ import type { Log } from '../../../lib/log.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
-import { type HeldPop, orderChanges, type OrderedPops } from './ordered-pops.ts'
+import { type HeldPop, keyOf, orderChanges, type OrderedPops } from './ordered-pops.ts'
 import { ReleaseBackoff } from './release-backoff.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 
 /** What recipients block: the queues of ordered pops, or lite topics. */
 export interface Holds<Held> {
@@ -22,6 +23,7 @@ export interface Holds<Held> {
     held(): Iterable<Held>
     heldBy(id: string): Held[]
   }
+  readonly ownerOf: (held: Held) => string
   readonly confirm: (held: Held) => Promise<unknown>
   /** Resolves with whether anything was released. */
   readonly release: (held: Held, nowMs: number) => Promise<boolean>
@@ -81,11 +83,12 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
 
   /** See `keepOrderedPops`. Rejects like `Proposals.command`. */
   async keep(alive: readonly string[], received: readonly string[]): Promise<void> {
-    const { index, confirm } = this.#holds
+    const { index, confirm, ownerOf } = this.#holds
     for (const id of [...alive, ...received]) {
       this.#backoff.reported(id)
       for (const held of index.heldBy(id)) {
-        if (this.#liveness.silentMs(held) > this.#usualTimeoutMs(held)) this.#backoff.prolong(held.holder)
+        if (this.#liveness.silentMs(held) > this.#usualTimeoutMs(held))
+          this.#backoff.prolong(held.holder, ownerOf(held))
         this.#liveness.heardFrom(held)
       }
     }
@@ -100,7 +103,7 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
     const { clock, log } = this.#deps
     if (this.#releasing.has(held)) return
     this.#releasing.add(held)
-    this.#backoff.released(held.holder)
+    this.#backoff.released(held.holder, this.#holds.ownerOf(held))
     try {
       if (await this.#holds.release(held, clock.nowMs()))
         log.debug({ consumer: held.holder.consumer }, 'released an ordered pop that no gateway has reported')
@@ -117,9 +120,11 @@ export function orderedHolds(
   ordered: OrderedPops,
   proposer: Pick<PopProposer, 'propose'>,
   polls: Pick<LongPolls, 'wake'>,
+  owners: Pick<RowOwners, 'ownerOf'>,
 ): Holds<HeldPop> {
   return {
     index: ordered,
+    ownerOf: (pop) => owners.ownerOf('orderedPops', keyOf(pop)),
     confirm: (pop) => proposer.propose(orderChanges.confirm(pop)),
     async release(pop, nowMs) {
       const isReleased = (await proposer.propose(orderChanges.release(pop, nowMs))) === true

@@ -8,8 +8,10 @@
 import type { Clock } from '../../../lib/clock.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { idOf } from './ordered-pops.ts'
+import { evictFairly } from '../../../lib/evict-oldest.ts'
 
 interface Backoff {
+  readonly owner: string
   readonly factor: number
   /** Monotonic time. */
   readonly untilMs: number
@@ -41,26 +43,28 @@ export class ReleaseBackoff {
     return Math.max(this.#factorIn(EVERYONE), this.#factorIn(consumer))
   }
 
-  released(recipient: PopRecipient): void {
-    const release = { scope: scopeOf(recipient), factor: this.factorOf(recipient), untilMs: this.#untilMs() }
-    setBounded(this.#releases, idOf(recipient), release)
+  released(recipient: PopRecipient, owner: string): void {
+    const release = { owner, scope: scopeOf(recipient), factor: this.factorOf(recipient), untilMs: this.#untilMs() }
+    evictFairly(this.#releases.set(idOf(recipient), release), ROWS_MAX)
   }
 
   reported(id: string): void {
     const release = this.#releases.get(id)
     if (release === undefined) return
     this.#releases.delete(id)
-    if (release.untilMs > this.#clock.monotonicMs()) this.#raise(release.scope, release.factor * STEP)
+    if (release.untilMs > this.#clock.monotonicMs()) this.#raise(release.scope, release.factor * STEP, release.owner)
   }
 
   /** Called for a report that was in time only because of the backoff. */
-  prolong(recipient: PopRecipient): void {
-    this.#raise(scopeOf(recipient), 1)
+  prolong(recipient: PopRecipient, owner: string): void {
+    this.#raise(scopeOf(recipient), 1, owner)
   }
 
-  #raise(scope: string, atLeast: number): void {
+  #raise(scope: string, atLeast: number, owner: string): void {
     const factor = Math.min(FACTOR_MAX, Math.max(atLeast, this.#factorIn(scope)))
-    setBounded(this.#backoffs, scope, { factor, untilMs: this.#untilMs() })
+    this.#backoffs.delete(scope)
+    this.#backoffs.set(scope, { owner: scope === EVERYONE ? EVERYONE : owner, factor, untilMs: this.#untilMs() })
+    evictFairly(this.#backoffs, ROWS_MAX)
   }
 
   #factorIn(scope: string): number {
@@ -71,9 +75,4 @@ export class ReleaseBackoff {
   #untilMs(): number {
     return this.#clock.monotonicMs() + MEMORY_MS
   }
-}
-
-function setBounded<Value>(map: Map<string, Value>, key: string, value: Value): void {
-  if (map.size >= ROWS_MAX && !map.has(key)) map.clear()
-  map.set(key, value)
 }

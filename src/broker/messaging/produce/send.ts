@@ -82,7 +82,7 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
     const onDraining = succession && passOn(succession, request, requester, done)
     const onError = (error: Error): void => {
       if (onDraining !== undefined && errorCode(error) === 'BROKER_DRAINING') void onDraining(error)
-      else done(unknownOutcomes.errorFor(name, properties, error))
+      else done(unknownOutcomes.errorFor(name, properties, error, ownerOf(requester)))
     }
     const rejection = writePath.rejection(requester, request.body.length)
     if (rejection !== undefined) return onError(rejection)

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { errorCode } from '../../../lib/errors.ts'
-import { evictOldest } from '../../../lib/evict-oldest.ts'
+import { evictFairly } from '../../../lib/evict-oldest.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import { outcomeUnknown } from '../../foundation/replication/proposal-outcomes.ts'
 import { lastProperty } from './send-validator.ts'
@@ -18,7 +18,7 @@ const ID_LENGTH_MAX = 64
 export class UnknownOutcomes {
   readonly #clock: { monotonicMs(): number }
   /** When each is forgotten, by topic and message id. */
-  readonly #untilMs = new Map<string, number>()
+  readonly #messages = new Map<string, { readonly untilMs: number; readonly owner: string }>()
   #lastUntilMs = 0
 
   constructor(clock: { monotonicMs(): number }) {
@@ -27,25 +27,29 @@ export class UnknownOutcomes {
 
   /** If true, `errorFor` changes no rejection. */
   get isEmpty(): boolean {
-    return this.#untilMs.size === 0 || this.#clock.monotonicMs() >= this.#lastUntilMs
+    return this.#messages.size === 0 || this.#clock.monotonicMs() >= this.#lastUntilMs
   }
 
-  /** The error to report for a send with these encoded properties that failed with `error`. */
-  errorFor(topic: string, properties: string, error: Error): Error {
+  /**
+   * The error to report for a send with these encoded properties that failed with `error`. Pass the sender as `owner` if
+   * the outcome can be unknown.
+   */
+  errorFor(topic: string, properties: string, error: Error, owner = ''): Error {
     const nowMs = this.#clock.monotonicMs()
-    if (this.#untilMs.size > 0 && nowMs >= this.#lastUntilMs) this.#untilMs.clear()
+    if (this.#messages.size > 0 && nowMs >= this.#lastUntilMs) this.#messages.clear()
     const code = errorCode(error)
     const isUnknown = code === 'BROKER_OUTCOME_UNKNOWN'
     const isRejectedRetry =
-      this.#untilMs.size > 0 && ['BROKER_BUSY', 'BROKER_DISK_FULL', 'BROKER_TOPIC_FULL'].includes(code ?? '')
+      this.#messages.size > 0 && ['BROKER_BUSY', 'BROKER_DISK_FULL', 'BROKER_TOPIC_FULL'].includes(code ?? '')
     const id = isUnknown || isRejectedRetry ? lastProperty(properties, PropertyName.UNIQ_KEY) : undefined
     if (id === undefined) return error
     const key = `${topic} ${id.slice(-ID_LENGTH_MAX)}`
     if (isUnknown) {
+      this.#lastUntilMs = nowMs + KEPT_MS
       // The key is copied, because a V8 substring would keep all properties of the message in memory.
-      this.#untilMs.set(Buffer.from(key).toString(), (this.#lastUntilMs = nowMs + KEPT_MS))
-      evictOldest(this.#untilMs, MESSAGES_MAX)
-    } else if (nowMs < (this.#untilMs.get(key) ?? 0)) {
+      this.#messages.set(Buffer.from(key).toString(), { untilMs: this.#lastUntilMs, owner })
+      evictFairly(this.#messages, MESSAGES_MAX)
+    } else if (nowMs < (this.#messages.get(key)?.untilMs ?? 0)) {
       return outcomeUnknown(`an earlier attempt had an unknown outcome, and this one failed: ${error.message}`)
     }
     return error
