@@ -213,6 +213,7 @@ export async function verify(node: Node, { recallHandle, deduplicatedId }: Recei
   const producer = await clients.producer()
   // Its first send registers the producer, so that the broker can ask it about the pending transaction.
   await (await clients.transactions(() => 'commit')).send({ topic: 'Transfers', body: 'later' }, () => 'rollback')
+  await admin.updateConfig(BROKER, { transactionCheckInterval: '1000' })
 
   const expected = {
     Plain: ['consumed', 'unread'],

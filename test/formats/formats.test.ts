@@ -21,8 +21,6 @@ import { replay } from './log.ts'
 import { PASSPHRASE, planNode, setWallClock, startNode } from './node.ts'
 import { verifyPeerFrames, verifyPeerServices } from './peers.ts'
 
-const QUICK_CHECKS = { transactionCheckInterval: '1000' }
-
 /** Extracts the fixtures, and sets the clock to when their delays have passed and nothing has expired. */
 function open(level: number) {
   const directory = temporaryDirectory()
@@ -39,7 +37,7 @@ test('the fixtures of released levels are unchanged', () => {
 describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
   test('a node serves applications and peers from the data directory, without rebuilding any of it', async () => {
     const { directory, receipts, peers } = open(level)
-    const node = await startNode(await planNode(directory, QUICK_CHECKS))
+    const node = await startNode(await planNode(directory))
     await verify(node, receipts)
     await verifyPeerServices(node, peers)
     expect(node.warnings.filter((text) => /corrupt|damaged|rebuil|discard/i.test(text))).toEqual([])
@@ -48,7 +46,7 @@ describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
   test.each(['backup.encrypted', 'chain'])('a node that is restored from %s serves applications', async (name) => {
     const { directory, receipts } = open(level)
     rmSync(join(directory, 'store'), { recursive: true })
-    const plan = await planNode(directory, QUICK_CHECKS)
+    const plan = await planNode(directory)
     writeFileSync(join(directory, 'passphrase'), PASSPHRASE, { mode: 0o600 })
     const flags = name === 'chain' ? [] : ['--passphrase-file', join(directory, 'passphrase')]
     expect(await restore(join(directory, name), plan.properties, ...flags)).toMatchObject({ error: undefined })

@@ -21,6 +21,7 @@ import { runWith } from '../../../support/terminal.ts'
 import { consume, newGroup, PATIENT, raftmq, restore, startNode } from '../../support/restored-groups.ts'
 import { startCluster } from '../../../support/cluster.ts'
 import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
+import { BrokerStats } from '../../../../src/client/admin/brokers/broker-stats.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
 const app = { accessKey: 'app', secretKey: 'app-secret' }
@@ -30,11 +31,15 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   const security = { authenticationEnabled: 'true', authorizationEnabled: 'true' }
   const initAuthenticationUser = '{"username":"root","password":"root-secret"}'
   const cluster = opened(
-    await startCluster({ scriptFilters: true, properties: { ...security, initAuthenticationUser } }),
+    await startCluster({
+      scriptFilters: true,
+      properties: { ...security, initAuthenticationUser, fileReservedTime: '48' },
+    }),
   )
   const old = { namesrv: cluster.namesrv, ...root }
   const connection = opened(new AdminConnection(old))
   await new Admin(connection).createTopic({ topic: 'T', queues: 1 })
+  await new Admin(connection).updateConfig('broker-a', { fileReservedTime: '720' })
   const access = new Access(connection)
   await access.createUser(app.accessKey, { password: app.secretKey })
   await access.setAcl(app.accessKey, [{ resource: '*', actions: ['All'], sourceIps: [], decision: 'Allow' }])
@@ -70,11 +75,7 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   expect(statSync(path).mode & 0o777).toBe(0o600)
 
   // The old group keeps running. The third node starts empty and copies the others.
-  const { namesrv, nodes } = await newGroup({
-    ...security,
-    transactionCheckInterval: '1000',
-    transactionTimeOut: '1000',
-  })
+  const { namesrv, nodes } = await newGroup(security)
   for (const node of nodes.slice(0, 2)) expect(await restore(path, node)).toMatchObject({ error: undefined })
   const brokers = await Promise.all(nodes.map(startNode))
   await vi.waitFor(() => expect(brokers.every(({ status }) => status.isReady)).toBe(true), PATIENT)
@@ -95,6 +96,10 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   // Registers the producer, so that the broker can check back.
   await checker.send({ topic: 'T', body: 'rolled back' }, () => 'rollback')
   const restoredConnection = opened(new AdminConnection(restored))
+  await new Admin(restoredConnection).updateConfig('broker-a', {
+    transactionCheckInterval: '1000',
+    transactionTimeOut: '1000',
+  })
   const scheduled = async (): Promise<string[]> =>
     (await pendingMessages(restoredConnection, { kind: 'scheduled', limit: 10 })).items.map(({ message }) =>
       message.body.toString(),
@@ -108,6 +113,8 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   expect(bodies.filter((body) => !loaded.includes(body)).toSorted()).toEqual(expected.toSorted())
   expect(loaded.length).toBeGreaterThanOrEqual(acknowledged)
   expect(new Set(loaded)).toEqual(new Set(loaded.map((_, n) => `load-${n}`)))
+  // The new files omit this key.
+  expect((await new BrokerStats(restoredConnection).config('broker-a')).get('fileReservedTime')).toBe('720')
 
   // The node that started empty is now needed for a quorum.
   await vi.waitFor(
